@@ -152,13 +152,15 @@ impl Candidate {
         let is_autoscaled = |key| self.hpas().flat_map(|hpa| &hpa.targets).any(|target| target.key == key);
         let may_lower_cpu_limit = self.is_guaranteed() || (options.lower_limits && is_set(ResourceKey::LimitsCpu));
         let queries = [
-            (UsageQuery::Memory, true),
+            (UsageQuery::MemoryByPod, true),
+            (UsageQuery::MemoryPercentile, true),
             (UsageQuery::MemoryRecent, !is_job),
             (UsageQuery::MemoryTotalPeak, is_autoscaled(ResourceKey::RequestsMemory)),
             (UsageQuery::PageCache, true),
             (if is_job { UsageQuery::CpuOfJobs } else { UsageQuery::CpuPercentile }, true),
             (UsageQuery::CpuRecent, !is_job),
             (UsageQuery::CpuCounter, !is_job),
+            (UsageQuery::CpuIntervalPeaks, !is_job),
             (UsageQuery::CpuTotalPeak, is_autoscaled(ResourceKey::RequestsCpu)),
             (UsageQuery::OomReason, true),
             (UsageQuery::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
@@ -171,7 +173,7 @@ impl Candidate {
         // An OOM kill gets a next step even without usage data.
         let (queries, queries_if_measured) = queries
             .map(|(query, _)| query)
-            .partition(|query| matches!(query, UsageQuery::Memory | UsageQuery::OomReason));
+            .partition(|query| matches!(query, UsageQuery::MemoryByPod | UsageQuery::OomReason));
         let thresholds = current.iter().map(|(name, values)| {
             let [request, limit] = [ResourceKey::RequestsMemory, ResourceKey::LimitsMemory].map(|key| values.get(key));
             (name.clone(), cache_threshold(request, limit, options.margins))

@@ -123,8 +123,8 @@ impl Sizing<'_> {
     /// The bounds that stop the decrease of a request.
     fn request_floors(&self, demand: &Demand, current: u64) -> impl Iterator<Item = Proposal> {
         let (key, margin) = (demand.request_key, self.options.margins.request);
-        let recent = demand.recent.map(|recent| Proposal::with_margin(key, "recent usage", recent, margin));
-        let measured = recent.into_iter().chain(self.heap_floor(key, Heap::reserved));
+        let levels = demand.other_levels().map(move |(label, usage)| Proposal::with_margin(key, &label, usage, margin));
+        let measured = levels.chain(self.heap_floor(key, Heap::reserved));
         let unknown = self.lacks_recent_usage(demand).then(|| Proposal::new(current, RECENT_USAGE_IS_UNKNOWN));
         measured.map(move |bound| bound.explaining_stop(current)).chain(self.autoscaler_floor(demand)).chain(unknown)
     }
@@ -243,7 +243,11 @@ impl Sizing<'_> {
     /// A request for a container that has none. What would stop a decrease is a minimum here, except page cache.
     fn missing_request(&self, demand: &Demand, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
-        let demand = Demand { recent: demand.recent.filter(|_| demand.steady.with_cache.is_none()), ..*demand };
+        let demand = if demand.steady.with_cache.is_some() {
+            Demand { recent: None, earlier: None, ..*demand }
+        } else {
+            *demand
+        };
         let min = self.min_request(&demand, limit).map(|min| Proposal::new(min, "the LimitRange's minimum"));
         let least = Proposal::new(floor(key).value, "the smallest request that is recommended");
         let floors = self.request_floors(&demand, u64::MAX).filter(|floor| floor.value < u64::MAX);

@@ -1,7 +1,7 @@
 //! The queries that only some results call for. They are too expensive to send for every workload.
 
 use super::measured::ContainerUsage;
-use super::{UsageQuery, UsageTarget, WorkloadUsage};
+use super::{HEAVY_THROTTLING, UsageQuery, UsageTarget, WorkloadUsage};
 
 /// With starts in fewer of the intervals than this, in percent, they hardly move the CPU percentile.
 const FREQUENT_STARTS_PERCENT: usize = 2;
@@ -14,6 +14,7 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
         starts > 1 && starts * 100 >= container.memory.intervals_with_data() * FREQUENT_STARTS_PERCENT
     };
     let is_short_lived = |one: &ContainerUsage| has_frequent_starts(one) && !one.is_long_lived();
+    let is_throttled = |one: &ContainerUsage| one.throttled_percent(&usage.period) >= Some(HEAVY_THROTTLING);
     let has_rss = any(&|container| container.uncached_memory.intervals_with_data() > 0);
     let may_raise_memory = target.cache_thresholds.iter().any(|(name, threshold)| {
         let summary = usage.summary(name);
@@ -23,13 +24,14 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
         (UsageQuery::OomKills, any(&|container| container.has_oom_reason)),
         (UsageQuery::OomLimit, any(&|container| container.summary.was_oom_killed())),
         (UsageQuery::ChildOomLimit, any(&|container| container.child_oom_kills > Some(0))),
-        (UsageQuery::ThrottledLimit, any(&|container| container.summary.is_heavily_throttled())),
+        (UsageQuery::ThrottledLimit, any(&is_throttled)),
         (UsageQuery::CpuStartup, usage.last_start().is_some()),
         (UsageQuery::LongLivedShare, any(&has_frequent_starts)),
         (UsageQuery::CpuRecentWithStarts, any(&is_short_lived)),
         (UsageQuery::CpuSteady, any(&ContainerUsage::is_long_lived)),
-        (UsageQuery::SteadyThrottling, any(&|one| one.is_long_lived() && one.summary.is_heavily_throttled())),
+        (UsageQuery::SteadyThrottling, any(&|one| one.is_long_lived() && is_throttled(one))),
         (UsageQuery::UncachedMemory, may_raise_memory),
+        (UsageQuery::UncachedPercentile, has_rss),
         (UsageQuery::MemoryOfUnknownKind, has_rss),
         (UsageQuery::UnreclaimableMemory, has_rss),
         (UsageQuery::RunningPods, usage.lacks_pods_of(target)),

@@ -6,8 +6,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::levels::{Level, Pods, percentile};
+use super::peaks::{IntervalPeaks, memory_points};
 use super::query_kind::LATENCY_OFFSET_SECONDS;
-use super::{Batch, HEAVY_THROTTLING, PERCENTILE, Peak, PeakSeries, Period, UsageHistory, UsageQuery, UsageTarget};
+use super::{Batch, HEAVY_THROTTLING, PERCENTILE, Patterns, Period, UsageHistory, UsageQuery, UsageTarget};
 use crate::core::analysis::series::{Point, Series, round_to_u64};
 use crate::core::model::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
@@ -37,21 +39,32 @@ pub struct UsageSummary {
     /// How much of the period has data.
     #[serde(with = "duration_text")]
     pub covered: Duration,
-    /// Without starting containers, if starts are frequent and most containers run for long.
+    /// The higher of the levels in the last week and in the whole period. Without starting containers, if starts are
+    /// frequent and most containers run for long.
     pub cpu_p95: Option<u64>,
+    /// Set if the last week's level is lower. It is 0 if no pod ran.
+    #[serde(skip)]
+    pub cpu_last_week: Option<u64>,
     pub cpu_peak: Option<u64>,
     /// The level that was reached for one of the last six hours.
     pub cpu_recent: Option<u64>,
+    /// The same, a week earlier.
+    #[serde(skip)]
+    pub cpu_week_ago: Option<u64>,
     /// The highest 5-minute average of the last container start.
     pub cpu_startup: Option<u64>,
     /// The highest sum over all pods. Measured only for an HPA.
     pub cpu_total_peak: Option<u64>,
-    /// The 95th percentile of the intervals' peaks.
+    /// Like `cpu_p95`, of the 5-minute peaks.
     pub memory_steady: Option<u64>,
+    #[serde(skip)]
+    pub memory_last_week: Option<u64>,
     pub memory_peak: Option<u64>,
     pub memory_recent: Option<u64>,
+    #[serde(skip)]
+    pub memory_week_ago: Option<u64>,
     pub memory_total_peak: Option<u64>,
-    /// Without page cache. Measured only where the working set could raise a value.
+    /// Without page cache, in the last week. Measured only where the working set could raise a value.
     pub uncached_steady: Option<u64>,
     pub uncached_peak: Option<u64>,
     /// Whether those two include shared memory and `tmpfs`, which the kernel counts as cache but cannot reclaim.
@@ -59,8 +72,11 @@ pub struct UsageSummary {
     pub knows_shared_memory: bool,
     /// The most page cache in the last six hours, including inactive pages, which the working set lacks.
     pub page_cache: Option<u64>,
-    /// The share of CFS periods that were throttled: the 95th percentile over all intervals.
+    /// The share of CFS periods that were throttled: the level of the pods' 95th percentiles.
     pub throttled_percent: Option<u64>,
+    /// The highest share of a pod in the last hour. Measured only where the limit could be lowered.
+    #[serde(skip)]
+    pub throttled_percent_now: Option<u64>,
     /// The highest CPU limit at which a pod was heavily throttled.
     pub throttled_limit: Option<u64>,
     /// The number of pods with an OOM kill. `None` if none is known and kube-state-metrics is missing.
@@ -73,14 +89,13 @@ pub struct UsageSummary {
 pub(super) struct ContainerUsage {
     /// The figures that the server computes. `WorkloadUsage::summary` fills in the rest.
     pub summary: UsageSummary,
-    /// See [`UsageQuery::CpuSteady`].
-    cpu_steady: Option<u64>,
-    /// See [`UsageQuery::CpuRecentWithStarts`].
-    cpu_recent_with_starts: Option<u64>,
+    pods: Pods,
+    /// See [`UsageQuery::CpuRecentWithStarts`]: a week ago, and now.
+    cpu_recent_with_starts: [Option<u64>; 2],
+    /// See [`UsageQuery::CpuIntervalPeaks`].
+    cpu_peaks: BTreeMap<Timestamp, u64>,
     /// See [`UsageQuery::LongLivedShare`].
     long_lived_percent: Option<u64>,
-    /// See [`UsageQuery::SteadyThrottling`].
-    steady_throttled_percent: Option<u64>,
     /// The ends of the intervals in which the container started.
     pub starts: BTreeSet<Timestamp>,
     /// See [`UsageQuery::OomReason`].
@@ -97,78 +112,46 @@ pub(super) struct ContainerUsage {
     cpu_histogram: BTreeMap<u64, u64>,
 }
 
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct IntervalPeaks {
-    /// By interval. Empty if there is no data.
-    values: Vec<Option<u64>>,
-    /// The overall peak and its interval.
-    overall: Option<(Peak, usize)>,
-}
-
-impl IntervalPeaks {
-    fn add(&mut self, period: &Period, index: usize, value: u64, pod: &str) {
-        self.values.resize(period.intervals, None);
-        self.values[index] = self.values[index].max(Some(value));
-        if self.peak().is_none_or(|peak| value > peak.value) {
-            self.overall = Some((Peak { value, pod: pod.into(), at: None }, index));
-        }
-    }
-
-    fn add_points<'a>(&mut self, period: &Period, batch: &Batch, points: impl Iterator<Item = &'a Point>, pod: &str) {
-        // A running container always uses memory, so zero means that the exporter is broken.
-        for point in points.filter(|point| point.value > 0.0) {
-            let index = if batch.is_aligned() {
-                point.at.checked_sub(period.alignment()).ok().and_then(|at| period.index_of(at))
-            } else {
-                Some(batch.intervals.start)
-            };
-            if let Some(index) = index {
-                self.add(period, index, round_to_u64(point.value), pod);
-            }
-        }
-    }
-
-    fn peak(&self) -> Option<&Peak> {
-        self.overall.as_ref().map(|(peak, _)| peak)
-    }
-
-    /// The `PERCENTILE`th percentile of the peaks, by the nearest-rank method.
-    fn percentile(&self) -> Option<u64> {
-        let mut sorted = self.values.iter().flatten().copied().collect::<Vec<_>>();
-        sorted.sort_unstable();
-        sorted.get((sorted.len() * PERCENTILE).div_ceil(100).checked_sub(1)?).copied()
-    }
-
-    /// How much of the period has data. The first interval after a gap may have a single sample, so it does not count.
-    fn covered(&self, period: &Period) -> Duration {
-        let has_data = |index: usize| self.values[index].is_some();
-        let full = (0..self.values.len()).filter(|index| has_data(*index) && has_data(index.saturating_sub(1)));
-        period.length(full.count()).min(period.span)
-    }
-
-    pub(super) fn intervals_with_data(&self) -> usize {
-        self.values.iter().flatten().count()
-    }
-
-    /// The time from the first interval with data to the last.
-    fn extent(&self, period: &Period) -> Duration {
-        let (first, last) =
-            (self.values.iter().position(Option::is_some), self.values.iter().rposition(Option::is_some));
-        period.length(last.unwrap_or(0) - first.unwrap_or(0))
-    }
-
-    fn chart(&self, period: &Period) -> PeakSeries {
-        let columns = self.values.chunks(period.intervals_per_column);
-        let mut highest = columns.map(|column| column.iter().copied().max().flatten()).collect::<Vec<_>>();
-        highest.resize(period.intervals / period.intervals_per_column, None);
-        PeakSeries { every: period.length(period.intervals_per_column), until: period.end, highest }
-    }
-}
-
 impl ContainerUsage {
     /// Otherwise the first minutes are the workload's work, as for workers that each take one task.
     pub(super) fn is_long_lived(&self) -> bool {
         self.long_lived_percent > Some(50)
+    }
+
+    /// The query that has the CPU percentile of its pods.
+    fn cpu_query(&self) -> UsageQuery {
+        let steady = self.is_long_lived().then_some(UsageQuery::CpuSteady);
+        let mut queries = steady.into_iter().chain([UsageQuery::CpuOfJobs]);
+        queries.find(|query| self.pods.level(query, 0).is_some()).unwrap_or(UsageQuery::CpuPercentile)
+    }
+
+    /// The higher of the levels in the last week and in the whole period, and the last week's if that is lower. `peaks` are
+    /// those of the busiest pod by interval. Their percentile is an upper bound, which matters where a rare peak takes a
+    /// large share of a short-lived pod's time.
+    fn levels(&self, query: &UsageQuery, peaks: &[Option<u64>], period: &Period) -> (Option<u64>, Option<u64>) {
+        let [whole, last_week] = [0, period.last_week()].map(|first| {
+            let bound = percentile(peaks.iter().skip(first).flatten().copied(), PERCENTILE);
+            Some(self.pods.level(query, first)?.value().min(bound.unwrap_or(u64::MAX)))
+        });
+        (whole.max(last_week), (last_week < whole).then(|| last_week.unwrap_or(0)))
+    }
+
+    /// The CPU peaks by interval, for the intervals whose end passes the test.
+    fn cpu_peaks(&self, period: &Period, test: impl Fn(Timestamp) -> bool) -> Vec<Option<u64>> {
+        let mut peaks = vec![None; period.intervals];
+        for (at, peak) in self.cpu_peaks.iter().filter(|(at, _)| test(**at)) {
+            if let Some(index) = period.index_of(*at) {
+                peaks[index] = Some(*peak);
+            }
+        }
+        peaks
+    }
+
+    pub(super) fn throttled_percent(&self, period: &Period) -> Option<u64> {
+        let [all, steady] =
+            [UsageQuery::Throttling, UsageQuery::SteadyThrottling].map(|query| self.levels(&query, &[], period).0);
+        // The shorter windows of the steady figure may make it the higher one.
+        steady.filter(|_| self.is_long_lived()).or(all).min(all)
     }
 
     /// Adds the points of [`UsageQuery::CpuCounter`], oldest first.
@@ -209,8 +192,9 @@ impl WorkloadUsage {
         }
     }
 
-    /// Adds one series of a result. If the period was split, counts are summed and other figures keep their maximum.
-    /// For a percentile, the highest value of the parts is an upper bound.
+    /// Adds one series of a result. If the period was split, counts are summed and peaks keep their maximum.
+    /// A percentile counts for the intervals of its part.
+    #[expect(clippy::too_many_lines, reason = "one arm for each query")]
     pub(super) fn add(&mut self, batch: &Batch, series: &Series, points: &[Point]) {
         let (period, pod, query) = (&self.period, &*series.labels.pod, &batch.query);
         let is_valid = |point: &Point| point.value.is_finite() && point.value >= 0.0;
@@ -221,13 +205,33 @@ impl WorkloadUsage {
         let add_count = |field: &mut Option<u64>| {
             *field = scaled(1.0).map(|count| count.saturating_add(field.unwrap_or(0))).or(*field);
         };
-        let points = points.iter().filter(|point| is_valid(point));
-        match query {
-            UsageQuery::Memory => usage.memory.add_points(period, batch, points, pod),
-            UsageQuery::UncachedMemory | UsageQuery::MemoryOfUnknownKind | UsageQuery::UnreclaimableMemory => {
-                usage.summary.knows_shared_memory |= *query == UsageQuery::UnreclaimableMemory;
-                usage.uncached_memory.add_points(period, batch, points, pod);
+        let mut add_percentile = |scale: f64| {
+            if let Some(value) = scaled(scale) {
+                usage.pods.add_percentile(query, pod, batch.intervals.clone(), value);
             }
+        };
+        let (memory, points) = (|| memory_points(period, batch, points), points.iter().filter(|point| is_valid(point)));
+        let (summary, is_now) = (&mut usage.summary, batch.intervals.end == period.intervals);
+        match query {
+            UsageQuery::Memory | UsageQuery::MemoryByPod => {
+                memory().for_each(|(index, bytes)| usage.memory.add(period, index, bytes, pod));
+                if *query == UsageQuery::MemoryByPod {
+                    usage.pods.add_memory(pod, memory());
+                }
+            }
+            UsageQuery::UncachedMemory | UsageQuery::MemoryOfUnknownKind | UsageQuery::UnreclaimableMemory => {
+                summary.knows_shared_memory |= *query == UsageQuery::UnreclaimableMemory;
+                memory().for_each(|(index, bytes)| usage.uncached_memory.add(period, index, bytes, pod));
+            }
+            // A running container always uses memory.
+            UsageQuery::MemoryPercentile | UsageQuery::UncachedPercentile if scaled(1.0) > Some(0) => {
+                add_percentile(1.0);
+            }
+            UsageQuery::MemoryPercentile | UsageQuery::UncachedPercentile | UsageQuery::RunningPods => {}
+            UsageQuery::CpuPercentile | UsageQuery::CpuSteady | UsageQuery::CpuOfJobs => {
+                add_percentile(MILLICORES_PER_CORE);
+            }
+            UsageQuery::Throttling | UsageQuery::SteadyThrottling => add_percentile(100.0),
             UsageQuery::MemoryPeakTime { .. } => {
                 let value = round_to_u64(series.summary.max);
                 if let Some((peak, _)) = usage.memory.overall.as_mut().filter(|(peak, _)| peak.value == value) {
@@ -241,33 +245,34 @@ impl WorkloadUsage {
                     *usage.cpu_histogram.entry(millicores).or_default() += 1;
                 }
             }
-            UsageQuery::MemoryRecent => keep_highest(&mut usage.summary.memory_recent, 1.0),
-            UsageQuery::MemoryTotalPeak => keep_highest(&mut usage.summary.memory_total_peak, 1.0),
-            UsageQuery::PageCache => keep_highest(&mut usage.summary.page_cache, 1.0),
-            UsageQuery::RunningPods => {}
-            UsageQuery::CpuPercentile | UsageQuery::CpuOfJobs => {
-                keep_highest(&mut usage.summary.cpu_p95, MILLICORES_PER_CORE);
+            UsageQuery::CpuIntervalPeaks => {
+                usage.cpu_peaks.extend(points.map(|point| (point.at, round_to_u64(point.value * MILLICORES_PER_CORE))));
             }
-            UsageQuery::CpuSteady => keep_highest(&mut usage.cpu_steady, MILLICORES_PER_CORE),
-            UsageQuery::CpuRecent => keep_highest(&mut usage.summary.cpu_recent, MILLICORES_PER_CORE),
-            UsageQuery::CpuTotalPeak => keep_highest(&mut usage.summary.cpu_total_peak, MILLICORES_PER_CORE),
-            UsageQuery::CpuRecentWithStarts => keep_highest(&mut usage.cpu_recent_with_starts, MILLICORES_PER_CORE),
+            UsageQuery::MemoryRecent if is_now => keep_highest(&mut summary.memory_recent, 1.0),
+            UsageQuery::MemoryRecent => keep_highest(&mut summary.memory_week_ago, 1.0),
+            UsageQuery::MemoryTotalPeak => keep_highest(&mut summary.memory_total_peak, 1.0),
+            UsageQuery::PageCache => keep_highest(&mut summary.page_cache, 1.0),
+            UsageQuery::CpuRecent if is_now => keep_highest(&mut summary.cpu_recent, MILLICORES_PER_CORE),
+            UsageQuery::CpuRecent => keep_highest(&mut summary.cpu_week_ago, MILLICORES_PER_CORE),
+            UsageQuery::CpuTotalPeak => keep_highest(&mut summary.cpu_total_peak, MILLICORES_PER_CORE),
+            UsageQuery::CpuRecentWithStarts => {
+                keep_highest(&mut usage.cpu_recent_with_starts[usize::from(is_now)], MILLICORES_PER_CORE);
+            }
             UsageQuery::CpuCounter => usage.add_counter(period, batch, points),
             UsageQuery::LongLivedShare => keep_highest(&mut usage.long_lived_percent, 100.0),
-            UsageQuery::CpuStartup => keep_highest(&mut usage.summary.cpu_startup, MILLICORES_PER_CORE),
-            UsageQuery::CpuPeak => keep_highest(&mut usage.summary.cpu_peak, MILLICORES_PER_CORE),
-            UsageQuery::Throttling => keep_highest(&mut usage.summary.throttled_percent, 100.0),
-            UsageQuery::SteadyThrottling => keep_highest(&mut usage.steady_throttled_percent, 100.0),
-            UsageQuery::ThrottledLimit => keep_highest(&mut usage.summary.throttled_limit, MILLICORES_PER_CORE),
-            UsageQuery::OomLimit | UsageQuery::ChildOomLimit => keep_highest(&mut usage.summary.oom_limit, 1.0),
+            UsageQuery::CpuStartup => keep_highest(&mut summary.cpu_startup, MILLICORES_PER_CORE),
+            UsageQuery::CpuPeak => keep_highest(&mut summary.cpu_peak, MILLICORES_PER_CORE),
+            UsageQuery::ThrottlingNow => keep_highest(&mut summary.throttled_percent_now, 100.0),
+            UsageQuery::ThrottledLimit => keep_highest(&mut summary.throttled_limit, MILLICORES_PER_CORE),
+            UsageQuery::OomLimit | UsageQuery::ChildOomLimit => keep_highest(&mut summary.oom_limit, 1.0),
             UsageQuery::ChildOomKills => add_count(&mut usage.child_oom_kills),
             UsageQuery::Restarts => add_count(&mut usage.restarts),
             // A series shows only that OOM kills are measurable; `OomKills` counts them.
             UsageQuery::OomReason => {
-                usage.summary.oom_kills = usage.summary.oom_kills.or(Some(0));
+                summary.oom_kills = summary.oom_kills.or(Some(0));
                 usage.has_oom_reason |= scaled(1.0) > Some(0);
             }
-            UsageQuery::OomKills => add_count(&mut usage.summary.oom_kills),
+            UsageQuery::OomKills => add_count(&mut summary.oom_kills),
         }
     }
 
@@ -312,23 +317,40 @@ impl WorkloadUsage {
 
     pub fn summary(&self, container: &str) -> UsageSummary {
         let Some(usage) = self.containers.get(container) else { return UsageSummary::default() };
-        let (all, is_long_lived) = (usage.summary, usage.is_long_lived());
-        let without_starts = |steady: Option<u64>, all| steady.filter(|_| is_long_lived).or(all);
+        let (cpu_p95, cpu_last_week) =
+            usage.levels(&usage.cpu_query(), &usage.cpu_peaks(&self.period, |_| true), &self.period);
+        let (memory_steady, memory_last_week) =
+            usage.levels(&UsageQuery::MemoryPercentile, &usage.memory.values, &self.period);
+        let [week_ago, recent] = usage.cpu_recent_with_starts.map(|level| level.filter(|_| !usage.is_long_lived()));
         UsageSummary {
             covered: usage.memory.covered(&self.period),
-            cpu_p95: without_starts(usage.cpu_steady, all.cpu_p95),
-            cpu_recent: all.cpu_recent.max(usage.cpu_recent_with_starts.filter(|_| !is_long_lived)),
-            // The shorter windows of the steady figure may make it the higher one.
-            throttled_percent: without_starts(usage.steady_throttled_percent, all.throttled_percent)
-                .min(all.throttled_percent),
-            memory_steady: usage.memory.percentile(),
-            uncached_steady: usage.uncached_memory.percentile(),
+            cpu_p95,
+            cpu_last_week,
+            cpu_recent: usage.summary.cpu_recent.max(recent),
+            cpu_week_ago: usage.summary.cpu_week_ago.max(week_ago),
+            throttled_percent: usage.throttled_percent(&self.period),
+            memory_steady,
+            memory_last_week,
+            uncached_steady: usage.pods.level(&UsageQuery::UncachedPercentile, 0).map(Level::value),
             uncached_peak: usage.uncached_memory.peak().map(|peak| peak.value),
             memory_peak: usage.memory.peak().map(|peak| peak.value),
             // OOM kills of child processes count too, but zero of them does not prove that no container was killed.
             oom_kills: usage.summary.oom_kills.max(usage.child_oom_kills.filter(|pods| *pods > 0)),
             ..usage.summary
         }
+    }
+
+    /// The patterns of a container's CPU and memory usage. The CPU peak of a start has its own note, and is left out.
+    pub(crate) fn patterns(&self, container: &str) -> [Patterns; 2] {
+        let Some(usage) = self.containers.get(container) else { return Default::default() };
+        let period = &self.period;
+        // A start's first minutes may fall into the next interval.
+        let cpu = usage.cpu_peaks(period, |at| usage.starts.range(at - period.interval..=at).next().is_none());
+        let level = |query| usage.pods.level(&query, period.last_week());
+        [
+            Patterns::of(period, &cpu, std::iter::empty(), level(usage.cpu_query())),
+            Patterns::of(period, &usage.memory.values, usage.pods.memory(), level(UsageQuery::MemoryPercentile)),
+        ]
     }
 
     /// The time from a container's first data to its last, which is what counts for pods that run on a schedule.

@@ -1,12 +1,15 @@
 //! Usage history from Prometheus, for `recommend`, `plan --history` and `--require-history`.
 //!
-//! [`UsageReader`] decides which queries to send, `queries` builds their `PromQL`, and `measured` accumulates their
-//! results, and `follow_ups` adds the expensive queries where those results call for them.
-//! The server aggregates each workload's pods, so the size of a result does not depend on their number.
+//! [`UsageReader`] decides which queries to send, `queries` builds their `PromQL`, `measured` accumulates their
+//! results, and `follow_ups` adds the expensive queries where those results call for them. `levels` combines the
+//! percentiles of a workload's pods, and `patterns` finds what a percentile hides.
 
 mod follow_ups;
 mod history;
+mod levels;
 mod measured;
+mod patterns;
+mod peaks;
 mod period;
 mod queries;
 mod query_kind;
@@ -18,6 +21,7 @@ use std::time::Duration;
 pub use self::history::{Peak, UsageRisk};
 pub(crate) use self::history::{PeakSeries, UsageHistory, is_fully_covered, short_duration};
 pub(crate) use self::measured::{UsageSummary, WorkloadUsage};
+pub(crate) use self::patterns::{Growth, HotPod, Patterns};
 pub use self::period::Period;
 pub(crate) use self::query_kind::Batch;
 pub use self::query_kind::UsageQuery;
@@ -30,6 +34,9 @@ pub(crate) const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);
 
 /// Usage is recent within this time.
 pub(crate) const RECENT: Duration = Duration::from_hours(6);
+
+/// Only the last week raises a request, and recent usage is compared with that of a week ago.
+const WEEK: Duration = Duration::from_hours(7 * 24);
 
 /// With less data, a daily peak may be missing.
 pub(crate) const MIN_HISTORY: Duration = Duration::from_hours(24);

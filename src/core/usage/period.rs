@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::CPU_RATE_WINDOW;
+use super::{CPU_RATE_WINDOW, WEEK};
 
 /// The most columns that a usage chart has.
 const MAX_COLUMNS: u64 = 28;
@@ -43,6 +43,12 @@ impl Period {
 
     pub fn start(&self) -> Timestamp {
         self.end_of(&(0..0))
+    }
+
+    /// The first interval of the last week.
+    pub(super) fn last_week(&self) -> usize {
+        let intervals = (WEEK + self.interval / 2).as_secs() / self.interval.as_secs();
+        self.intervals.saturating_sub(usize::try_from(intervals).unwrap_or(usize::MAX).max(1))
     }
 
     /// The length of this many intervals.

@@ -1,4 +1,4 @@
-//! The `PromQL` of the usage history. Each query covers a batch of workloads and aggregates their pods on the server.
+//! The `PromQL` of the usage history. Each query covers a batch of workloads, and the server reduces their samples.
 //!
 //! `VictoriaMetrics` must give the same answer as Prometheus, so `changes` and `increase`, which count the first sample
 //! of a series there, are not used.
@@ -36,6 +36,9 @@ const POD_START_TIMES: [&str; 2] = ["kube_pod_created", "kube_pod_start_time"];
 
 /// The step at which restarts are matched with their termination reason.
 const RESTART_STEP: &str = "120s";
+
+/// The step for the usage between two samples. It finds a burst of a minute, to which an HPA reacts.
+const BURST_STEP: &str = "30s";
 
 /// A rate window that ends within this time of a container's start includes its first five minutes.
 const STARTUP: Duration = Duration::from_mins(10);
@@ -120,17 +123,29 @@ impl<'a> QueryWriter<'a> {
 
     /// `last_start` is the end of the last interval with a container start. Only [`UsageQuery::CpuStartup`] needs it,
     /// and takes a single workload.
+    #[expect(clippy::too_many_lines, reason = "one arm for each query")]
     pub(super) fn expression(&self, last_start: Option<Timestamp>) -> String {
         let (span, interval, window) = (self.span(), seconds(self.period.interval), seconds(CPU_RATE_WINDOW));
-        let (percentile, recent) = (format!("0.{PERCENTILE}"), seconds(RECENT));
-        let rate = |series: &str| format!("rate({series}[{window}])");
+        let (rank, recent) = (format!("0.{PERCENTILE}"), seconds(RECENT));
+        let (rate, irate) =
+            (|series: &str| format!("rate({series}[{window}])"), |series: &str| format!("irate({series}[{window}])"));
         let cpu = self.cpu(rate);
         let quantile = |rank: &str, expression: &str, range: &str, step: &str| {
-            format!("quantile_over_time({rank}, ({})[{range}:{step}])", self.by_workload("max", expression))
+            format!("quantile_over_time({rank}, ({})[{range}:{step}])", self.merged(expression))
         };
-        let peak = |by_workload: String| format!("max_over_time(({by_workload})[{span}:{window}])");
+        let percentile = |expression: &str, step: &str| self.by_pod(&quantile(&rank, expression, &span, step));
+        let sustained = |expression: &str| self.by_workload("max", &quantile(SUSTAINED, expression, &recent, &window));
+        let peak = |expression: &str, step: &str| format!("max_over_time(({expression})[{span}:{step}])");
+        // Combining the two kinds at every step would cost a third more.
+        let of_cpu = |rate: &dyn Fn(&str) -> String, reduce: &dyn Fn(&str) -> String| {
+            let [whole, parts] = self.cpu_kinds(rate).map(|cpu| reduce(&cpu));
+            both(&whole, &parts)
+        };
+        let cpu_percentile = |rate, step| self.by_pod(&of_cpu(rate, &|cpu| quantile(&rank, cpu, &span, step)));
         match &self.batch.query {
-            UsageQuery::Memory => self.interval_peaks(|peak| peak(MEMORY)),
+            UsageQuery::Memory | UsageQuery::MemoryByPod => self.interval_peaks(|peak| peak(MEMORY)),
+            UsageQuery::MemoryPercentile => percentile(&self.over("max_over_time", MEMORY, &window), &window),
+            UsageQuery::UncachedPercentile => percentile(&self.memory_without_cache(&window), &window),
             UsageQuery::UncachedMemory => self.uncached_memory(),
             UsageQuery::MemoryOfUnknownKind => self
                 .interval_peaks(|peak| format!("{} unless on ({}) {} > 0", peak(MEMORY), self.pod_labels(), peak(RSS))),
@@ -138,29 +153,30 @@ impl<'a> QueryWriter<'a> {
                 self.interval_peaks(|peak| format!("clamp_min({} - {}, 1)", peak(MEMORY), peak(ACTIVE_FILE)))
             }
             UsageQuery::MemoryPeakTime { pod, container } => self.raw_memory(pod, container),
-            UsageQuery::MemoryRecent => quantile(SUSTAINED, &self.select(MEMORY), &recent, &window),
-            UsageQuery::MemoryTotalPeak => peak(self.sum_over_pods(&self.over("max_over_time", MEMORY, &window))),
+            UsageQuery::MemoryRecent => sustained(&self.select(MEMORY)),
+            UsageQuery::MemoryTotalPeak => {
+                peak(&self.sum_over_pods(&self.over("max_over_time", MEMORY, &window)), &window)
+            }
             UsageQuery::PageCache => self.by_workload("max", &self.over("max_over_time", CACHE, &recent)),
             UsageQuery::RunningPods => self.running_pods(),
-            UsageQuery::CpuPercentile => {
-                // Combining the two kinds at every step would cost a third more.
-                let [whole, parts] = self.cpu_kinds(rate).map(|cpu| quantile(&percentile, &cpu, &span, &window));
-                format!("max by ({}) ({})", self.workload_labels(), both(&whole, &parts))
+            UsageQuery::CpuPercentile => cpu_percentile(&rate, &window),
+            UsageQuery::CpuSteady => percentile(&self.steady_cpu(), &window),
+            UsageQuery::CpuOfJobs => cpu_percentile(&irate, BURST_STEP),
+            UsageQuery::CpuRecent => sustained(&self.steady_cpu()),
+            UsageQuery::CpuRecentWithStarts => sustained(&cpu),
+            UsageQuery::CpuPeak => self.by_workload("max", &of_cpu(&irate, &|cpu| peak(cpu, BURST_STEP))),
+            UsageQuery::CpuIntervalPeaks => {
+                let peaks = of_cpu(&rate, &|cpu| format!("max_over_time(({cpu})[{interval}:{window}])"));
+                format!("({})[{span}:{interval}]", self.by_workload("max", &peaks))
             }
-            UsageQuery::CpuSteady => quantile(&percentile, &self.steady_cpu(), &span, &window),
-            UsageQuery::CpuOfJobs => {
-                quantile(&percentile, &self.cpu(|series| format!("irate({series}[{window}])")), &span, &window)
-            }
-            UsageQuery::CpuRecent => quantile(SUSTAINED, &self.steady_cpu(), &recent, &window),
-            UsageQuery::CpuRecentWithStarts => quantile(SUSTAINED, &cpu, &recent, &window),
-            UsageQuery::CpuPeak => peak(self.by_workload("max", &cpu)),
-            UsageQuery::CpuTotalPeak => peak(self.sum_over_pods(&cpu)),
+            UsageQuery::CpuTotalPeak => peak(&self.sum_over_pods(&self.cpu(irate)), BURST_STEP),
             UsageQuery::CpuCounter => self.lowest_counter(),
             UsageQuery::LongLivedShare => self.long_lived_share(),
             UsageQuery::CpuStartup => self.startup_cpu(last_start.unwrap_or(self.period.end)),
             UsageQuery::CpuSamples => format!("({})[{span}:{window}]", self.busiest_pod(&cpu)),
-            UsageQuery::Throttling => quantile(&percentile, &self.throttled_share(&interval), &span, &interval),
-            UsageQuery::SteadyThrottling => quantile(&percentile, &self.steady_throttled_share(), &span, &window),
+            UsageQuery::Throttling => percentile(&self.throttled_share(&interval), &interval),
+            UsageQuery::SteadyThrottling => percentile(&self.steady_throttled_share(), &window),
+            UsageQuery::ThrottlingNow => self.by_workload("max", &self.throttled_share("3600s")),
             UsageQuery::ThrottledLimit => {
                 let is_throttled = format!("{} >= 0.{HEAVY_THROTTLING}", self.throttled_share(&interval));
                 self.limit_during("cpu", &is_throttled, &interval, &interval)
@@ -212,12 +228,14 @@ impl<'a> QueryWriter<'a> {
         STATE_FAMILIES.map(of_family).join(" or ")
     }
 
-    /// The busiest pod's value in each interval. `value` gets a function that writes a metric's peak in the interval.
+    /// The busiest pod's value in each interval, or each pod's. `value` gets a function that writes a metric's peak in
+    /// the interval.
     fn interval_peaks(&self, value: impl Fn(&dyn Fn(&str) -> String) -> String) -> String {
         let (interval, is_aligned) = (seconds(self.period.interval), self.batch.is_aligned());
         let offset = offset(if is_aligned { self.period.alignment().unsigned_abs() } else { Duration::ZERO });
+        let value = value(&|metric| format!("max_over_time({}[{interval}]{offset})", self.select(metric)));
         let peaks =
-            self.busiest_pod(&value(&|metric| format!("max_over_time({}[{interval}]{offset})", self.select(metric))));
+            if self.batch.query == UsageQuery::MemoryByPod { self.by_pod(&value) } else { self.busiest_pod(&value) };
         if is_aligned { format!("({peaks})[{}:{interval}]", self.span()) } else { peaks }
     }
 
@@ -228,6 +246,15 @@ impl<'a> QueryWriter<'a> {
             let (rss, by) = (format!("{} > 0", peak(RSS)), self.pod_labels());
             both(&rss, &format!("{} - {} and on ({by}) {rss}", peak(MEMORY), peak(CACHE)))
         })
+    }
+
+    /// The highest of the three bounds of the memory without cache, or the working set where a pod has no RSS.
+    fn memory_without_cache(&self, window: &str) -> String {
+        let [working_set, rss, cache, active] =
+            [MEMORY, RSS, CACHE, ACTIVE_FILE].map(|metric| self.merged(&self.over("max_over_time", metric, window)));
+        let others = self.merged(&both(&format!("{working_set} - {cache}"), &format!("{working_set} - {active}")));
+        let bounds = self.merged(&both(&rss, &others));
+        format!("({bounds} and ({rss} > 0)) or {working_set}")
     }
 
     fn raw_memory(&self, pod_name: &str, container_name: &str) -> String {
@@ -394,13 +421,22 @@ impl<'a> QueryWriter<'a> {
         format!("{operator} by ({}) ({})", self.workload_labels(), self.with_workload_label(expression))
     }
 
-    /// Counts each pod once, even if replicated servers or scrape jobs duplicate its series.
-    fn sum_over_pods(&self, expression: &str) -> String {
-        self.by_workload("sum", &format!("max by ({}) ({expression})", self.pod_labels()))
+    /// One series for each pod, although restarts, replicated servers and scrape jobs give it several.
+    fn merged(&self, expression: &str) -> String {
+        format!("max by ({}) ({expression})", self.pod_labels())
     }
 
-    /// The maximum across pods, with the name of the pod. The `cluster` label is kept to detect series from several
-    /// clusters.
+    fn sum_over_pods(&self, expression: &str) -> String {
+        self.by_workload("sum", &self.merged(expression))
+    }
+
+    /// Each pod with its workload. The `cluster` label is kept to detect series from several clusters.
+    fn by_pod(&self, expression: &str) -> String {
+        let (by, pod) = (self.workload_labels(), &self.label_names.pod);
+        format!("max by ({by},cluster,{pod}) ({})", self.with_workload_label(expression))
+    }
+
+    /// The maximum across pods, with the labels of `by_pod`.
     fn busiest_pod(&self, expression: &str) -> String {
         let (by, pod) = (self.workload_labels(), &self.label_names.pod);
         format!("max by ({by},cluster,{pod}) (topk by ({by},cluster) (1, {}))", self.with_workload_label(expression))

@@ -10,6 +10,12 @@ use super::Period;
 pub enum UsageQuery {
     /// The highest raw working set sample in each interval, with its pod.
     Memory,
+    /// Like `Memory`, for every pod.
+    MemoryByPod,
+    /// Each pod's percentile of its 5-minute peaks.
+    MemoryPercentile,
+    /// Like `MemoryPercentile`, without page cache, and only for the last week.
+    UncachedPercentile,
     /// Like `Memory`, without the page cache and shared memory, for the pods that have an RSS series.
     UncachedMemory,
     /// Like `Memory`, for the pods and times that `UncachedMemory` lacks.
@@ -21,7 +27,7 @@ pub enum UsageQuery {
         pod: Box<str>,
         container: String,
     },
-    /// The level that the busiest pod reached for a sixth of the recent hours.
+    /// The highest level that a pod reached for a sixth of the recent hours, now and a week ago.
     MemoryRecent,
     /// The highest sum over all pods.
     MemoryTotalPeak,
@@ -29,18 +35,21 @@ pub enum UsageQuery {
     PageCache,
     /// A series if the history has one of the oldest running pods.
     RunningPods,
-    /// A percentile of the busiest pod's usage.
+    /// Each pod's percentile of its 5-minute averages.
     CpuPercentile,
     /// Like `CpuPercentile`, without containers that have just started. Three times as expensive.
     CpuSteady,
-    /// Like `CpuPercentile`, for pods that may run for less than the rate window.
+    /// Like `CpuPercentile`, of the usage between two samples, for pods that may run for less than the rate window.
     CpuOfJobs,
     /// Like `MemoryRecent`, without containers that have just started.
     CpuRecent,
     /// Like `CpuRecent`, with them.
     CpuRecentWithStarts,
+    /// The highest usage between two samples.
     CpuPeak,
-    /// The highest sum over all pods.
+    /// The busiest pod's highest 5-minute average in each interval.
+    CpuIntervalPeaks,
+    /// The highest sum over all pods, between two samples.
     CpuTotalPeak,
     /// The lowest CPU counter at the end of each interval with data. It rises unless a container started.
     CpuCounter,
@@ -50,10 +59,12 @@ pub enum UsageQuery {
     CpuStartup,
     /// Every sample of the busiest pod, for charts and for comparison with any value.
     CpuSamples,
-    /// A percentile of the share of CFS periods in which the most throttled pod was throttled, by interval.
+    /// Each pod's percentile of the share of CFS periods in which it was throttled, by interval.
     Throttling,
     /// Like `Throttling`, by rate window, and without containers that have just started.
     SteadyThrottling,
+    /// The highest share of a pod in the last hour.
+    ThrottlingNow,
     /// The highest CPU limit at which a pod was heavily throttled.
     ThrottledLimit,
     Restarts,
@@ -85,30 +96,41 @@ pub(super) const LATENCY_OFFSET_SECONDS: u64 = 60;
 impl UsageQuery {
     /// Whether the result has the peak of each interval.
     pub(super) const fn has_interval_peaks(&self) -> bool {
-        matches!(self, Self::Memory | Self::UncachedMemory | Self::MemoryOfUnknownKind | Self::UnreclaimableMemory)
+        matches!(
+            self,
+            Self::Memory
+                | Self::MemoryByPod
+                | Self::UncachedMemory
+                | Self::MemoryOfUnknownKind
+                | Self::UnreclaimableMemory
+        )
     }
 
     /// The ranges of intervals to read, each with its own request.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most queries read the period at once")]
     pub(super) fn ranges(&self, period: &Period) -> Vec<Range<usize>> {
-        let (end, interval) = (period.intervals, period.interval.as_secs());
-        let mut ranges = Vec::new();
-        if self.has_interval_peaks() {
-            // A subquery is evaluated up to one interval later than its data, so the last intervals are read alone.
-            let is_close = period.alignment().unsigned_abs().as_secs() + LATENCY_OFFSET_SECONDS > interval;
-            let first_alone = end.saturating_sub(if is_close { 2 } else { 1 });
-            ranges.extend((first_alone..end).map(|index| index..index + 1));
-            ranges.push(0..first_alone);
-        } else if matches!(
-            self,
-            Self::MemoryRecent | Self::PageCache | Self::CpuRecent | Self::CpuRecentWithStarts | Self::CpuStartup
-        ) {
-            // These have their own window, which cannot be split.
-            ranges.push(end - 1..end);
-        } else {
-            ranges.push(0..end);
-        }
-        ranges.retain(|range| !range.is_empty());
-        ranges
+        let (end, last_week) = (period.intervals, period.last_week());
+        // For a query with its own window, which cannot be split.
+        let at = |end: usize| (end.saturating_sub(1), end);
+        let bounds = match self {
+            _ if self.has_interval_peaks() => {
+                // A subquery is evaluated up to one interval later than its data, so the last intervals are read alone.
+                let is_close =
+                    period.alignment().unsigned_abs().as_secs() + LATENCY_OFFSET_SECONDS > period.interval.as_secs();
+                let first_alone = end.saturating_sub(if is_close { 2 } else { 1 });
+                (first_alone + 1..=end).map(at).chain([(0, first_alone)]).collect()
+            }
+            Self::MemoryRecent | Self::CpuRecent | Self::CpuRecentWithStarts => vec![at(end), at(last_week)],
+            Self::PageCache | Self::CpuStartup | Self::ThrottlingNow => vec![at(end)],
+            Self::MemoryPercentile | Self::CpuPercentile | Self::CpuSteady | Self::CpuOfJobs => {
+                vec![(0, last_week), (last_week, end)]
+            }
+            // These have many steps, for which the server needs memory.
+            Self::CpuPeak | Self::CpuTotalPeak => vec![(0, end / 2), (end / 2, end)],
+            Self::UncachedPercentile => vec![(last_week, end)],
+            _ => vec![(0, end)],
+        };
+        bounds.into_iter().map(|(start, end)| start..end).filter(|range| !range.is_empty()).collect()
     }
 }
 

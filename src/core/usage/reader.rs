@@ -15,7 +15,7 @@ use crate::core::analysis::source::PrometheusSource;
 const MAX_PODS_PER_BATCH: usize = 200;
 
 /// Every workload counts as at least this many pods, which bounds the length of a query and of its result.
-const MIN_PODS_PER_WORKLOAD: usize = 8;
+const MIN_PODS_PER_WORKLOAD: usize = 5;
 
 /// The longest span for which `MAX_PODS_PER_BATCH` applies. Batches shrink in proportion for a longer one.
 const FULL_BATCH_SPAN: Duration = Duration::from_hours(14 * 24);

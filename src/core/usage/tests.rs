@@ -55,19 +55,19 @@ fn result(series: &[(&str, &str, &str)], points: &[(i64, f64)]) -> QueryResult {
 }
 
 #[rstest]
-#[case::small_workloads(500, 2, 14, 20)]
+#[case::small_workloads(500, 2, 14, 13)]
 #[case::large_workloads(10, 100, 14, 5)]
 #[case::larger_than_a_batch(2, 5000, 14, 2)]
-#[case::a_longer_span(24, 2, 28, 2)]
+#[case::a_longer_span(40, 2, 28, 2)]
 fn batches_are_bounded(#[case] count: usize, #[case] pods: usize, #[case] days: u64, #[case] batches: usize) {
-    let (targets, source) = (targets(count, pods, &UsageQuery::CpuPercentile), PrometheusSource::default());
+    let (targets, source) = (targets(count, pods, &UsageQuery::Throttling), PrometheusSource::default());
     assert_eq!(UsageReader::new(&targets, &source, period(days)).pending(), batches);
 }
 
 /// The simulated server accepts at most one workload and half of the period (168 intervals) per query.
 #[test]
 fn an_expensive_batch_is_split_by_workload_and_then_by_time() {
-    let (targets, source) = (targets(3, 2, &UsageQuery::CpuPercentile), PrometheusSource::default());
+    let (targets, source) = (targets(3, 2, &UsageQuery::Throttling), PrometheusSource::default());
     let mut reader = UsageReader::new(&targets, &source, period(14));
     let mut evaluation_times = Vec::new();
     while let Some(batch) = reader.next_batch() {
@@ -75,13 +75,13 @@ fn an_expensive_batch_is_split_by_workload_and_then_by_time() {
             reader.split(&batch, "too many samples");
             continue;
         }
-        let cores = if batch.intervals.start == 0 { 0.3 } else { 0.1 };
-        reader.record(&batch, &result(&[("shop", &format!("w{}", batch.targets[0]), "")], &[(NOW, cores)]));
+        let share = if batch.intervals.start == 0 { 0.3 } else { 0.1 };
+        reader.record(&batch, &result(&[("shop", &format!("w{}", batch.targets[0]), "")], &[(NOW, share)]));
         evaluation_times.push(reader.query(&batch).1.as_second());
     }
     assert_eq!(evaluation_times, [NOW, NOW - 168 * HOUR].repeat(3));
     for usage in reader.finish() {
-        assert_eq!((usage.summary("app").cpu_p95, usage.incomplete), (Some(300), None));
+        assert_eq!((usage.summary("app").throttled_percent, usage.incomplete), (Some(30), None));
     }
 }
 
@@ -102,7 +102,7 @@ fn only_repeated_failures_end_the_read(#[case] failing: &[usize], #[case] has_fa
 }
 
 #[test]
-fn memory_intervals_give_the_peak_the_steady_usage_and_the_coverage() {
+fn memory_intervals_give_the_peak_and_the_coverage() {
     let (targets, source) = (targets(2, 2, &UsageQuery::Memory), PrometheusSource::default());
     let mut reader = UsageReader::new(&targets, &source, period(14));
     let batch = reader.next_batch().unwrap();
@@ -120,7 +120,7 @@ fn memory_intervals_give_the_peak_the_steady_usage_and_the_coverage() {
     reader.record(&last_interval, &result(&[("shop", "w0", "")], &[(NOW, 100.0)]));
     let usage = reader.finish();
     let summary = usage[0].summary("app");
-    assert_eq!((summary.memory_peak, summary.memory_steady), (Some(900), Some(100)));
+    assert_eq!(summary.memory_peak, Some(900));
     assert_eq!(summary.covered, Duration::from_hours(47));
     let chart = usage[0].history("app", &parse_resources("limits.memory=1Gi")).memory_line.highest;
     assert_eq!(chart[23..], [None, Some(900), Some(100), Some(100), Some(100)]);
@@ -224,6 +224,21 @@ fn frequent_starts_of_long_lived_containers_are_left_out(
     assert_eq!(usage.cpu_covered("app"), Duration::from_hours(14 * 24));
 }
 
+/// A peak of a few hours is the percentile of a pod.
+#[test]
+fn a_rare_peak_in_a_young_pod_is_no_level() {
+    let queries = vec![UsageQuery::MemoryByPod, UsageQuery::MemoryPercentile];
+    let target = UsageTarget { queries, ..targets(1, 0, &UsageQuery::Memory).remove(0) };
+    let (_, usage) = follow_ups(target, |batch| {
+        if batch.is_aligned() {
+            [hourly(700..990, 100.0), hourly(990..993, 900.0)].concat()
+        } else {
+            vec![(NOW, 900.0)]
+        }
+    });
+    assert_eq!(usage.summary("app").memory_steady, Some(100));
+}
+
 #[rstest]
 #[case::could_raise_a_value(500, None, Some(120))]
 #[case::could_not(2000, None, None)]
@@ -235,14 +250,14 @@ fn page_cache_is_subtracted_where_it_matters(
     #[case] want: Option<u64>,
 ) {
     let mut target = targets(1, 0, &UsageQuery::Memory).remove(0);
-    target.cache_thresholds.insert("app".to_owned(), MemoryThreshold { steady: threshold, peak: u64::MAX });
+    target.cache_thresholds.insert("app".to_owned(), MemoryThreshold { steady: u64::MAX, peak: threshold });
     #[expect(clippy::wildcard_enum_match_arm, reason = "one answer for all other queries")]
     let (_, usage) = follow_ups(target, |batch| match &batch.query {
         UsageQuery::Memory => hourly(900..1000, 1000.0),
         UsageQuery::UncachedMemory => hourly(950..1000, 120.0),
         query => hourly(900..if Some(query) == also_answered.as_ref() { 950 } else { 900 }, 1000.0),
     });
-    assert_eq!(usage.summary("app").uncached_steady, want);
+    assert_eq!(usage.summary("app").uncached_peak, want);
 }
 
 #[rstest]

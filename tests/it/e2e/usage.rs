@@ -163,7 +163,7 @@ async fn usage_history_matches_the_known_week() {
         set::parse_all(&["app=requests.cpu=150m,limits.cpu=250m,limits.memory=128Mi".to_owned()]).unwrap()["app"];
     let mut targets = [UsageTarget::for_history(&workload)];
     targets[0].queries.extend([UsageQuery::CpuPercentile, UsageQuery::CpuPeak, UsageQuery::Throttling]);
-    targets[0].queries.push(UsageQuery::CpuCounter);
+    targets[0].queries.extend([UsageQuery::CpuCounter, UsageQuery::MemoryByPod, UsageQuery::MemoryPercentile]);
     // The extra 30 s test a period whose end is not a multiple of the query interval.
     let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
     let reader = UsageReader::new(&targets, &source, period);
