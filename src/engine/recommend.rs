@@ -15,7 +15,9 @@ use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::resources::Amounts;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::runtime::{Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes};
-use crate::core::recommend::{Candidate, Constraints, Options, SkipReason, WorkloadRecommendation, requests_of};
+use crate::core::recommend::{
+    Candidate, Constraints, Options, SkipReason, WorkloadRecommendation, is_short_lived, requests_of,
+};
 use crate::core::usage::WorkloadUsage;
 use crate::store::StoreError;
 
@@ -25,6 +27,17 @@ const MAX_TEMPLATES: usize = 4;
 /// The limit on concurrent reads of pods.
 const CONCURRENCY: usize = 16;
 
+/// The running pods that belong to no workload.
+#[derive(Default)]
+pub(crate) struct OtherPods {
+    /// Those that an operator owns directly.
+    pub candidates: Vec<Candidate>,
+    /// The total requests of the rest.
+    pub requests: Amounts,
+    /// How many of the rest have an owner of their own.
+    pub short_lived: usize,
+}
+
 impl PreflightRunner<'_> {
     /// The workload with its pods and HPAs, and a note if the HPAs cannot be read.
     pub async fn candidate(&self, reference: &WorkloadRef) -> Result<(Candidate, Option<String>), PreflightFailure> {
@@ -32,6 +45,11 @@ impl PreflightRunner<'_> {
         let (pods, hpas) =
             tokio::join!(self.cluster.cached_pods(&workload), list_hpas(&self.connection.read, reference));
         let mut candidate = Candidate::new(workload, pods?);
+        if candidate.is_scaled_to_zero() {
+            let manifest =
+                self.cluster.manifest(reference).await?.and_then(|text| serde_json::from_str::<Value>(&text).ok());
+            candidate.pod_template = manifest.map(|mut manifest| manifest["spec"]["template"].take());
+        }
         let note = hpas.map(|hpas| candidate.add_hpas(hpas)).err().map(|error| format!("not checked: {error}"));
         Ok((candidate, note))
     }
@@ -45,14 +63,13 @@ impl PreflightRunner<'_> {
         Ok(cron_jobs.map(|job| Candidate::cron_job(job.namespace, job.name, job.resources, job.template)).collect())
     }
 
-    /// Sorts the running pods that belong to none of `known`: a candidate for those that an operator owns directly, and
-    /// the total requests of the rest.
+    /// Sorts the running pods that belong to none of `known`. An owner that ends with its one pod is no place to set values.
     pub(crate) async fn other_pods(
         &self,
         namespace: Option<&str>,
         selector: &str,
         known: &[Candidate],
-    ) -> Result<(Vec<Candidate>, Amounts), ClusterError> {
+    ) -> Result<OtherPods, ClusterError> {
         let known = known.iter().flat_map(Candidate::pods).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
         let mut by_owner = BTreeMap::<_, Vec<PodView>>::new();
         for (namespace, pod) in self.cluster.all_pods(namespace, selector).await? {
@@ -60,19 +77,29 @@ impl PreflightRunner<'_> {
                 by_owner.entry((namespace, pod.owner_uid.clone())).or_default().push(pod);
             }
         }
-        let (mut candidates, mut rest) = (Vec::new(), Vec::new());
+        let (mut candidates, mut rest, mut short_lived) = (Vec::new(), Vec::new(), Vec::new());
         for chunk in by_owner.iter().collect::<Vec<_>>().chunks(CONCURRENCY) {
             let reads = chunk
                 .iter()
                 .map(|((namespace, _), pods)| pod_config::pod(&self.connection.read, namespace, &pods[0].name));
             for (((namespace, owner_uid), pods), manifest) in chunk.iter().zip(try_join_all(reads).await?) {
-                match manifest.filter(|_| owner_uid.is_some()).and_then(|pod| OperatorOwner::of(&pod["metadata"])) {
+                let manifest = manifest.filter(|_| owner_uid.is_some()).unwrap_or_default();
+                match OperatorOwner::of(&manifest["metadata"]) {
+                    Some(owner) if pods.len() == 1 && is_short_lived(&owner, &manifest) => short_lived.extend(*pods),
                     Some(owner) => candidates.extend(Candidate::of_operator(namespace, &owner, pods)),
                     None => rest.extend(*pods),
                 }
             }
         }
-        Ok((candidates, requests_of(rest)))
+        // Nor is one of several owners whose pods share their history.
+        let is_shared = |one: &&Candidate| candidates.iter().filter(|other| one.shares_history_with(other)).count() > 1;
+        let (shared, own): (Vec<_>, Vec<_>) = candidates.iter().partition(is_shared);
+        short_lived.extend(shared.into_iter().flat_map(Candidate::pods));
+        Ok(OtherPods {
+            candidates: own.into_iter().cloned().collect(),
+            short_lived: short_lived.len(),
+            requests: requests_of(rest.into_iter().chain(short_lived)),
+        })
     }
 
     pub async fn recommend(
@@ -117,14 +144,14 @@ impl PreflightRunner<'_> {
         Ok(draft)
     }
 
-    /// One pod of each template, or the template of a `CronJob`.
+    /// One pod of each template, or the template that stands in for the pods.
     async fn manifests(&self, candidate: &Candidate) -> Result<Vec<Value>, ClusterError> {
         let namespace = &candidate.subject.namespace;
         let pods = candidate.pods().iter().map(|pod| (&pod.template_hash, &*pod.name)).collect::<BTreeMap<_, _>>();
         let reads =
             pods.values().take(MAX_TEMPLATES).map(|name| pod_config::pod(&self.connection.read, namespace, name));
         let pods = join_all(reads).await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok(pods.into_iter().flatten().chain(candidate.job_template().cloned()).collect())
+        Ok(pods.into_iter().flatten().chain(candidate.pod_template.clone()).collect())
     }
 
     /// The heap settings by container.

@@ -35,6 +35,8 @@ mod probe;
 #[cfg(test)]
 mod process;
 #[cfg(test)]
+mod recommend;
+#[cfg(test)]
 mod record;
 #[cfg(test)]
 mod scenario;

@@ -26,9 +26,9 @@ use crate::render::recommend::{self, RecommendView};
 
 /// Recommend requests and limits from usage history
 ///
-/// Reads CPU and memory usage from Prometheus. Requests follow the 95th percentile of the busiest pod. Limits are raised
-/// where needed, and lowered only with an equal request or --lower-limits. The values keep the quality of service class and pass the preflight of `rollout`. Changes nothing. -o yaml
-/// prints a file for `rollout -f`.
+/// Reads CPU and memory usage from Prometheus. Requests follow each pod's 95th percentile. Limits are raised where needed,
+/// and lowered only with --lower-limits, except a memory limit that equals its request. The values keep the quality of
+/// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::RECOMMEND)]
 pub struct RecommendArgs {
@@ -50,7 +50,7 @@ pub struct RecommendArgs {
     /// Headroom above peak usage
     #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().limit, value_parser = parse_percent)]
     pub limit_margin: u32,
-    /// Also lower limits to peak usage, which frees no capacity and risks OOM kills and throttling
+    /// Also lower limits to peak usage, which risks OOM kills and throttling, and frees capacity only in Guaranteed pods
     #[arg(long)]
     pub lower_limits: bool,
     #[command(flatten)]

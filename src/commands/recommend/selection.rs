@@ -11,6 +11,7 @@ use crate::core::recommend::Candidate;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::text::plural;
 
 #[derive(Default)]
 pub(super) struct Selection {
@@ -19,6 +20,8 @@ pub(super) struct Selection {
     pub workload_notes: Vec<Option<String>>,
     /// The requests of the running pods in scope that belong to no candidate.
     pub other_pods: Amounts,
+    /// How many of those pods have an owner of their own.
+    short_lived_pods: usize,
     /// What could not be listed.
     pub notes: Vec<String>,
 }
@@ -79,7 +82,9 @@ impl Selection {
         let mut selection = Self::default();
         match Arguments::parse(&args.workloads) {
             Arguments::Names { workloads, cron_jobs } => {
-                selection.add_workloads(&parse_all(&workloads, &session.connection.namespace)?, true, session).await?;
+                if let Err(error) = selection.add_named(&workloads, session).await {
+                    selection.add_named_rows(&workloads, session).await?.ok_or(error)?;
+                }
                 selection.add_named_cron_jobs(&cron_jobs, session).await?;
             }
             Arguments::Types { kinds, has_cron_jobs } => {
@@ -96,10 +101,32 @@ impl Selection {
                 selection.add_other_controllers(namespace, selector, session).await;
             }
         }
-        if selection.candidates.is_empty() {
+        if selection.candidates.is_empty() && selection.short_lived_pods == 0 {
             return Err(none_found(args, namespace));
         }
         Ok(selection)
+    }
+
+    async fn add_named(&mut self, words: &[String], session: &Session) -> CommandResult<()> {
+        self.add_workloads(&parse_all(words, &session.connection.namespace)?, true, session).await
+    }
+
+    /// Like `add_named`, where some words name the pods of an operator, as their row does. `None` if none does.
+    async fn add_named_rows(&mut self, words: &[String], session: &Session) -> CommandResult<Option<()>> {
+        let words = match words {
+            [kind, names @ ..] if !kind.contains('/') => names.iter().map(|name| format!("{kind}/{name}")).collect(),
+            _ => words.to_vec(),
+        };
+        let listed = session.preflight().other_pods(Some(&session.connection.namespace), "", &[]).await;
+        let mut rows = listed.unwrap_or_default().candidates;
+        rows.retain(|row| words.iter().any(|word| row.subject.is_named_by(word)));
+        if rows.is_empty() {
+            return Ok(None);
+        }
+        let others = words.into_iter().filter(|word| !rows.iter().any(|row| row.subject.is_named_by(word)));
+        self.add_named(&others.collect::<Vec<_>>(), session).await?;
+        self.candidates.extend(rows);
+        Ok(Some(()))
     }
 
     async fn add_workloads(
@@ -119,6 +146,7 @@ impl Selection {
         });
         let candidates = candidates.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?;
         (self.candidates, self.workload_notes) = candidates.into_iter().flatten().unzip();
+        self.candidates.iter_mut().for_each(|candidate| candidate.is_named = is_named);
         Ok(())
     }
 
@@ -146,9 +174,12 @@ impl Selection {
         );
         let errors = [cron_jobs.as_ref().err(), others.as_ref().err()].into_iter().flatten();
         self.notes.extend(errors.map(|error| format!("not examined: {error}")));
-        let (of_operators, other_pods) = others.unwrap_or_default();
-        self.candidates.extend(cron_jobs.unwrap_or_default().into_iter().chain(of_operators));
-        self.other_pods = other_pods;
+        let others = others.unwrap_or_default();
+        self.candidates.extend(cron_jobs.unwrap_or_default().into_iter().chain(others.candidates));
+        (self.other_pods, self.short_lived_pods) = (others.requests, others.short_lived);
+        if others.short_lived > 0 {
+            self.notes.push(format!("not examined: {} with a short-lived owner", plural(others.short_lived, "pod")));
+        }
     }
 }
 

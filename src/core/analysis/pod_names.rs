@@ -50,12 +50,17 @@ impl PodNames {
         let (stem, last) = pod.split_at(pod.rfind('-').map_or(0, |dash| dash + 1));
         let suffix = if last.bytes().all(|byte| byte.is_ascii_digit()) {
             "[0-9]+".to_owned()
-        } else if last.len() == 5 && last.chars().all(|c| RANDOM_CHAR.contains(c)) {
+        } else if Self::is_generated(pod) {
             format!("{RANDOM_CHAR}{{5}}")
         } else {
             return Self { stem: pod.to_owned(), suffix: String::new() };
         };
         Self { stem: stem.to_owned(), suffix }
+    }
+
+    /// Whether the name ends in a random suffix.
+    pub(crate) fn is_generated(name: &str) -> bool {
+        name.rsplit('-').next().is_some_and(|last| last.len() == 5 && last.chars().all(|c| RANDOM_CHAR.contains(c)))
     }
 
     pub(crate) fn regex(&self) -> String {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::proposal::{Proposal, round_up};
+use super::proposal::Proposal;
 use crate::core::model::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::usage::UsageSummary;
@@ -38,11 +38,11 @@ pub(super) fn floors(
             };
             let reason =
                 format!("keeps the peak below the {}% target of {hpa} at minReplicas {replicas}", target.percent);
-            let value = round_up(key, needed.saturating_add(shortfall).max(1));
-            if requests[name].get(key).is_some_and(|request| value > request) {
-                return Proposal::new(value, format!("not lowered: {hpa} would add pods sooner"));
+            let floor = Proposal::rounded(key, needed.saturating_add(shortfall).max(1), reason);
+            if requests[name].get(key).is_some_and(|request| floor.value > request) {
+                return Proposal { reason: format!("not lowered: {hpa} would add pods sooner"), ..floor };
             }
-            Proposal::new(value, reason)
+            floor
         };
         measured().map(|(name, _)| (name.clone(), key, floor(name))).collect::<Vec<_>>()
     };

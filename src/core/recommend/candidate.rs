@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{Margins, Options, SkipReason};
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::hpa::Hpa;
-use crate::core::model::operator_owner::{OperatorOwner, operator_owner};
+use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
 use crate::core::model::qos::qos_class;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -34,6 +34,15 @@ impl From<&WorkloadRef> for Subject {
     }
 }
 
+impl Subject {
+    /// Whether `word` is its `TYPE/NAME`. The type may be plural, and may have a group.
+    pub(crate) fn is_named_by(&self, word: &str) -> bool {
+        let Some((kind, name)) = word.split_once('/') else { return false };
+        let kind = kind.split('.').next().unwrap_or_default().to_ascii_lowercase();
+        name == self.name && matches!(kind.strip_prefix(&self.kind.to_ascii_lowercase()), Some("" | "s" | "es"))
+    }
+}
+
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.kind.to_ascii_lowercase(), self.name)
@@ -44,8 +53,7 @@ impl fmt::Display for Subject {
 #[derive(Clone, Debug)]
 pub(super) enum Controller {
     Workload(Box<WorkloadView>),
-    /// With its pod template.
-    CronJob(Value),
+    CronJob,
     /// It owns the pods directly.
     Operator(OperatorOwner),
 }
@@ -59,6 +67,10 @@ pub struct Candidate {
     names: PodNames,
     /// The running pods. A `CronJob` has none, because they do not last.
     pub(super) pods: Vec<PodView>,
+    /// The pod template, if it stands in for the pods: of a `CronJob`, or of a workload that is scaled to zero.
+    pub(crate) pod_template: Option<Value>,
+    /// It was named on the command line.
+    pub(crate) is_named: bool,
 }
 
 impl Candidate {
@@ -66,15 +78,14 @@ impl Candidate {
         pods.retain(|pod| workload.owns(pod) && is_running(pod));
         let (reference, template) = (&workload.reference, workload.template.clone());
         let (subject, names) = (reference.into(), PodNames::of(reference));
-        Self { subject, names, template, pods, controller: Controller::Workload(Box::new(workload)) }
+        let controller = Controller::Workload(Box::new(workload));
+        Self { subject, controller, template, names, pods, pod_template: None, is_named: false }
     }
 
-    pub(crate) fn cron_job(namespace: String, name: String, mut template: ContainerResources, manifest: Value) -> Self {
-        for values in template.values_mut() {
-            *values = values.with_implied_requests();
-        }
+    pub(crate) fn cron_job(namespace: String, name: String, template: ContainerResources, manifest: Value) -> Self {
         let (names, subject) = (PodNames::of_cron_job(&name), Subject { kind: "CronJob".to_owned(), namespace, name });
-        Self { subject, controller: Controller::CronJob(manifest), template, names, pods: Vec::new() }
+        let (controller, pod_template) = (Controller::CronJob, Some(manifest));
+        Self { subject, controller, template, names, pods: Vec::new(), pod_template, is_named: false }
     }
 
     /// The pods that `owner` controls directly, as one candidate for each pattern of names.
@@ -93,6 +104,8 @@ impl Candidate {
                 template: highest_values(&pods),
                 names,
                 pods,
+                pod_template: None,
+                is_named: false,
             }
         });
         candidates.collect()
@@ -101,7 +114,7 @@ impl Candidate {
     pub(crate) fn workload(&self) -> Option<&WorkloadView> {
         match &self.controller {
             Controller::Workload(workload) => Some(workload),
-            Controller::CronJob(_) | Controller::Operator(_) => None,
+            Controller::CronJob | Controller::Operator(_) => None,
         }
     }
 
@@ -109,26 +122,29 @@ impl Candidate {
         &self.pods
     }
 
-    /// The pod template of a `CronJob`.
-    pub(crate) const fn job_template(&self) -> Option<&Value> {
-        match &self.controller {
-            Controller::CronJob(manifest) => Some(manifest),
-            Controller::Workload(_) | Controller::Operator(_) => None,
-        }
+    pub(crate) fn is_scaled_to_zero(&self) -> bool {
+        self.pods.is_empty() && self.workload().is_some_and(|workload| workload.replicas == 0)
+    }
+
+    /// Whether the pods of the two cannot be told apart by their names.
+    pub(crate) fn shares_history_with(&self, other: &Self) -> bool {
+        (&self.subject.namespace, &self.names) == (&other.subject.namespace, &other.names)
     }
 
     /// The operator that sets the resources of the pods.
     pub(super) fn operator(&self) -> Option<&OperatorOwner> {
         match &self.controller {
-            Controller::Workload(workload) => operator_owner(workload).filter(|owner| owner.resource_source.is_some()),
+            Controller::Workload(workload) => controlling_operator(workload),
             Controller::Operator(owner) => Some(owner),
-            Controller::CronJob(_) => None,
+            Controller::CronJob => None,
         }
     }
 
-    /// The workload, if a rollout can resize its pods.
+    /// The workload, if its values are for a rollout. Those of an operator's workload are only if it was named, and if
+    /// `rollout` accepts it.
     pub(super) fn resizable(&self) -> Option<&WorkloadView> {
-        self.workload().filter(|_| self.operator().is_none())
+        let accepts = |owner: &OperatorOwner| self.is_named && owner.resource_source.is_none();
+        self.workload().filter(|_| self.pod_template.is_none() && self.operator().is_none_or(accepts))
     }
 
     pub(crate) fn add_hpas(&mut self, hpas: Vec<Hpa>) {
@@ -147,9 +163,10 @@ impl Candidate {
 
     /// The queries that the sizing rules need. `has_charts` adds those for the usage charts.
     pub(crate) fn usage_target(&self, options: Options, has_charts: bool) -> UsageTarget {
-        let (current, is_job) = (self.current(), self.job_template().is_some());
+        let (current, is_job) = (self.current(), matches!(self.controller, Controller::CronJob));
         let is_set = |key| current.values().any(|resources| resources.get(key).is_some());
         let is_autoscaled = |key| self.hpas().flat_map(|hpa| &hpa.targets).any(|target| target.key == key);
+        // For a Guaranteed pod, the output says what the flag would free.
         let may_lower_cpu_limit = self.is_guaranteed() || (options.lower_limits && is_set(ResourceKey::LimitsCpu));
         let queries = [
             (UsageQuery::MemoryByPod, true),
@@ -165,7 +182,8 @@ impl Candidate {
             (UsageQuery::OomReason, true),
             (UsageQuery::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
             (UsageQuery::Throttling, is_set(ResourceKey::LimitsCpu)),
-            // A 5-minute average says too little about a short Job to lower its limit.
+            (UsageQuery::ThrottlingNow, may_lower_cpu_limit && !is_job),
+            // The few samples of a short Job say too little to lower its limit.
             (UsageQuery::CpuPeak, may_lower_cpu_limit && !is_job),
             (UsageQuery::CpuSamples, has_charts),
         ];
@@ -195,7 +213,7 @@ impl Candidate {
             self.template.keys().map(|name| pod.containers.get(name).map(pairs)).collect::<Vec<_>>()
         };
         match &self.pods[..] {
-            [] => self.job_template().is_none().then_some(SkipReason::NoRunningPods),
+            [] => self.pod_template.is_none().then_some(SkipReason::NoRunningPods),
             [first, others @ ..] => {
                 let differs = |pod: &PodView| pod.qos != first.qos || shape(pod) != shape(first);
                 (self.resizable().is_some() && others.iter().any(differs)).then_some(SkipReason::PodsDiffer)
@@ -204,7 +222,7 @@ impl Candidate {
     }
 
     pub(super) fn is_guaranteed(&self) -> bool {
-        self.pods.first().map_or_else(|| qos_class(self.template.values()), |pod| pod.qos) == QosClass::Guaranteed
+        self.pods.first().map_or_else(|| qos_class(self.current().values()), |pod| pod.qos) == QosClass::Guaranteed
     }
 
     /// The container `name` in each pod that has it.
@@ -212,19 +230,26 @@ impl Candidate {
         self.pods.iter().filter_map(move |pod| Some((pod, pod.containers.get(name)?)))
     }
 
-    /// The values of the pods' containers and sidecars, or those of a `CronJob`'s template.
+    /// The values of the pods' containers and sidecars, or those of the template that stands in for them.
     pub(super) fn current(&self) -> ContainerResources {
-        if self.job_template().is_none() {
+        if self.pod_template.is_none() {
             return highest_values(&self.pods);
         }
         let mut current = self.template.clone();
         for values in current.values_mut() {
+            *values = values.with_implied_requests();
             for key in ResourceKey::ALL {
                 values.set(key, values.get(key).filter(|value| *value > 0));
             }
         }
         current
     }
+}
+
+/// Whether the owner exists only for this pod, as a CI runner's does: the pod ends, or the owner has a generated name.
+pub(crate) fn is_short_lived(owner: &OperatorOwner, pod: &Value) -> bool {
+    let restarts = pod["spec"]["restartPolicy"].as_str().is_none_or(|policy| policy == "Always");
+    owner.resource_source.is_none() && (!restarts || PodNames::is_generated(&owner.name))
 }
 
 pub(super) fn is_running(pod: &PodView) -> bool {

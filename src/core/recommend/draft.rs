@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::demand::with_memory_volumes;
+use super::findings::pattern_notes;
 use super::proposal::Proposal;
 use super::sizing::Sizing;
 use super::{
-    Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, SkipReason, WorkloadRecommendation, autoscaler,
+    Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, Options, SkipReason, WorkloadRecommendation,
+    autoscaler,
 };
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::pod::{ContainerRole, ContainerView};
@@ -28,6 +30,14 @@ impl Candidate {
         let summaries = self.current().into_keys().map(|name| (self.summary(&name, own), name));
         let summaries = summaries.map(|(summary, name)| (name, summary)).collect();
         let mut draft = self.recommend_from(&summaries, usage.period.span, constraints);
+        for container in draft.containers.iter().filter(|_| draft.skipped.is_none()) {
+            draft.notes.extend(pattern_notes(container, own.patterns(&container.name)));
+        }
+        if self.pod_template.is_none() && !constraints.options.lower_limits && draft.skipped.is_none() {
+            let options = Options { lower_limits: true, ..constraints.options };
+            let lowered = self.recommend_from(&summaries, usage.period.span, &Constraints { options, ..*constraints });
+            draft.lower_limits_delta = self.further_delta(&draft.containers, &lowered.containers);
+        }
         draft.notes.extend(usage.warning.clone().filter(|_| draft.skipped.is_none()));
         if let Some(reason) = &usage.incomplete {
             draft.skip(SkipReason::IncompleteHistory(reason.clone()));
@@ -38,7 +48,7 @@ impl Candidate {
     /// Drops CPU figures that rest on too little data, and adds the OOM kills that pod status shows.
     pub(super) fn summary(&self, name: &str, usage: &WorkloadUsage) -> UsageSummary {
         let (mut summary, mut kills) = (usage.summary(name), 0);
-        if self.job_template().is_some() {
+        if self.pod_template.is_some() {
             summary.covered = summary.covered.max(usage.extent(name));
         } else if usage.cpu_covered(name) < MIN_HISTORY {
             (summary.cpu_p95, summary.cpu_peak) = (None, None);
@@ -99,7 +109,7 @@ impl Candidate {
         } else if let Some(key) = self.limit_range_violation(&draft.target(), &constraints.limit_ranges) {
             draft.skip(SkipReason::LimitRange(key));
         }
-        if self.is_ahead_of_template() && constraints.record.active().is_none() {
+        if self.is_ahead_of_template() && constraints.record.active().is_none() && self.operator().is_none() {
             draft.notes.push("the pods have values that the template lacks: see `commit` and `adopt`".to_owned());
         }
         draft
@@ -120,7 +130,8 @@ impl Candidate {
             usage: assumed,
             options: constraints.options,
             is_guaranteed: self.is_guaranteed(),
-            is_job: self.job_template().is_some(),
+            is_intermittent: self.pod_template.is_some(),
+            has_operator: self.operator().is_some(),
             limit_range: constraints.limit_ranges.container,
             heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),
             autoscaled: Vec::new(),
@@ -158,7 +169,8 @@ impl Candidate {
     fn recommend_container(&self, name: &str, sizing: &Sizing<'_>, notes: &mut Vec<String>) -> ContainerRecommendation {
         let (mut in_place, mut others, mut reasons) = (Resources::default(), Resources::default(), BTreeMap::new());
         let Sizing { current, usage, .. } = *sizing;
-        for (key, Proposal { value, reason }) in sizing.proposals() {
+        let mut unrounded = Resources::default();
+        for (key, Proposal { value, unrounded: exact, reason }) in sizing.proposals() {
             let is_set = current.get(key).is_some();
             if !is_set && self.pods.iter().any(|pod| pod.pod_level.get(key).is_some()) {
                 notes.push(format!("{key} of container {name} is not set: it shares the pod-level request"));
@@ -167,6 +179,7 @@ impl Candidate {
             // A request that is added cannot be removed in place, not even by a rollback.
             let values = if is_set && self.resizable().is_some() { &mut in_place } else { &mut others };
             values.set(key, Some(value));
+            unrounded.set(key, Some(exact));
             reasons.insert(key, reason);
         }
         notes.extend(sizing.notes(name, &in_place.overlaid(&others)));
@@ -178,6 +191,7 @@ impl Candidate {
             current,
             recommended: changes.fold(Resources::default(), |merged, changes| merged.overlaid(&changes)),
             not_resizable: (!others.is_empty()).then(|| self.not_resizable(name, others)),
+            unrounded,
             reasons,
             risks: sizing.risks(),
         }
@@ -252,6 +266,19 @@ impl Candidate {
             }
         }
         total
+    }
+
+    /// How much the requests of all pods differ with the `other` recommendation.
+    fn further_delta(
+        &self,
+        containers: &[ContainerRecommendation],
+        other: &[ContainerRecommendation],
+    ) -> RequestsDelta {
+        containers.iter().zip(other).fold(RequestsDelta::default(), |total, (one, other)| {
+            let request = |of: &ContainerRecommendation, key| of.after().get(key).unwrap_or(0).cast_signed();
+            let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| request(other, key) - request(one, key));
+            self.instances(&one.name).fold(total, |total, _| total.plus(RequestsDelta { millicores, bytes }))
+        })
     }
 
     /// Whether a pod was resized to values that new pods do not get.

@@ -1,9 +1,11 @@
 //! What the user should know about a container besides its values: risks, and notes on what a value leaves out.
 
+use super::ContainerRecommendation;
 use super::demand::{Demand, Starvation};
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::usage::{Growth, HotPod, Patterns, short_duration};
 
 /// A memory peak at or above this percentage of the limit is a risk.
 const NEAR_LIMIT_PERCENT: u64 = 90;
@@ -16,6 +18,43 @@ const MIN_NOTED_CACHE: u64 = 128 * MIB;
 
 fn mebibytes(bytes: u64) -> String {
     ResourceKey::RequestsMemory.display(bytes.next_multiple_of(MIB))
+}
+
+/// Smaller differences in usage are not worth a note.
+const fn min_noted_difference(key: ResourceKey) -> u64 {
+    if key.is_cpu() { 20 } else { 32 * MIB }
+}
+
+/// Notes on the `patterns` of a container's CPU and memory usage.
+pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patterns; 2]) -> Vec<String> {
+    let (name, mut notes) = (&container.name, Vec::new());
+    for (key, Patterns { recurring_peak, growth, hot_pod }) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
+        let show = |value: u64| if key.is_cpu() { key.display(value) } else { mebibytes(value) };
+        let differs = |high: u64, low: u64| high.saturating_sub(low) >= min_noted_difference(key);
+        let resource = if key.is_cpu() { "CPU" } else { "memory" };
+        if let Some((peak, request)) = recurring_peak.zip(container.changes().get(key))
+            && peak > request.saturating_mul(2)
+            && differs(peak, request)
+        {
+            let (peak, risk) = (show(peak), if key.is_cpu() { "slowed down" } else { "evicted" });
+            notes.push(format!(
+                "container {name} has a recurring {resource} peak of {peak}, over twice the new request: on a full node it may be {risk}"
+            ));
+        }
+        if let Some(Growth { from, to, within }) = growth.filter(|growth| differs(growth.to, growth.from)) {
+            let (from, to, within) = (show(from), show(to), short_duration(within));
+            notes.push(format!(
+                "the {resource} usage of container {name} grows steadily, from {from} to {to} in {within}: the values do not cover further growth"
+            ));
+        }
+        if let Some(HotPod { name: pod, usage, typical }) = hot_pod.filter(|hot| differs(hot.usage, hot.typical)) {
+            let (usage, typical) = (show(usage), show(typical));
+            notes.push(format!(
+                "pod {pod} decides {key} of container {name} for all pods: it uses {usage}, and the typical pod {typical}"
+            ));
+        }
+    }
+    notes
 }
 
 impl Sizing<'_> {

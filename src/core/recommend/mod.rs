@@ -15,7 +15,7 @@ mod sizing;
 mod skip;
 mod totals;
 
-pub(crate) use self::candidate::{Candidate, Subject};
+pub(crate) use self::candidate::{Candidate, Subject, is_short_lived};
 pub(crate) use self::result::{ContainerRecommendation, WorkloadRecommendation};
 pub(crate) use self::sizing::Margins;
 pub(crate) use self::skip::SkipReason;

@@ -155,7 +155,7 @@ proptest! {
         for ContainerRecommendation { current, recommended, .. } in fixture.draft().containers {
             for (request, limit) in ResourceKey::PAIRS {
                 let is_lowered = recommended.get(limit).is_some_and(|value| Some(value) < current.get(limit));
-                prop_assert!(!is_lowered || recommended.get(request) == recommended.get(limit), "{recommended}");
+                prop_assert!(!is_lowered || (!limit.is_cpu() && recommended.get(request) == recommended.get(limit)), "{recommended}");
             }
         }
     }

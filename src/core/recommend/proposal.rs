@@ -7,12 +7,18 @@ pub(super) const MIB: u64 = 1 << 20;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Proposal {
     pub value: u64,
+    /// The value before rounding and the minimum change.
+    pub unrounded: u64,
     pub reason: String,
 }
 
 impl Proposal {
     pub(super) fn new(value: u64, reason: impl Into<String>) -> Self {
-        Self { value, reason: reason.into() }
+        Self { value, unrounded: value, reason: reason.into() }
+    }
+
+    pub(super) fn rounded(key: ResourceKey, unrounded: u64, reason: impl Into<String>) -> Self {
+        Self { value: round_up(key, unrounded), ..Self::new(unrounded, reason) }
     }
 
     /// `base` plus `margin` percent, rounded up, with a reason such as `peak usage 100Mi + 25%`.
@@ -20,15 +26,22 @@ impl Proposal {
         let value = base.saturating_add(base.saturating_mul(margin.into()).div_ceil(100).max(1));
         // Show memory in whole Mi, because a measured value is rarely a whole number of any unit.
         let shown = if key.is_cpu() { base } else { base.div_ceil(MIB).saturating_mul(MIB) };
-        Self::new(round_up(key, value), format!("{label} {} + {margin}%", key.display(shown)))
+        Self::rounded(key, value, format!("{label} {} + {margin}%", key.display(shown)))
     }
 
     pub(super) fn at_least(self, bound: impl Into<Option<Self>>) -> Self {
-        bound.into().filter(|bound| bound.value > self.value).unwrap_or(self)
+        let Some(bound) = bound.into() else { return self };
+        Self { unrounded: self.unrounded.max(bound.unrounded), ..if bound.value > self.value { bound } else { self } }
     }
 
     pub(super) fn at_most(self, bound: impl Into<Option<Self>>) -> Self {
-        bound.into().filter(|bound| bound.value < self.value).unwrap_or(self)
+        let Some(bound) = bound.into() else { return self };
+        Self { unrounded: self.unrounded.min(bound.unrounded), ..if bound.value < self.value { bound } else { self } }
+    }
+
+    /// Like [`Self::at_most`], but it keeps its reason.
+    pub(super) fn capped(self, max: u64) -> Self {
+        Self { value: self.value.min(max), unrounded: self.unrounded.min(max), ..self }
     }
 
     /// For a bound above `current`, whose reason would otherwise suggest an increase.
@@ -38,7 +51,7 @@ impl Proposal {
 
     /// Like [`Self::at_least`], for a bound that only stops a decrease of `current` and never causes an increase.
     pub(super) fn not_lowered_below(self, bound: impl Into<Option<Self>>, current: u64) -> Self {
-        self.at_least(bound.into().map(|bound| Self { value: bound.value.min(current), ..bound }))
+        self.at_least(bound.into().map(|bound| bound.capped(current)))
     }
 }
 

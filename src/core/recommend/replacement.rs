@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::candidate::{Candidate, Controller};
+use super::candidate::Candidate;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::ContainerRole;
 use crate::core::model::resources::Resources;
@@ -23,8 +23,9 @@ impl Candidate {
             Some(OperatorOwner { resource_source: Some(source), .. }) => {
                 format!("{} sets its resources", source.operator)
             }
-            Some(owner) => format!("{} {} creates its pods", owner.kind, owner.name),
-            None if self.job_template().is_some() => "each Job starts new pods".to_owned(),
+            Some(owner) => format!("{owner} controls its pods"),
+            None if self.is_scaled_to_zero() => "it is scaled to zero".to_owned(),
+            None if self.pod_template.is_some() => "each Job starts new pods".to_owned(),
             None => "adding a request replaces the pods".to_owned(),
         };
         NotResizable { values, reason, set_with: self.set_with(container, &values) }
@@ -35,21 +36,15 @@ impl Candidate {
         if let Some(owner) = self.operator() {
             return self.operator_field(owner, container);
         }
-        let (path, is_sidecar, has_command) = match &self.controller {
-            Controller::CronJob(manifest) => {
-                let mut sidecars = manifest["spec"]["initContainers"].as_array().into_iter().flatten();
-                ("spec.jobTemplate.spec.template", sidecars.any(|sidecar| sidecar["name"] == container), true)
-            }
-            Controller::Workload(_) | Controller::Operator(_) => {
-                let is_sidecar = self.instances(container).any(|(_, view)| view.role == ContainerRole::Sidecar);
-                // A GitOps tool would revert the command.
-                let has_command = self.workload().is_some_and(|workload| {
-                    let kind = workload.reference.kind;
-                    kind.is_built_in() && !kind.has_immutable_template() && workload.managed_by.is_none()
-                });
-                ("spec.template", is_sidecar, has_command)
-            }
-        };
+        let mut sidecars =
+            self.pod_template.iter().filter_map(|pod| pod["spec"]["initContainers"].as_array()).flatten();
+        let is_sidecar = sidecars.any(|sidecar| sidecar["name"] == container)
+            || self.instances(container).any(|(_, view)| view.role == ContainerRole::Sidecar);
+        let (path, has_command) = self.workload().map_or(("spec.jobTemplate.spec.template", true), |workload| {
+            let kind = workload.reference.kind;
+            // A GitOps tool would revert the command.
+            ("spec.template", kind.is_built_in() && !kind.has_immutable_template() && workload.managed_by.is_none())
+        });
         if is_sidecar || !has_command {
             let list = if is_sidecar { "initContainers" } else { "containers" };
             return format!("change {path}.spec.{list}[name={container}].resources in its manifest");
@@ -74,7 +69,7 @@ impl Candidate {
                 format!("change {} of {}", source.field, source.object)
             }
             Some(source) => format!("change the resources of container {container} in {}", source.object),
-            None => format!("change the resources of container {container} in {} {}", owner.kind, owner.name),
+            None => format!("change the resources of container {container} in {owner}"),
         }
     }
 }

@@ -41,6 +41,10 @@ pub struct WorkloadRecommendation {
     pub requests_delta: RequestsDelta,
     /// The change from the values that cannot be applied in place.
     pub not_resizable_delta: RequestsDelta,
+    /// The further change that `--lower-limits` would bring.
+    pub lower_limits_delta: RequestsDelta,
+    /// The operator that sets the resources, as `Kind name`.
+    pub owner: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -53,6 +57,8 @@ pub struct ContainerRecommendation {
     /// Only the keys that a rollout changes on some pod.
     pub recommended: Resources,
     pub not_resizable: Option<NotResizable>,
+    /// Every value that has a reason, before rounding and the minimum change.
+    pub unrounded: Resources,
     pub reasons: BTreeMap<ResourceKey, String>,
     /// Signs that the container is under-provisioned now.
     pub risks: Vec<String>,
@@ -62,6 +68,11 @@ impl ContainerRecommendation {
     /// The new values, whether or not they can be applied in place.
     pub(crate) fn changes(&self) -> Resources {
         self.not_resizable.iter().fold(self.recommended, |changes, other| changes.overlaid(&other.values))
+    }
+
+    /// All its values with the recommendation.
+    pub(super) fn after(&self) -> Resources {
+        self.current.overlaid(&self.changes())
     }
 }
 
@@ -80,14 +91,17 @@ impl WorkloadRecommendation {
             not_examined: requested,
             requests_delta: RequestsDelta::default(),
             not_resizable_delta: RequestsDelta::default(),
+            lower_limits_delta: RequestsDelta::default(),
+            owner: candidate.operator().map(ToString::to_string),
         }
     }
 
     pub fn skip(&mut self, reason: SkipReason) {
         (self.skipped, self.not_examined) = (Some(reason), self.requested);
-        self.not_resizable_delta = RequestsDelta::default();
+        (self.not_resizable_delta, self.lower_limits_delta) = Default::default();
         for container in &mut self.containers {
             (container.recommended, container.not_resizable) = (Resources::default(), None);
+            container.unrounded = Resources::default();
             container.reasons.clear();
         }
     }

@@ -1,4 +1,4 @@
-//! The rules for one container's requests and limits (docs/guides/recommend.md). No limit is added, and no value is
+//! The rules for one container's requests and limits (docs/reference/recommend.md). No limit is added, and no value is
 //! removed.
 
 use std::time::Duration;
@@ -16,6 +16,9 @@ const MIN_CHANGE_PERCENT: u64 = 10;
 
 /// With less data, a weekly peak may be missing, and a lower memory limit is much more likely to be exceeded.
 const MIN_HISTORY_TO_LOWER_LIMIT: Duration = Duration::from_hours(6 * 24);
+
+/// From this share of throttled periods, in percent, `--analyze auto` would count a lower limit as harm.
+const MIN_HARMFUL_THROTTLING: u64 = 4;
 
 pub(super) const RECENT_USAGE_IS_UNKNOWN: &str = "not lowered: its usage in the last 6h is unknown";
 
@@ -44,8 +47,9 @@ pub(super) struct Sizing<'a> {
     pub assumes_full_volumes: bool,
     pub options: Options,
     pub is_guaranteed: bool,
-    /// Its runs may have a few samples each, which miss the peak.
-    pub is_job: bool,
+    /// It runs on a schedule or on demand. Its runs may have a few samples each, which miss the peak.
+    pub is_intermittent: bool,
+    pub has_operator: bool,
     pub limit_range: LimitRange,
     pub heaps: Vec<&'a Heap>,
     /// For each request that an HPA measures, the value below which the HPA would add pods.
@@ -75,10 +79,8 @@ fn drop_small_change(key: ResourceKey, proposal: Proposal, current: u64, require
     if !is_small || proposal.value == current || is_needed_increase {
         return proposal;
     }
-    Proposal::new(
-        current,
-        format!("within {MIN_CHANGE_PERCENT}% of {} ({})", key.display(proposal.value), proposal.reason),
-    )
+    let reason = format!("within {MIN_CHANGE_PERCENT}% of {} ({})", key.display(proposal.value), proposal.reason);
+    Proposal { value: current, reason, ..proposal }
 }
 
 impl Sizing<'_> {
@@ -95,10 +97,10 @@ impl Sizing<'_> {
             let new_limit = limit.as_ref().map(|limit| limit.value);
             // Only a Guaranteed pod needs a request that an HPA measures to rise with its limit.
             let parts = new_limit > current_limit && self.autoscaler_floor(&demand).is_some() && !self.is_guaranteed;
-            let request = match (self.current.get(demand.request_key), new_limit) {
+            let request = match (self.current.get(demand.request_key), &limit) {
                 (None, _) => self.missing_request(&demand, new_limit),
                 (Some(_), Some(limit)) if self.follows_limit(&demand) && !parts => {
-                    Proposal::new(limit, "stays equal to the limit")
+                    Proposal { reason: "stays equal to the limit".to_owned(), ..limit.clone() }
                 }
                 (Some(current), _) => self.request(&demand, current, new_limit),
             };
@@ -131,7 +133,7 @@ impl Sizing<'_> {
 
     /// Whether the history ends hours ago, although the pods are running.
     pub(super) const fn lacks_recent_usage(&self, demand: &Demand) -> bool {
-        demand.recent.is_none() && !self.is_job
+        demand.recent.is_none() && !self.is_intermittent
     }
 
     /// The largest of the `size`s of the heaps.
@@ -146,34 +148,43 @@ impl Sizing<'_> {
         let (key, follows) = (demand.limit_key, self.follows_limit(demand));
         let with_margin = |label: &str, base| Proposal::with_margin(key, label, base, self.options.margins.limit);
         let kept = |reason: &str| Proposal::new(current, reason);
-        if !follows && !self.options.lower_limits {
-            return vec![Some(kept("a lower limit frees no capacity (see --lower-limits)"))];
-        }
-        if self.is_job && !key.is_cpu() && !self.options.lower_limits {
-            return vec![Some(kept("a Job's peak may fall between two samples (see --lower-limits)"))];
+        if !self.options.lower_limits {
+            let reason = match (follows, key.is_cpu()) {
+                (false, _) => Some("a lower limit frees no capacity"),
+                (true, true) => Some("a lower limit would throttle its bursts"),
+                (true, false) => self.is_intermittent.then_some("the peak of a short run may fall between two samples"),
+            };
+            if let Some(reason) = reason {
+                return vec![Some(kept(&format!("{reason} (see --lower-limits)")))];
+            }
         }
         let mut floors = if key.is_cpu() {
             let peak = self.usage.cpu_peak.map(|peak| with_margin("peak usage", peak).explaining_stop(current));
-            vec![Some(peak.unwrap_or_else(|| kept("its peak usage is unknown")))]
+            let throttled = self.usage.throttled_percent.max(self.usage.throttled_percent_now);
+            let throttled = throttled.filter(|percent| *percent >= MIN_HARMFUL_THROTTLING);
+            vec![
+                throttled.map(|percent| kept(&format!("not lowered: it is throttled in {percent}% of its periods"))),
+                Some(peak.unwrap_or_else(|| kept("its peak usage is unknown"))),
+            ]
         } else {
             let denied = |(limit, run)| with_margin(&format!("run {run} was denied for an OOM kill at"), limit);
-            // A limit that equals the request is exempt, because lowering it frees capacity.
-            let is_history_short = self.usage.covered < MIN_HISTORY_TO_LOWER_LIMIT && !follows;
             let reason = format!("not lowered with less than {} of data", short_duration(MIN_HISTORY_TO_LOWER_LIMIT));
             vec![
+                self.has_operator.then(|| kept("its operator may derive heaps and buffers from it")),
                 // The history cannot show whether a smaller heap is safe.
                 self.heaps.iter().any(|heap| heap.follows_limit()).then(|| kept(HEAP_FOLLOWS_LIMIT)),
                 self.heaps.iter().any(|heap| heap.is_unreadable()).then(|| kept(HEAP_IS_UNREADABLE)),
                 self.heap_floor(key, |heap| heap.max.bytes().map(safe_limit)),
                 self.denied_limit.map(denied),
-                is_history_short.then(|| kept(&reason)),
+                (self.usage.covered < MIN_HISTORY_TO_LOWER_LIMIT).then(|| kept(&reason)),
             ]
         };
         // The limit must not push the request below its own bounds.
         if let Some(request) = self.current.get(demand.request_key) {
             let above = |floor: Proposal| {
-                let value = floor.value.min(request);
-                Some(Proposal { value: if follows { value } else { round_up(key, value + demand.min_gap()) }, ..floor })
+                let floor = floor.capped(request);
+                let value = if follows { floor.value } else { round_up(key, floor.value + demand.min_gap()) };
+                Some(Proposal { value, ..floor })
             };
             floors.extend(self.request_floors(demand, request).map(above));
         }

@@ -141,7 +141,11 @@ impl Fixture {
 #[rstest]
 #[case::burstable(BURSTABLE, usage(), "requests.cpu=120m,requests.memory=232Mi")]
 #[case::no_limit_is_added("requests.cpu=1", usage(), "requests.cpu=120m")]
-#[case::guaranteed(GUARANTEED, usage(), "requests.cpu=380m,requests.memory=512Mi,limits.cpu=380m,limits.memory=512Mi")]
+#[case::guaranteed(GUARANTEED, usage(), "requests.memory=512Mi,limits.memory=512Mi")]
+#[case::equal_memory_with_a_short_history(GUARANTEED, UsageSummary { covered: Duration::from_hours(143), ..usage() }, "")]
+#[case::earlier_usage_raises_nothing("requests.cpu=300m", UsageSummary { cpu_p95: Some(900), cpu_last_week: Some(100), ..usage() }, "")]
+#[case::earlier_usage_stops_a_decrease("requests.cpu=2", UsageSummary { cpu_p95: Some(900), cpu_last_week: Some(100), ..usage() }, "requests.cpu=1050m")]
+#[case::a_weekly_peak_is_no_new_level("requests.cpu=1", UsageSummary { cpu_recent: Some(600), cpu_week_ago: Some(550), ..usage() }, "requests.cpu=120m")]
 #[case::memory_stays_equal(
     "requests.memory=1Gi,limits.memory=1Gi",
     usage(),
@@ -199,6 +203,9 @@ fn memory_backed_volumes_are_demand(#[case] size: u64, #[case] knows_shared_memo
 #[case::both(BURSTABLE, usage(), "requests.cpu=120m,requests.memory=232Mi,limits.cpu=380m,limits.memory=512Mi")]
 #[case::floors("requests.cpu=1,requests.memory=16Mi,limits.memory=1Gi",
     UsageSummary { cpu_p95: Some(0), memory_steady: Some(MIB), memory_peak: Some(MIB), ..usage() }, "requests.cpu=10m,limits.memory=64Mi")]
+#[case::guaranteed(GUARANTEED, usage(), "requests.cpu=380m,requests.memory=512Mi,limits.cpu=380m,limits.memory=512Mi")]
+#[case::throttled("requests.cpu=1,limits.cpu=2", UsageSummary { throttled_percent: Some(5), ..usage() }, "requests.cpu=120m")]
+#[case::throttled_now("requests.cpu=1,limits.cpu=2", UsageSummary { throttled_percent_now: Some(5), ..usage() }, "requests.cpu=120m")]
 #[case::short_history("requests.memory=1Gi,limits.memory=2Gi", UsageSummary { covered: Duration::from_hours(48), ..usage() }, "requests.memory=232Mi")]
 fn limits_are_lowered_on_demand(#[case] current: &str, #[case] usage: UsageSummary, #[case] want: &str) {
     assert_eq!(Fixture::new(&[("app", current)], usage).lowering_limits().values(), want);
@@ -352,6 +359,26 @@ fn the_memory_limit_of_a_cron_job_is_lowered_only_on_demand(#[case] lower_limits
         Candidate::cron_job("shop".into(), "backup".into(), testing::containers(&containers), json!({}));
     fixture.options.lower_limits = lower_limits;
     assert_eq!(not_resizable(&fixture).split_once(':').unwrap().0, want);
+}
+
+#[rstest]
+#[case::listed(false, "")]
+#[case::named(true, "requests.cpu=120m")]
+fn an_unknown_operator_keeps_its_memory_limit(#[case] is_named: bool, #[case] in_place: &str) {
+    let mut fixture =
+        Fixture::new(&[("app", "requests.cpu=1,requests.memory=2Gi,limits.memory=2Gi")], usage()).lowering_limits();
+    let reference = json!({"apiVersion": "agents.kapr.test/v1", "kind": "Agent", "name": "main", "controller": true});
+    let Controller::Workload(workload) = &mut fixture.candidate.controller else { unreachable!() };
+    workload
+        .conflicting_controllers
+        .extend(OperatorOwner::of(&json!({"ownerReferences": [reference]})).map(ConflictingController::Owner));
+    fixture.candidate.is_named = is_named;
+    let draft = fixture.draft();
+    assert_eq!(
+        (draft.containers[0].changes().to_string(), draft.owner.as_deref()),
+        ("requests.cpu=120m".to_owned(), Some("Agent main"))
+    );
+    assert_eq!(fixture.values(), in_place);
 }
 
 #[test]

@@ -15,25 +15,33 @@ pub(crate) struct Totals {
     pub not_examined: Amounts,
     /// The further change from the values that cannot be applied in place.
     pub not_resizable: RequestsDelta,
+    /// The further change that `--lower-limits` would bring.
+    pub lower_limits: RequestsDelta,
 }
 
 impl Totals {
     /// `other_pods` are the requests of the pods in scope that belong to none of the workloads.
     pub(crate) fn of(workloads: &[WorkloadRecommendation], other_pods: Amounts) -> Self {
         let (mut before, mut not_examined) = (other_pods, other_pods);
-        let (mut delta, mut not_resizable) = (RequestsDelta::default(), RequestsDelta::default());
+        let sum = |delta: fn(&WorkloadRecommendation) -> RequestsDelta| {
+            workloads.iter().map(delta).fold(RequestsDelta::default(), RequestsDelta::plus)
+        };
+        let delta = sum(|workload| workload.requests_delta);
         for workload in workloads {
             before = before.combine(workload.requested, u64::saturating_add);
             not_examined = not_examined.combine(workload.not_examined, u64::saturating_add);
-            delta = delta.plus(workload.requests_delta);
-            not_resizable = not_resizable.plus(workload.not_resizable_delta);
         }
         let mut after = Resources::default();
         for (key, delta) in [(ResourceKey::RequestsCpu, delta.millicores), (ResourceKey::RequestsMemory, delta.bytes)] {
             after.set(key, before.get(key).map(|before| before.saturating_add_signed(delta)));
         }
         let pods = workloads.iter().map(|workload| workload.pods).sum();
-        Self { change: RequestsChange { pods, before, after: after.requests }, not_examined, not_resizable }
+        Self {
+            change: RequestsChange { pods, before, after: after.requests },
+            not_examined,
+            not_resizable: sum(|workload| workload.not_resizable_delta),
+            lower_limits: sum(|workload| workload.lower_limits_delta),
+        }
     }
 }
 

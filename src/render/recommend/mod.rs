@@ -78,6 +78,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
         json!({
             "workload": workload.workload,
             "pods": workload.pods,
+            "owner": workload.owner,
             "skipped": workload.skipped.as_ref().map(ToString::to_string),
             "containers": workload.containers,
             "notes": view.notes(workload),
@@ -85,7 +86,8 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "nextSteps": workload.next_steps().collect::<Vec<_>>(),
         })
     };
-    let (Totals { change, not_examined, not_resizable }, workloads) = (&view.totals, view.workloads.iter());
+    let (Totals { change, not_examined, not_resizable, lower_limits }, workloads) =
+        (&view.totals, view.workloads.iter());
     let amounts = |amounts: &Amounts| {
         let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| amounts.get(key).unwrap_or(0));
         json!({"millicores": millicores, "bytes": bytes})
@@ -99,6 +101,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "after": amounts(&change.after),
             "notExamined": amounts(not_examined),
             "notResizableDelta": not_resizable,
+            "lowerLimitsDelta": lower_limits,
         },
         "savedEachMonth": view.prices.as_ref().and_then(|prices| prices.saved(change)),
         "currency": view.prices.as_ref().map(|prices| &prices.currency),
@@ -153,17 +156,21 @@ fn change(container: &ContainerRecommendation, key: ResourceKey, arrow: &str) ->
     Some(if before == after { after } else { format!("{before}{arrow}{after}") })
 }
 
-/// The marker of a value that cannot be applied in place.
-fn marker(container: &ContainerRecommendation, key: ResourceKey) -> &'static str {
-    if container.not_resizable.as_ref().is_some_and(|other| other.values.get(key).is_some()) { "*" } else { "" }
+/// The marker of a value that a rollout cannot apply, or that an operator would not keep.
+fn marker(workload: &WorkloadRecommendation, container: &ContainerRecommendation, key: ResourceKey) -> &'static str {
+    let is_kept_in_place = container.recommended.get(key).is_some() && workload.owner.is_none();
+    if container.changes().get(key).is_some() && !is_kept_in_place { "*" } else { "" }
 }
 
 /// One line per value, with its reason.
-fn reasons(container: &ContainerRecommendation) -> impl Iterator<Item = (ResourceKey, String)> {
+fn reasons(
+    workload: &WorkloadRecommendation,
+    container: &ContainerRecommendation,
+) -> impl Iterator<Item = (ResourceKey, String)> {
     KEYS.into_iter().filter_map(|key| {
         let stays = || Some(format!("stays {}", key.display(container.current.get(key)?)));
         let (value, reason) = (change(container, key, " → ").or_else(stays)?, container.reasons.get(&key)?);
-        Some((key, sanitize(&format!("{key} {value}{}: {reason}", marker(container, key))).into_owned()))
+        Some((key, sanitize(&format!("{key} {value}{}: {reason}", marker(workload, container, key))).into_owned()))
     })
 }
 
@@ -176,7 +183,7 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
     for (container, history) in workload.containers.iter().zip(&view.usage_histories) {
         page.gap();
         page.field("container", &sanitize(&container.name));
-        page.fields("", &reasons(container).map(|(_, line)| line).collect::<Vec<_>>());
+        page.fields("", &reasons(workload, container).map(|(_, line)| line).collect::<Vec<_>>());
         page.fields("", &charts(history));
     }
 }
@@ -196,6 +203,10 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
             manual
                 .push((name.clone(), format!("not resizable in place, because {}: {}", other.reason, other.set_with)));
         }
+        let owner = workload.owner.as_ref().filter(|_| workload.recommendation().is_some());
+        manual.extend(
+            owner.map(|owner| (name.clone(), format!("a rollout can try the values, but only {owner} keeps them"))),
+        );
         skipped.extend(workload.skipped.iter().map(|reason| (name.clone(), reason.to_string())));
         notes.extend(view.notes(workload).into_iter().map(|note| (name.clone(), note)));
     }
@@ -221,7 +232,8 @@ pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) 
     let mut lines =
         vec![format!("{}: from usage in the {} until {}", workload.workload, short_duration(view.span), view.until)];
     for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {
-        let in_place = reasons(container).filter(|(key, _)| marker(container, *key).is_empty());
+        let in_place = reasons(workload, container)
+            .filter(|(key, _)| container.changes().get(*key) == container.recommended.get(*key));
         lines.extend(in_place.map(|(_, reason)| format!("{}: {reason}", container.name)));
     }
     lines.extend(view.notes(workload));

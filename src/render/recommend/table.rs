@@ -63,7 +63,7 @@ fn build(view: &RecommendView, wide: bool, detail: Detail) -> Table {
                     }
                     Detail::Full | Detail::NoTotals => change(container, key, "→"),
                 };
-                value.map_or_else(|| "-".to_owned(), |value| value + marker(container, key))
+                value.map_or_else(|| "-".to_owned(), |value| value + marker(workload, container, key))
             });
             let [cpu, memory] = delta_cells(std::mem::take(&mut delta));
             table.row([
@@ -108,6 +108,7 @@ mod tests {
                 "requests.cpu=120m,requests.memory=1280Mi,limits.cpu=1250m,limits.memory=1280Mi",
             ),
             not_resizable: None,
+            unrounded: parse_resources(""),
             reasons: std::collections::BTreeMap::new(),
             risks: Vec::new(),
         };

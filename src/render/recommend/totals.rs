@@ -12,7 +12,7 @@ const RESOURCES: [(ResourceKey, &str); 2] =
     [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")];
 
 pub(super) fn add(view: &RecommendView, page: &mut Page) {
-    let Totals { change, not_examined, not_resizable } = view.totals;
+    let Totals { change, not_examined, not_resizable, lower_limits } = view.totals;
     let count = |test: fn(&&WorkloadRecommendation) -> bool| view.workloads.iter().filter(test).count();
     let changed = count(|workload| workload.recommendation().is_some());
     let mut lines = vec![format!("{changed} of {} to change", plural(view.workloads.len(), "workload"))];
@@ -31,6 +31,13 @@ pub(super) fn add(view: &RecommendView, page: &mut Page) {
     let manual = count(|workload| workload.containers.iter().any(|container| container.not_resizable.is_some()));
     if manual > 0 {
         lines.push(format!("not in place (*): {}{}", plural(manual, "workload"), requests_delta_text(not_resizable)));
+    }
+    let freed =
+        RESOURCES.into_iter().zip([lower_limits.millicores, lower_limits.bytes]).filter(|(_, delta)| *delta < 0);
+    let freed =
+        freed.map(|((key, name), delta)| format!("{} {name}", key.display(delta.unsigned_abs()))).collect::<Vec<_>>();
+    if !freed.is_empty() {
+        lines.push(format!("--lower-limits would free another {}", freed.join(" and ")));
     }
     if !unexamined.is_empty() {
         lines.push(format!("not examined: {}", unexamined.join(", ")));
