@@ -130,7 +130,10 @@ class Workload:
             events = [1 <= (minute - self.phase) % self.period < self.length - 1 for minute in range(END)]
             load = [1.0] * END
         shares = (self.replicas / max(count, 1) for count in counts)
-        return {"cpu": [(high_cpu if event else cpu) * level * share for event, level, share in zip(events, load, shares)],
+        # A nightly job needs the same at any time of day.
+        is_job = self.kind == "nightly"
+        return {"cpu": [(high_cpu * (1 if is_job else level) if event else cpu * level) * share
+                        for event, level, share in zip(events, load, shares)],
                 "memory": [(high_memory if event else memory) * (0.9 + 0.1 * level) for event, level in zip(events, load)]}
 
     def pods(self) -> Iterator[Pod]:

@@ -141,9 +141,9 @@ def run_kapr(url, namespace, *flags):
             for workload in json.loads(output)["workloads"] for container in workload["containers"]}, usage
 
 
-def run_krr(url, namespace, *flags, prefix=()):
+def run_krr(url, namespace, *flags):
     """Like `run_kapr`. Without --quiet, KRR contacts its vendor and GitHub."""
-    output, usage = measure([*prefix, required_env("KAPR_BENCH_KRR"), "simple", "--quiet", "-n", namespace, "-p", url,
+    output, usage = measure([required_env("KAPR_BENCH_KRR"), "simple", "--quiet", "-n", namespace, "-p", url,
                              "-f", "json", *flags])
     found = {}
     for scan in json.loads(output)["scans"]:

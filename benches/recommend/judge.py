@@ -4,7 +4,7 @@ import array
 import bisect
 import collections
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from demand import ASK, DAY, END, HOUR, HPA_TARGET, WEEK, Pod, Workload
 
@@ -28,7 +28,7 @@ class Truth:
             days = sorted(peak(start, start + DAY) for start in range(0, ASK, DAY))
             self.recurring_peak[name] = days[-2]
             self.has_new_peak[name] = peak(ASK, ASK + HOUR) > days[-1]
-            self.supported[name] = max(often_reached(pod.during(name, ASK - WEEK, ASK)) for pod in pods)
+            self.supported[name] = supported_usage(pods, name)
             self.third_week[name] = array.array("f", sorted(value for pod in pods for value in pod.during(name, ASK, END)))
         totals: dict[int, float] = collections.defaultdict(float)
         for pod in pods if workload.kind == "hpa" else []:
@@ -42,10 +42,19 @@ class Truth:
         return len(usage) - bisect.bisect_right(usage, values.get(key, math.inf))
 
 
-def often_reached(usage: list[float]) -> float:
-    """The usage that some minute reaches in a twentieth of the 5-minute windows."""
-    windows = sorted(max(usage[start:start + 5]) for start in range(0, len(usage), 5))
-    return windows[len(windows) * 19 // 20] if windows else 0
+def supported_usage(pods: list[Pod], name: str) -> float:
+    """The usage that is reached in a twentieth of the last week's 5-minute windows, both by one pod and by the workload."""
+    def often_reached(peaks: Iterable[float]) -> float:
+        ordered = sorted(peaks)
+        return ordered[len(ordered) * 19 // 20] if ordered else 0
+
+    of_pods, busiest = [], collections.defaultdict(float)
+    for pod in pods:
+        starts = range(max(pod.start // 5 * 5, ASK - WEEK), min(pod.end, ASK), 5)
+        peaks = {start: max(pod.during(name, start, start + 5)) for start in starts}
+        of_pods.append(often_reached(peaks.values()))
+        busiest.update({start: max(peak, busiest[start]) for start, peak in peaks.items()})
+    return min(max(of_pods), often_reached(busiest.values()))
 
 
 def follows_limit(name: str, values: Values) -> bool:

@@ -81,7 +81,7 @@ def generate(workload: Workload, running: list[str], zero: int) -> tuple[Truth, 
         name = running.pop() if running and pod.start <= ASK < pod.end else synthetic.generated_name(owner, 5, rng)
         owners.setdefault(name.rsplit("-", 1)[0], []).append(name)
         series += pod_series(workload, pod, name, zero)
-    series += owner_series(workload, owners, tsdb.encode_series((zero + (ASK - HOUR) * 60) * 1000, 60_000, [1]))
+    series += owner_series(workload, owners, tsdb.encode_series((zero + (ASK - 3 * HOUR) * 60) * 1000, 60_000, [1]))
     return Truth(workload, pods), series
 
 
@@ -155,8 +155,8 @@ def main() -> None:
     pairs, rng = demand.draw_pairs(arguments.seed, arguments.workloads, arguments.max_pods), random.Random(arguments.seed)
     workloads = list(itertools.chain(*pairs))
     harness.create(NAMESPACE, [item for workload in workloads for item in manifests(workload)])
-    # In the future, so that the cluster's certificates are valid, and at a time of day that the seed decides.
-    now = (int(time.time()) // 86400 + 2) * 86400 + rng.randrange(86400)
+    # In the future, so that the cluster's certificates are valid, and at a minute that the seed decides.
+    now = (int(time.time()) // 3600 + 1) * 3600 + rng.randrange(3600)
     times = now + 1, now + rng.randrange(30 * 60, 59 * 60)
     with tempfile.TemporaryDirectory() as blocks:
         truths = back_fill(workloads, pathlib.Path(blocks), now - ASK * 60)
@@ -165,7 +165,8 @@ def main() -> None:
             runs = {mode: [ask(server.url, seconds, truths, *flags) for seconds in times] for mode, flags in modes.items()}
             answers = {"as provisioned": {}, **{mode: results[0][0] for mode, results in runs.items()}}
             if "KAPR_BENCH_KRR" in os.environ:
-                answers["KRR"] = harness.run_krr(server.url, NAMESPACE, prefix=at(now))[0]
+                # Its queries end at the server's present, which is up to two hours earlier.
+                answers["KRR"] = harness.run_krr(server.url, NAMESPACE)[0]
                 print(f"KRR has values for {sum(map(bool, answers['KRR'].values()))} workloads")
     print("| | CPU requests freed | pod time above | memory requests freed | pod time above | above the memory limit "
           "| HPAs that add pods |\n|---" + "|--:" * 6 + "|")
