@@ -112,10 +112,17 @@ def percentile(values, rank):
 
 @functools.cache
 def fit_usage(vm, days, rank):
-    """The CPU percentile in millicores, the same percentile of the memory peaks of 336 intervals, and the peak."""
-    start, interval = FIT - days * DAY, max(1, days * DAY // 336)
-    peaks = [max(vm.memory[step:min(step + interval, FIT)]) for step in range(start, FIT, interval)]
-    return round(percentile(vm.cpu[start:FIT], rank) * 1000), percentile(peaks, rank), max(peaks)
+    """The percentiles of CPU, in millicores, and of memory, each for the last week and the time before, and the memory peak."""
+    start = FIT - days * DAY
+    parts = [part for part in (slice(start, FIT - 7 * DAY), slice(max(start, FIT - 7 * DAY), FIT)) if part.start < part.stop]
+    cpu, memory = ([percentile(usage[part], rank) for part in parts] for usage in (vm.cpu, vm.memory))
+    return [round(cores * 1000) for cores in cpu], memory, max(vm.memory[start:FIT])
+
+
+def recent_usage(usage: array.array) -> float:
+    """The level of the last six hours, if it is new."""
+    now, week_ago = (percentile(usage[end - DAY // 4:end], 84) for end in (FIT, FIT - 7 * DAY))
+    return now if now > 1.25 * week_ago else 0
 
 
 def round_cpu(millicores):
@@ -138,17 +145,17 @@ def model(vm, request_margin=15, limit_margin=25, days=14, rank=95, limit_floor_
         return current if abs(proposed - current) < current / 10 and usage <= current else proposed
 
     cpu, steady, peak = fit_usage(vm, days, rank)
-    recent_cpu, recent_memory = (percentile(usage[FIT - DAY // 4:FIT], 84) for usage in (vm.cpu, vm.memory))
+    recent_cpu, recent_memory = max(*cpu, round(recent_usage(vm.cpu) * 1000)), max(*steady, recent_usage(vm.memory))
     limit = value(vm.current["limits.memory"], peak, limit_margin, round_memory,
                   limit_floor_mib * MIB if lower_limits else vm.current["limits.memory"])
-    request = value(vm.current["requests.memory"], steady, request_margin, round_memory, 32 * MIB, recent_memory)
-    millicores = value(vm.current["requests.cpu"] * 1000, cpu, request_margin, round_cpu, 10, round(recent_cpu * 1000))
+    request = value(vm.current["requests.memory"], steady[-1], request_margin, round_memory, 32 * MIB, recent_memory)
+    millicores = value(vm.current["requests.cpu"] * 1000, cpu[-1], request_margin, round_cpu, 10, recent_cpu)
     return dict(zip(KEYS, (millicores / 1000, min(request, limit - MIB), limit)))
 
 
 def krr_model(vm):
     """KRR's `simple` strategy: the CPU percentile without a margin, and peak memory + 15 % as request and limit."""
-    millicores, _, peak = fit_usage(vm, 14, 95)
+    millicores, peak = round(percentile(vm.cpu[:FIT], 95) * 1000), max(vm.memory[:FIT])
     memory = max(math.ceil(peak * 1.15 / MIB), 100) * MIB
     return dict(zip(KEYS, (max(millicores, 10) / 1000, memory, memory)))
 

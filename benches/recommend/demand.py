@@ -66,15 +66,15 @@ class Workload:
         }.get(self.kind, (END, 0))
 
     def draw_deploys(self, rng: random.Random) -> list[int]:
-        """None is close to the hour in which `recommend` is asked, because the cluster's pods stay the same."""
-        mean = rng.choice((2 * DAY, 4 * DAY)) if self.kind == "leak" else rng.choice((DAY, 3 * DAY, WEEK, 4 * END))
+        """None is in the hour in which `recommend` is asked, because the cluster's pods stay the same."""
+        mean = rng.choice((2 * DAY, 4 * DAY)) if self.kind == "leak" else rng.choice((8 * HOUR, DAY, 3 * DAY, WEEK, 4 * END))
         times = list(itertools.accumulate(round(mean * rng.uniform(0.6, 1.4)) for _ in range(END // mean * 2)))
         if self.kind == "release":
             self.phase = rng.randrange(ASK - self.length - 12 * HOUR)
             times += [self.phase, self.phase + self.length]
         if self.kind == "zero":
             self.phase = (ASK + rng.randrange(2 * HOUR, DAY - self.length - HOUR)) % DAY
-        return sorted({time for time in times if 0 < time < END and not ASK - HOUR < time < ASK + 2 * HOUR})
+        return sorted({time for time in times if 0 < time < END and not ASK - 15 < time < ASK + HOUR})
 
     def provision(self, rng: random.Random) -> dict[str, float]:
         """Mostly generous requests, and limits that no minute exceeds."""
@@ -121,7 +121,7 @@ class Workload:
 
     def slot_usage(self, slot: int, load: Curve, counts: list[int], rng: random.Random) -> dict[str, Curve]:
         """The mean usage of the pods that follow each other as one replica."""
-        is_own = self.is_staggered and self.kind in ("bursts", "nightly")
+        is_own = self.is_staggered and self.kind in ("bursts", "nightly", "weekly")
         events = [slot == 0] * END if self.kind == "leader" else self.events(rng.randrange(self.period) if is_own else 0)
         cpu, memory = (self.base[name] for name in ("cpu", "memory"))
         high_cpu, high_memory = (self.base[name] * self.height[name] for name in ("cpu", "memory"))
@@ -130,8 +130,8 @@ class Workload:
             events = [1 <= (minute - self.phase) % self.period < self.length - 1 for minute in range(END)]
             load = [1.0] * END
         shares = (self.replicas / max(count, 1) for count in counts)
-        # A nightly job needs the same at any time of day.
-        is_job = self.kind == "nightly"
+        # A job needs the same at any time of day.
+        is_job = self.kind in ("nightly", "weekly")
         return {"cpu": [(high_cpu * (1 if is_job else level) if event else cpu * level) * share
                         for event, level, share in zip(events, load, shares)],
                 "memory": [(high_memory if event else memory) * (0.9 + 0.1 * level) for event, level in zip(events, load)]}

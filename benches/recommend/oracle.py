@@ -133,8 +133,8 @@ def violations(pairs: list[tuple[Workload, Workload]], truths: dict[str, Truth],
         yield from (f"property 3, kapr: {few.name} with {few.replicas} and {many.replicas} pods: {text}" for text in texts)
 
 
-def print_row(label: str, truths: dict[str, Truth], answers: Answers) -> None:
-    """Shares of the third week's pod time. A value that a tool does not recommend stays as provisioned."""
+def print_row(label: str, truths: dict[str, Truth], answers: Answers) -> list[float]:
+    """Returns the shares freed and above, of the third week's pod time. A value that a tool does not recommend stays as provisioned."""
     rows = [(truth, {**truth.workload.resources, **answers.get(name, {})}, len(truth.third_week["cpu"])) for name, truth in truths.items()]
     cells = []
     for key in "requests.cpu", "requests.memory":
@@ -144,6 +144,7 @@ def print_row(label: str, truths: dict[str, Truth], answers: Answers) -> None:
     killed = sum(truth.minutes_above("limits.memory", values) > 0 for truth, values, _ in rows)
     added = sum(bool(list(judge.added_pods(truth, values))) for truth, values, _ in rows)
     print(f"| {label} |", *(f"{share * 100:.1f} % |" for share in cells), f"{killed} | {added} |")
+    return cells
 
 
 def main() -> None:
@@ -170,9 +171,11 @@ def main() -> None:
                 print(f"KRR has values for {sum(map(bool, answers['KRR'].values()))} workloads")
     print("| | CPU requests freed | pod time above | memory requests freed | pod time above | above the memory limit "
           "| HPAs that add pods |\n|---" + "|--:" * 6 + "|")
-    for label, values in answers.items():
-        print_row(label, truths, values)
+    shares = {label: print_row(label, truths, values) for label, values in answers.items()}["kapr"]
     found = sorted(violations(pairs, truths, runs))
+    # The properties also hold for values that never change, or that are far too low.
+    if min(shares[0::2]) <= 0 or max(shares[1::2]) > 0.05:
+        found.append("kapr frees nothing, or its pods are above a request for over 5 % of their time")
     print(*found, f"seed {arguments.seed}: {len(found)} violations", sep="\n")
     sys.exit(bool(found))
 

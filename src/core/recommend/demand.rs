@@ -7,22 +7,20 @@ use crate::core::usage::UsageSummary;
 /// A smaller share of page cache in the working set, in percent, is ignored.
 const MIN_CACHE_PERCENT: u64 = 10;
 
-/// Recent usage is a new level if it is this many percent above the same hours a week ago.
-const NEW_LEVEL_PERCENT: u64 = 25;
-
 #[derive(Clone, Copy)]
 pub(super) struct Demand {
     pub request_key: ResourceKey,
     pub limit_key: ResourceKey,
     /// The usage of the last week, which the request must cover.
     pub steady: Usage,
-    /// The same over the whole period, if that is higher.
+    /// The same before that week, if that is higher.
     pub earlier: Option<u64>,
     /// The usage that the limit must cover.
     pub highest: Usage,
     /// The sustained usage of the last hours.
     pub recent: Option<u64>,
-    pub week_ago: Option<u64>,
+    /// The same without daily and weekly peaks.
+    pub new: Option<u64>,
     /// Set if the container was throttled or OOM-killed, so that usage understates demand.
     pub starvation: Option<Starvation>,
 }
@@ -90,7 +88,7 @@ impl Demand {
             highest: p95,
             earlier: usage.cpu_last_week.and(usage.cpu_p95),
             recent: usage.cpu_recent,
-            week_ago: usage.cpu_week_ago,
+            new: usage.cpu_new.or(usage.cpu_recent),
             starvation: usage.is_heavily_throttled().then_some(starvation),
         })
     }
@@ -108,22 +106,19 @@ impl Demand {
             highest: Usage::of_memory("peak usage", usage.memory_peak?, usage.uncached_peak),
             earlier: usage.memory_last_week.and(usage.memory_steady),
             recent: usage.memory_recent,
-            week_ago: usage.memory_week_ago,
+            new: usage.memory_new.or(usage.memory_recent),
             starvation: usage.was_oom_killed().then_some(starvation),
         })
     }
 
-    /// The usage that stops the decrease of a request, but raises none, each with its label. Recent usage does not count
-    /// if it is a daily or weekly peak, or the values would depend on the hour at which they are asked for.
+    /// The usage that stops the decrease of a request, but raises none, each with its label.
     pub(super) fn other_levels(&self) -> impl Iterator<Item = (String, u64)> {
         let Usage { label, value, with_cache } = self.steady;
         let is_noise = |earlier: u64| earlier / 11 * 10 <= with_cache.unwrap_or(value);
         let earlier = self
             .earlier
             .map(|usage| (if is_noise(usage) { label.to_owned() } else { format!("earlier {label}") }, usage));
-        let usual = self.week_ago.map(|usage| usage.saturating_mul(100 + NEW_LEVEL_PERCENT) / 100);
-        let recent = self.recent.filter(|recent| Some(*recent) > usual);
-        earlier.into_iter().chain(recent.map(|usage| ("recent usage".to_owned(), usage)))
+        earlier.into_iter().chain(self.new.map(|usage| ("recent usage".to_owned(), usage)))
     }
 
     /// A throttled or OOM-killed container keeps at least its current value.

@@ -255,7 +255,7 @@ impl Sizing<'_> {
     fn missing_request(&self, demand: &Demand, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
         let demand = if demand.steady.with_cache.is_some() {
-            Demand { recent: None, earlier: None, ..*demand }
+            Demand { recent: None, new: None, earlier: None, ..*demand }
         } else {
             *demand
         };

@@ -37,5 +37,12 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
         (UsageQuery::RunningPods, usage.lacks_pods_of(target)),
     ];
     let deferred = target.queries_if_measured.iter().filter(|_| usage.has_memory_data()).cloned();
-    queries.into_iter().filter(|(_, is_needed)| *is_needed).map(|(query, _)| query).chain(deferred).collect()
+    let levels = usage.containers.values().flat_map(|container| container.level_follow_ups(&usage.period));
+    queries
+        .into_iter()
+        .filter(|(_, is_needed)| *is_needed)
+        .map(|(query, _)| query)
+        .chain(deferred)
+        .chain(levels)
+        .collect()
 }

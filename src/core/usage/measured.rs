@@ -6,15 +6,16 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::levels::{Level, Pods, percentile};
+use super::levels::{Level, Pods};
 use super::peaks::{IntervalPeaks, memory_points};
-use super::query_kind::LATENCY_OFFSET_SECONDS;
-use super::{Batch, HEAVY_THROTTLING, PERCENTILE, Patterns, Period, UsageHistory, UsageQuery, UsageTarget};
+use super::query_kind::{LATENCY_OFFSET_SECONDS, MILLICORES_PER_CORE};
+use super::recent::Recent;
+use super::{Batch, HEAVY_THROTTLING, MIN_HISTORY, Patterns, Period, UsageHistory, UsageQuery, UsageTarget};
 use crate::core::analysis::series::{Point, Series, round_to_u64};
 use crate::core::model::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
 
-const MILLICORES_PER_CORE: f64 = 1e3;
+const THROTTLING: [UsageQuery; 2] = [UsageQuery::Throttling, UsageQuery::SteadyThrottling];
 
 /// A pod that has run for this long is in any store that has its cluster.
 const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);
@@ -39,18 +40,18 @@ pub struct UsageSummary {
     /// How much of the period has data.
     #[serde(with = "duration_text")]
     pub covered: Duration,
-    /// The higher of the levels in the last week and in the whole period. Without starting containers, if starts are
+    /// The higher of the levels in the last week and before it. Without starting containers, if starts are
     /// frequent and most containers run for long.
     pub cpu_p95: Option<u64>,
     /// Set if the last week's level is lower. It is 0 if no pod ran.
     #[serde(skip)]
     pub cpu_last_week: Option<u64>,
     pub cpu_peak: Option<u64>,
-    /// The level that was reached for one of the last six hours.
+    /// The highest level that a pod held for most of one of the last six hours.
     pub cpu_recent: Option<u64>,
-    /// The same, a week earlier.
+    /// Set if that is a recurring peak: the highest such level that is not, or 0.
     #[serde(skip)]
-    pub cpu_week_ago: Option<u64>,
+    pub cpu_new: Option<u64>,
     /// The highest 5-minute average of the last container start.
     pub cpu_startup: Option<u64>,
     /// The highest sum over all pods. Measured only for an HPA.
@@ -62,7 +63,7 @@ pub struct UsageSummary {
     pub memory_peak: Option<u64>,
     pub memory_recent: Option<u64>,
     #[serde(skip)]
-    pub memory_week_ago: Option<u64>,
+    pub memory_new: Option<u64>,
     pub memory_total_peak: Option<u64>,
     /// Without page cache, in the last week. Measured only where the working set could raise a value.
     pub uncached_steady: Option<u64>,
@@ -90,8 +91,8 @@ pub(super) struct ContainerUsage {
     /// The figures that the server computes. `WorkloadUsage::summary` fills in the rest.
     pub summary: UsageSummary,
     pods: Pods,
-    /// See [`UsageQuery::CpuRecentWithStarts`]: a week ago, and now.
-    cpu_recent_with_starts: [Option<u64>; 2],
+    recent_cpu: Recent,
+    recent_memory: Recent,
     /// See [`UsageQuery::CpuIntervalPeaks`].
     cpu_peaks: BTreeMap<Timestamp, u64>,
     /// See [`UsageQuery::LongLivedShare`].
@@ -122,36 +123,39 @@ impl ContainerUsage {
     fn cpu_query(&self) -> UsageQuery {
         let steady = self.is_long_lived().then_some(UsageQuery::CpuSteady);
         let mut queries = steady.into_iter().chain([UsageQuery::CpuOfJobs]);
-        queries.find(|query| self.pods.level(query, 0).is_some()).unwrap_or(UsageQuery::CpuPercentile)
+        queries.find(|query| self.pods.has(query)).unwrap_or(UsageQuery::CpuPercentile)
     }
 
-    /// The higher of the levels in the last week and in the whole period, and the last week's if that is lower. `peaks` are
-    /// those of the busiest pod by interval. Their percentile is an upper bound, which matters where a rare peak takes a
-    /// large share of a short-lived pod's time.
-    fn levels(&self, query: &UsageQuery, peaks: &[Option<u64>], period: &Period) -> (Option<u64>, Option<u64>) {
-        let [whole, last_week] = [0, period.last_week()].map(|first| {
-            let bound = percentile(peaks.iter().skip(first).flatten().copied(), PERCENTILE);
-            Some(self.pods.level(query, first)?.value().min(bound.unwrap_or(u64::MAX)))
-        });
-        (whole.max(last_week), (last_week < whole).then(|| last_week.unwrap_or(0)))
+    /// The levels before the last week and in it. Less than a day before it says too little.
+    fn weeks(&self, query: &UsageQuery, period: &Period) -> [Option<Level<'_>>; 2] {
+        let first = self.memory.values.iter().position(Option::is_some).unwrap_or(0);
+        let last_week = self.pods.level(query, &(period.last_week()..period.intervals));
+        let counts = last_week.is_none() || period.length(period.last_week().saturating_sub(first)) >= MIN_HISTORY;
+        [self.pods.level(query, &(0..period.last_week())).filter(|_| counts), last_week]
     }
 
-    /// The CPU peaks by interval, for the intervals whose end passes the test.
-    fn cpu_peaks(&self, period: &Period, test: impl Fn(Timestamp) -> bool) -> Vec<Option<u64>> {
-        let mut peaks = vec![None; period.intervals];
-        for (at, peak) in self.cpu_peaks.iter().filter(|(at, _)| test(**at)) {
-            if let Some(index) = period.index_of(*at) {
-                peaks[index] = Some(*peak);
-            }
-        }
-        peaks
+    /// The higher of the two levels, and the last week's if that is lower.
+    fn levels(&self, query: &UsageQuery, period: &Period) -> (Option<u64>, Option<u64>) {
+        let [earlier, last_week] = self.weeks(query, period).map(|level| Some(level?.value));
+        (earlier.max(last_week), (last_week < earlier).then(|| last_week.unwrap_or(0)))
+    }
+
+    fn whole_level(&self, query: &UsageQuery, period: &Period) -> Option<Level<'_>> {
+        self.pods.level(query, &(0..period.intervals))
     }
 
     pub(super) fn throttled_percent(&self, period: &Period) -> Option<u64> {
-        let [all, steady] =
-            [UsageQuery::Throttling, UsageQuery::SteadyThrottling].map(|query| self.levels(&query, &[], period).0);
+        let [all, steady] = THROTTLING.map(|query| Some(self.whole_level(&query, period)?.value));
         // The shorter windows of the steady figure may make it the higher one.
         steady.filter(|_| self.is_long_lived()).or(all).min(all)
+    }
+
+    /// The queries that could change one of its levels.
+    pub(super) fn level_follow_ups(&self, period: &Period) -> impl Iterator<Item = UsageQuery> {
+        let usage = [self.cpu_query(), UsageQuery::MemoryPercentile, UsageQuery::UncachedPercentile];
+        let usage = usage.into_iter().flat_map(|query| self.weeks(&query, period)).flatten();
+        let throttling = THROTTLING.into_iter().filter_map(|query| self.whole_level(&query, period));
+        usage.chain(throttling).filter_map(|level| level.follow_up)
     }
 
     /// Adds the points of [`UsageQuery::CpuCounter`], oldest first.
@@ -205,13 +209,9 @@ impl WorkloadUsage {
         let add_count = |field: &mut Option<u64>| {
             *field = scaled(1.0).map(|count| count.saturating_add(field.unwrap_or(0))).or(*field);
         };
-        let mut add_percentile = |scale: f64| {
-            if let Some(value) = scaled(scale) {
-                usage.pods.add_percentile(query, pod, batch.intervals.clone(), value);
-            }
-        };
         let (memory, points) = (|| memory_points(period, batch, points), points.iter().filter(|point| is_valid(point)));
-        let (summary, is_now) = (&mut usage.summary, batch.intervals.end == period.intervals);
+        let levels = |scale: f64| points.clone().map(move |point| (point.at, round_to_u64(point.value * scale)));
+        let (is_long_lived, summary) = (usage.is_long_lived(), &mut usage.summary);
         match query {
             UsageQuery::Memory | UsageQuery::MemoryByPod => {
                 memory().for_each(|(index, bytes)| usage.memory.add(period, index, bytes, pod));
@@ -223,15 +223,26 @@ impl WorkloadUsage {
                 summary.knows_shared_memory |= *query == UsageQuery::UnreclaimableMemory;
                 memory().for_each(|(index, bytes)| usage.uncached_memory.add(period, index, bytes, pod));
             }
+            UsageQuery::RunningPods => {}
             // A running container always uses memory.
-            UsageQuery::MemoryPercentile | UsageQuery::UncachedPercentile if scaled(1.0) > Some(0) => {
-                add_percentile(1.0);
+            UsageQuery::MemoryPercentile | UsageQuery::UncachedPercentile if scaled(1.0) == Some(0) => {}
+            UsageQuery::MemoryPercentile
+            | UsageQuery::UncachedPercentile
+            | UsageQuery::CpuPercentile
+            | UsageQuery::CpuSteady
+            | UsageQuery::CpuOfJobs
+            | UsageQuery::Throttling
+            | UsageQuery::SteadyThrottling
+            | UsageQuery::Medians(_) => {
+                if let Some(value) = scaled(query.scale()) {
+                    usage.pods.add_value(query, pod, batch.intervals.clone(), value);
+                }
             }
-            UsageQuery::MemoryPercentile | UsageQuery::UncachedPercentile | UsageQuery::RunningPods => {}
-            UsageQuery::CpuPercentile | UsageQuery::CpuSteady | UsageQuery::CpuOfJobs => {
-                add_percentile(MILLICORES_PER_CORE);
+            UsageQuery::Histogram(_) => {
+                if let Some((bucket, samples)) = series.labels.le.parse().ok().zip(scaled(1.0)) {
+                    usage.pods.add_bucket(query, batch.intervals.start, bucket, samples);
+                }
             }
-            UsageQuery::Throttling | UsageQuery::SteadyThrottling => add_percentile(100.0),
             UsageQuery::MemoryPeakTime { .. } => {
                 let value = round_to_u64(series.summary.max);
                 if let Some((peak, _)) = usage.memory.overall.as_mut().filter(|(peak, _)| peak.value == value) {
@@ -245,19 +256,16 @@ impl WorkloadUsage {
                     *usage.cpu_histogram.entry(millicores).or_default() += 1;
                 }
             }
-            UsageQuery::CpuIntervalPeaks => {
-                usage.cpu_peaks.extend(points.map(|point| (point.at, round_to_u64(point.value * MILLICORES_PER_CORE))));
+            UsageQuery::CpuIntervalPeaks => usage.cpu_peaks.extend(levels(MILLICORES_PER_CORE)),
+            UsageQuery::MemoryRecent => usage.recent_memory.0.extend(levels(1.0)),
+            // Another container of the workload may have called for it.
+            UsageQuery::CpuRecentWithStarts if is_long_lived => {}
+            UsageQuery::CpuRecent | UsageQuery::CpuRecentWithStarts => {
+                usage.recent_cpu.0.extend(levels(MILLICORES_PER_CORE))
             }
-            UsageQuery::MemoryRecent if is_now => keep_highest(&mut summary.memory_recent, 1.0),
-            UsageQuery::MemoryRecent => keep_highest(&mut summary.memory_week_ago, 1.0),
             UsageQuery::MemoryTotalPeak => keep_highest(&mut summary.memory_total_peak, 1.0),
             UsageQuery::PageCache => keep_highest(&mut summary.page_cache, 1.0),
-            UsageQuery::CpuRecent if is_now => keep_highest(&mut summary.cpu_recent, MILLICORES_PER_CORE),
-            UsageQuery::CpuRecent => keep_highest(&mut summary.cpu_week_ago, MILLICORES_PER_CORE),
             UsageQuery::CpuTotalPeak => keep_highest(&mut summary.cpu_total_peak, MILLICORES_PER_CORE),
-            UsageQuery::CpuRecentWithStarts => {
-                keep_highest(&mut usage.cpu_recent_with_starts[usize::from(is_now)], MILLICORES_PER_CORE);
-            }
             UsageQuery::CpuCounter => usage.add_counter(period, batch, points),
             UsageQuery::LongLivedShare => keep_highest(&mut usage.long_lived_percent, 100.0),
             UsageQuery::CpuStartup => keep_highest(&mut summary.cpu_startup, MILLICORES_PER_CORE),
@@ -317,21 +325,22 @@ impl WorkloadUsage {
 
     pub fn summary(&self, container: &str) -> UsageSummary {
         let Some(usage) = self.containers.get(container) else { return UsageSummary::default() };
-        let (cpu_p95, cpu_last_week) =
-            usage.levels(&usage.cpu_query(), &usage.cpu_peaks(&self.period, |_| true), &self.period);
-        let (memory_steady, memory_last_week) =
-            usage.levels(&UsageQuery::MemoryPercentile, &usage.memory.values, &self.period);
-        let [week_ago, recent] = usage.cpu_recent_with_starts.map(|level| level.filter(|_| !usage.is_long_lived()));
+        let (cpu_p95, cpu_last_week) = usage.levels(&usage.cpu_query(), &self.period);
+        let (memory_steady, memory_last_week) = usage.levels(&UsageQuery::MemoryPercentile, &self.period);
+        let (cpu_recent, cpu_new) = usage.recent_cpu.highest(&self.period);
+        let (memory_recent, memory_new) = usage.recent_memory.highest(&self.period);
         UsageSummary {
             covered: usage.memory.covered(&self.period),
             cpu_p95,
             cpu_last_week,
-            cpu_recent: usage.summary.cpu_recent.max(recent),
-            cpu_week_ago: usage.summary.cpu_week_ago.max(week_ago),
+            cpu_recent,
+            cpu_new,
+            memory_recent,
+            memory_new,
             throttled_percent: usage.throttled_percent(&self.period),
             memory_steady,
             memory_last_week,
-            uncached_steady: usage.pods.level(&UsageQuery::UncachedPercentile, 0).map(Level::value),
+            uncached_steady: usage.levels(&UsageQuery::UncachedPercentile, &self.period).0,
             uncached_peak: usage.uncached_memory.peak().map(|peak| peak.value),
             memory_peak: usage.memory.peak().map(|peak| peak.value),
             // OOM kills of child processes count too, but zero of them does not prove that no container was killed.
@@ -343,10 +352,15 @@ impl WorkloadUsage {
     /// The patterns of a container's CPU and memory usage. The CPU peak of a start has its own note, and is left out.
     pub(crate) fn patterns(&self, container: &str) -> [Patterns; 2] {
         let Some(usage) = self.containers.get(container) else { return Default::default() };
-        let period = &self.period;
+        let (period, mut cpu) = (&self.period, vec![None; self.period.intervals]);
         // A start's first minutes may fall into the next interval.
-        let cpu = usage.cpu_peaks(period, |at| usage.starts.range(at - period.interval..=at).next().is_none());
-        let level = |query| usage.pods.level(&query, period.last_week());
+        let has_start = |at: Timestamp| usage.starts.range(at - period.interval..=at).next().is_some();
+        for (at, peak) in usage.cpu_peaks.iter().filter(|(at, _)| !has_start(**at)) {
+            if let Some(index) = period.index_of(*at) {
+                cpu[index] = Some(*peak);
+            }
+        }
+        let level = |query| usage.pods.level(&query, &(period.last_week()..period.intervals));
         [
             Patterns::of(period, &cpu, std::iter::empty(), level(usage.cpu_query())),
             Patterns::of(period, &usage.memory.values, usage.pods.memory(), level(UsageQuery::MemoryPercentile)),

@@ -14,6 +14,7 @@ mod period;
 mod queries;
 mod query_kind;
 mod reader;
+mod recent;
 mod target;
 
 use std::time::Duration;

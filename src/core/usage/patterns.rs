@@ -51,16 +51,10 @@ impl Patterns {
         let lasting = pods.filter(|peaks| period.length(peaks.len()) >= MIN_GROWTH_TIME).collect::<Vec<_>>();
         let leaks = lasting.iter().filter_map(|peaks| growth(period, peaks)).collect::<Vec<_>>();
         let leak = leaks.iter().copied().max_by_key(|leak| leak.to).filter(|_| leaks.len() * 2 >= lasting.len());
-        let hot = level.filter(|level| level.busiest * 2 >= level.typical * 3);
-        Self {
-            recurring_peak: recurring_peak(period, peaks),
-            growth: growth(period, &all).or(leak),
-            hot_pod: hot.map(|Level { typical, busiest, pod }| HotPod {
-                name: pod.to_owned(),
-                usage: busiest,
-                typical,
-            }),
-        }
+        let hot_pod = level.filter(|level| level.value * 2 >= level.typical * 3).and_then(|level| {
+            Some(HotPod { name: level.busier_pod?.to_owned(), usage: level.value, typical: level.typical })
+        });
+        Self { recurring_peak: recurring_peak(period, peaks), growth: growth(period, &all).or(leak), hot_pod }
     }
 }
 

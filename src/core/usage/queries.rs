@@ -3,12 +3,14 @@
 //! `VictoriaMetrics` must give the same answer as Prometheus, so `changes` and `increase`, which count the first sample
 //! of a series there, are not used.
 
+mod levels;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{Batch, CPU_RATE_WINDOW, HEAVY_THROTTLING, PERCENTILE, Period, RECENT, UsageQuery, UsageTarget};
+use super::{Batch, CPU_RATE_WINDOW, HEAVY_THROTTLING, Period, RECENT, UsageQuery, UsageTarget};
 use crate::core::analysis::pod_names::escape_regex;
 use crate::core::analysis::selector::{extra_matchers, label, quoted};
 use crate::core::analysis::series::WORKLOAD_LABEL;
@@ -49,9 +51,6 @@ const LONG_LIFE: Duration = Duration::from_mins(20);
 /// How far to look for a counter's last sample before a gap: at each step, and at the start of the period.
 const GAP: Duration = Duration::from_hours(1);
 const GAP_AT_START: Duration = Duration::from_hours(24);
-
-/// The quantile of the recent hours that counts as sustained: one hour of six.
-const SUSTAINED: &str = "0.84";
 
 /// The number of running pods to look for in the history.
 const MAX_RUNNING_PODS: usize = 10;
@@ -123,29 +122,27 @@ impl<'a> QueryWriter<'a> {
 
     /// `last_start` is the end of the last interval with a container start. Only [`UsageQuery::CpuStartup`] needs it,
     /// and takes a single workload.
-    #[expect(clippy::too_many_lines, reason = "one arm for each query")]
     pub(super) fn expression(&self, last_start: Option<Timestamp>) -> String {
         let (span, interval, window) = (self.span(), seconds(self.period.interval), seconds(CPU_RATE_WINDOW));
-        let (rank, recent) = (format!("0.{PERCENTILE}"), seconds(RECENT));
         let (rate, irate) =
             (|series: &str| format!("rate({series}[{window}])"), |series: &str| format!("irate({series}[{window}])"));
-        let cpu = self.cpu(rate);
-        let quantile = |rank: &str, expression: &str, range: &str, step: &str| {
-            format!("quantile_over_time({rank}, ({})[{range}:{step}])", self.merged(expression))
-        };
-        let percentile = |expression: &str, step: &str| self.by_pod(&quantile(&rank, expression, &span, step));
-        let sustained = |expression: &str| self.by_workload("max", &quantile(SUSTAINED, expression, &recent, &window));
         let peak = |expression: &str, step: &str| format!("max_over_time(({expression})[{span}:{step}])");
         // Combining the two kinds at every step would cost a third more.
         let of_cpu = |rate: &dyn Fn(&str) -> String, reduce: &dyn Fn(&str) -> String| {
             let [whole, parts] = self.cpu_kinds(rate).map(|cpu| reduce(&cpu));
-            both(&whole, &parts)
+            self.by_workload("max", &both(&whole, &parts))
         };
-        let cpu_percentile = |rate, step| self.by_pod(&of_cpu(rate, &|cpu| quantile(&rank, cpu, &span, step)));
         match &self.batch.query {
             UsageQuery::Memory | UsageQuery::MemoryByPod => self.interval_peaks(|peak| peak(MEMORY)),
-            UsageQuery::MemoryPercentile => percentile(&self.over("max_over_time", MEMORY, &window), &window),
-            UsageQuery::UncachedPercentile => percentile(&self.memory_without_cache(&window), &window),
+            query @ (UsageQuery::MemoryPercentile
+            | UsageQuery::UncachedPercentile
+            | UsageQuery::CpuPercentile
+            | UsageQuery::CpuSteady
+            | UsageQuery::CpuOfJobs
+            | UsageQuery::Throttling
+            | UsageQuery::SteadyThrottling) => self.percentiles(query),
+            UsageQuery::Histogram(query) => self.histogram(query),
+            UsageQuery::Medians(query) => self.medians(query),
             UsageQuery::UncachedMemory => self.uncached_memory(),
             UsageQuery::MemoryOfUnknownKind => self
                 .interval_peaks(|peak| format!("{} unless on ({}) {} > 0", peak(MEMORY), self.pod_labels(), peak(RSS))),
@@ -153,29 +150,24 @@ impl<'a> QueryWriter<'a> {
                 self.interval_peaks(|peak| format!("clamp_min({} - {}, 1)", peak(MEMORY), peak(ACTIVE_FILE)))
             }
             UsageQuery::MemoryPeakTime { pod, container } => self.raw_memory(pod, container),
-            UsageQuery::MemoryRecent => sustained(&self.select(MEMORY)),
+            UsageQuery::MemoryRecent => self.sustained(&self.select(MEMORY)),
             UsageQuery::MemoryTotalPeak => {
                 peak(&self.sum_over_pods(&self.over("max_over_time", MEMORY, &window)), &window)
             }
-            UsageQuery::PageCache => self.by_workload("max", &self.over("max_over_time", CACHE, &recent)),
+            UsageQuery::PageCache => self.by_workload("max", &self.over("max_over_time", CACHE, &seconds(RECENT))),
             UsageQuery::RunningPods => self.running_pods(),
-            UsageQuery::CpuPercentile => cpu_percentile(&rate, &window),
-            UsageQuery::CpuSteady => percentile(&self.steady_cpu(), &window),
-            UsageQuery::CpuOfJobs => cpu_percentile(&irate, BURST_STEP),
-            UsageQuery::CpuRecent => sustained(&self.steady_cpu()),
-            UsageQuery::CpuRecentWithStarts => sustained(&cpu),
-            UsageQuery::CpuPeak => self.by_workload("max", &of_cpu(&irate, &|cpu| peak(cpu, BURST_STEP))),
+            UsageQuery::CpuRecent => self.sustained(&self.steady_cpu()),
+            UsageQuery::CpuRecentWithStarts => self.sustained(&self.cpu(rate)),
+            UsageQuery::CpuPeak => of_cpu(&irate, &|cpu| peak(cpu, BURST_STEP)),
             UsageQuery::CpuIntervalPeaks => {
                 let peaks = of_cpu(&rate, &|cpu| format!("max_over_time(({cpu})[{interval}:{window}])"));
-                format!("({})[{span}:{interval}]", self.by_workload("max", &peaks))
+                format!("({peaks})[{span}:{interval}]")
             }
             UsageQuery::CpuTotalPeak => peak(&self.sum_over_pods(&self.cpu(irate)), BURST_STEP),
             UsageQuery::CpuCounter => self.lowest_counter(),
             UsageQuery::LongLivedShare => self.long_lived_share(),
             UsageQuery::CpuStartup => self.startup_cpu(last_start.unwrap_or(self.period.end)),
-            UsageQuery::CpuSamples => format!("({})[{span}:{window}]", self.busiest_pod(&cpu)),
-            UsageQuery::Throttling => percentile(&self.throttled_share(&interval), &interval),
-            UsageQuery::SteadyThrottling => percentile(&self.steady_throttled_share(), &window),
+            UsageQuery::CpuSamples => format!("({})[{span}:{window}]", self.busiest_pod(&self.cpu(rate))),
             UsageQuery::ThrottlingNow => self.by_workload("max", &self.throttled_share("3600s")),
             UsageQuery::ThrottledLimit => {
                 let is_throttled = format!("{} >= 0.{HEAVY_THROTTLING}", self.throttled_share(&interval));
@@ -246,15 +238,6 @@ impl<'a> QueryWriter<'a> {
             let (rss, by) = (format!("{} > 0", peak(RSS)), self.pod_labels());
             both(&rss, &format!("{} - {} and on ({by}) {rss}", peak(MEMORY), peak(CACHE)))
         })
-    }
-
-    /// The highest of the three bounds of the memory without cache, or the working set where a pod has no RSS.
-    fn memory_without_cache(&self, window: &str) -> String {
-        let [working_set, rss, cache, active] =
-            [MEMORY, RSS, CACHE, ACTIVE_FILE].map(|metric| self.merged(&self.over("max_over_time", metric, window)));
-        let others = self.merged(&both(&format!("{working_set} - {cache}"), &format!("{working_set} - {active}")));
-        let bounds = self.merged(&both(&rss, &others));
-        format!("({bounds} and ({rss} > 0)) or {working_set}")
     }
 
     fn raw_memory(&self, pod_name: &str, container_name: &str) -> String {

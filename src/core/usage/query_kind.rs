@@ -16,6 +16,10 @@ pub enum UsageQuery {
     MemoryPercentile,
     /// Like `MemoryPercentile`, without page cache, and only for the last week.
     UncachedPercentile,
+    /// For a query of each pod's percentile, the number of all pods' samples by size.
+    Histogram(Box<Self>),
+    /// For such a query, each pod's median.
+    Medians(Box<Self>),
     /// Like `Memory`, without the page cache and shared memory, for the pods that have an RSS series.
     UncachedMemory,
     /// Like `Memory`, for the pods and times that `UncachedMemory` lacks.
@@ -27,7 +31,7 @@ pub enum UsageQuery {
         pod: Box<str>,
         container: String,
     },
-    /// The highest level that a pod reached for a sixth of the recent hours, now and a week ago.
+    /// The highest level that a pod had held for most of an hour, at each time of the recent hours and a week before.
     MemoryRecent,
     /// The highest sum over all pods.
     MemoryTotalPeak,
@@ -90,6 +94,8 @@ pub struct Batch {
     pub(super) intervals: Range<usize>,
 }
 
+pub(super) const MILLICORES_PER_CORE: f64 = 1e3;
+
 /// `VictoriaMetrics` replaces the points of a subquery that are this close to the present, or in the future.
 pub(super) const LATENCY_OFFSET_SECONDS: u64 = 60;
 
@@ -104,6 +110,17 @@ impl UsageQuery {
                 | Self::MemoryOfUnknownKind
                 | Self::UnreclaimableMemory
         )
+    }
+
+    /// For a query of each pod's percentile, the factor from the server's unit to millicores, bytes or percent.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other queries have no percentile")]
+    pub(super) fn scale(&self) -> f64 {
+        match self {
+            Self::Medians(query) => query.scale(),
+            Self::CpuPercentile | Self::CpuSteady | Self::CpuOfJobs => MILLICORES_PER_CORE,
+            Self::Throttling | Self::SteadyThrottling => 100.0,
+            _ => 1.0,
+        }
     }
 
     /// The ranges of intervals to read, each with its own request.
@@ -122,6 +139,7 @@ impl UsageQuery {
             }
             Self::MemoryRecent | Self::CpuRecent | Self::CpuRecentWithStarts => vec![at(end), at(last_week)],
             Self::PageCache | Self::CpuStartup | Self::ThrottlingNow => vec![at(end)],
+            Self::Histogram(query) | Self::Medians(query) => return query.ranges(period),
             Self::MemoryPercentile | Self::CpuPercentile | Self::CpuSteady | Self::CpuOfJobs => {
                 vec![(0, last_week), (last_week, end)]
             }

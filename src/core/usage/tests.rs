@@ -224,21 +224,6 @@ fn frequent_starts_of_long_lived_containers_are_left_out(
     assert_eq!(usage.cpu_covered("app"), Duration::from_hours(14 * 24));
 }
 
-/// A peak of a few hours is the percentile of a pod.
-#[test]
-fn a_rare_peak_in_a_young_pod_is_no_level() {
-    let queries = vec![UsageQuery::MemoryByPod, UsageQuery::MemoryPercentile];
-    let target = UsageTarget { queries, ..targets(1, 0, &UsageQuery::Memory).remove(0) };
-    let (_, usage) = follow_ups(target, |batch| {
-        if batch.is_aligned() {
-            [hourly(700..990, 100.0), hourly(990..993, 900.0)].concat()
-        } else {
-            vec![(NOW, 900.0)]
-        }
-    });
-    assert_eq!(usage.summary("app").memory_steady, Some(100));
-}
-
 #[rstest]
 #[case::could_raise_a_value(500, None, Some(120))]
 #[case::could_not(2000, None, None)]

@@ -81,6 +81,9 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             }),
             ("max_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::max)),
             ("min_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::min)),
+            ("sum_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(|a, b| a + b)),
+            ("ceil", [inner]) => Ok(map_values(instant(inner, times, storage)?, f64::ceil)),
+            ("ln", [inner]) => Ok(map_values(instant(inner, times, storage)?, f64::ln)),
             ("last_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).last()),
             ("count_over_time", [inner]) => {
                 over_time(inner, &|points, _, _| (!points.is_empty()).then(|| points.iter().map(|_| 1.0).sum()))
@@ -97,6 +100,7 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             ("max", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::max)),
             ("min", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::min)),
             ("sum", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, |a, b| a + b)),
+            ("count_values", [Text(label), inner]) => Ok(count_values(&instant(inner, times, storage)?, by, label)),
             ("topk", [Number(1.0), inner]) => Ok(top_one(&instant(inner, times, storage)?, by)),
             _ => Err(format!("the sandbox does not support this use of {operator}")),
         },
@@ -174,6 +178,18 @@ pub(super) fn aggregate(matrix: Matrix, by: &[String], combine: fn(f64, f64) -> 
         let totals = groups.entry(group_key(&labels, by)).or_default();
         for (at, value) in points {
             totals.entry(at).and_modify(|total| *total = combine(*total, value)).or_insert(value);
+        }
+    }
+    groups.into_iter().map(|(labels, points)| (labels, points.into_iter().collect())).collect()
+}
+
+fn count_values(matrix: &Matrix, by: &[String], label: &str) -> Matrix {
+    let mut groups = BTreeMap::<Labels, BTreeMap<i64, f64>>::new();
+    for (labels, points) in matrix {
+        for (at, value) in points {
+            let mut key = group_key(labels, by);
+            key.insert(label.to_owned(), value.to_string());
+            *groups.entry(key).or_default().entry(*at).or_default() += 1.0;
         }
     }
     groups.into_iter().map(|(labels, points)| (labels, points.into_iter().collect())).collect()
