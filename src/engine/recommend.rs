@@ -60,7 +60,9 @@ impl PreflightRunner<'_> {
         selector: &str,
     ) -> Result<Vec<Candidate>, ClusterError> {
         let cron_jobs = other_pods::cron_jobs(&self.connection.read, namespace, selector).await?.into_iter();
-        Ok(cron_jobs.map(|job| Candidate::cron_job(job.namespace, job.name, job.resources, job.template)).collect())
+        Ok(cron_jobs
+            .map(|job| Candidate::cron_job(job.namespace, job.name, job.resources, job.template, job.owner))
+            .collect())
     }
 
     /// Sorts the running pods that belong to none of `known`. An owner that ends with its one pod is no place to set values.

@@ -16,6 +16,7 @@ use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, Prefli
 use crate::core::preflight::runtime;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
 use crate::core::startup::trial_blocker::TrialBlocker;
+use crate::core::status::owner_advice;
 use crate::core::suggestion::{Hint, Suggestion, command, hint};
 
 /// The maximum number of ineligibility reasons, or of Prometheus candidates, listed in the hints of one error.
@@ -231,7 +232,7 @@ fn adoption_message(error: &AdoptionError) -> String {
             let reason = reason.as_ref().map_or("does not have them".to_owned(), ToString::to_string);
             format!("not every pod of {workload} has the values: pod {pod} {reason}{}", and_more(*count))
         }
-        E::ManagedByTool { workload, managed_by } => {
+        E::ManagedByTool { workload, managed_by, .. } => {
             let (next, source) = (managed_by.next_sync(), managed_by.source());
             let effect = format!("{next} would revert the template to the one in {source} and replace all pods");
             format!("{workload} is managed by {managed_by}: {effect}")
@@ -256,7 +257,8 @@ fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
         E::PodsLackValues { workload, values, .. } => {
             vec![hint!["to resize the pods and then adopt: ", rollout_and_adopt(workload, values)]]
         }
-        E::ManagedByTool { workload, managed_by } => {
+        E::ManagedByTool { owner: Some(owner), .. } => vec![owner_advice(owner).into()],
+        E::ManagedByTool { workload, managed_by, owner: None } => {
             let (commit, adopt) = (command("commit", workload), command("adopt", workload));
             vec![
                 hint!["put the validated values into ", managed_by.source(), " first: ", commit],

@@ -95,11 +95,26 @@ async fn results_name_the_operator_and_do_not_advise_adopt() {
 async fn each_row_can_be_named_and_short_lived_owners_have_none() {
     let runners = ["runner-x7k2p", "runner-b4c5d"].map(|name| pod(name, name));
     let cluster =
-        Cluster::with(runners.into_iter().chain([pod("db-1", "db"), deployment("web", None, 1, REQUESTS)])).await;
+        Cluster::with(runners.into_iter().chain([pod("db-pgsql-1", "db-pgsql"), deployment("web", None, 1, REQUESTS)]))
+            .await;
     let (text, _) = cluster.run("recommend").await;
-    assert!(text.contains("agent/db") && !text.contains("runner") && text.contains("not examined: 4 CPU"), "{text}");
-    let (text, _) = cluster.run("recommend agent/db deployment/web").await;
-    assert!(text.contains("agent/db 2→230m*") && text.contains("deployment/web 2→230m "), "{text}");
+    assert!(
+        text.contains("agent/db-pgsql") && !text.contains("runner") && text.contains("not examined: 4 CPU"),
+        "{text}"
+    );
+    let (text, _) = cluster.run("recommend agent/db-pgsql deployment/web").await;
+    assert!(text.contains("agent/db-pgsql 2→230m*") && text.contains("deployment/web 2→230m "), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_that_copies_the_labels_of_helm_is_named() {
+    let mut web = deployment("web", Some("main"), 1, REQUESTS);
+    web["metadata"]["labels"] = json!({"app.kubernetes.io/managed-by": "Helm"});
+    let cluster = Cluster::with([web]).await;
+    cluster.run("rollout deployment/web --set requests.cpu=1 --yes").await;
+    let launch = Launch::new(1, &cluster.clock, std::slice::from_ref(&cluster.sandbox));
+    let (_, output) = launch.start("adopt deployment/web --yes").finish().await;
+    assert!(output.stderr.contains("in Agent main") && !output.stderr.contains("kapr commit"), "{output:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@ use crate::cluster::wire::convert::{pod_view, template_resources};
 use crate::cluster::wire::partial_pod::{PartialPod, Spec, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::{ClusterError, KubeCluster};
+use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 
@@ -21,6 +22,7 @@ pub(crate) struct CronJob {
     pub resources: ContainerResources,
     /// The pod template, for its heap settings.
     pub template: Value,
+    pub owner: Option<OperatorOwner>,
 }
 
 /// The `CronJob`s that match a label selector, in one namespace or in all.
@@ -49,7 +51,8 @@ pub(crate) async fn cron_jobs(
 fn cron_job(meta: ObjectMeta, mut object: Value) -> Option<CronJob> {
     let template = object.pointer_mut("/spec/jobTemplate/spec/template")?.take();
     let resources = template_resources(&Spec::deserialize(&template["spec"]).ok()?);
-    Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template })
+    let owner = OperatorOwner::of(&serde_json::json!(meta)).filter(OperatorOwner::decides_template);
+    Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template, owner })
 }
 
 impl KubeCluster {

@@ -37,7 +37,7 @@ pub(super) struct Committed<'a> {
 impl<'a> Committed<'a> {
     pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
         let workload = &item.recommendation.workload;
-        let needs_adopt = !item.is_adopted && workload.kind.rolls_out_template();
+        let needs_adopt = !item.is_adopted && item.owner.is_none() && workload.kind.rolls_out_template();
         Some(Self { workload, commit: item.short_commit()?, deploy: &item.placement.deploy, needs_adopt })
     }
 }

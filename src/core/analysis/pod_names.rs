@@ -60,7 +60,7 @@ impl PodNames {
 
     /// Whether the name ends in a random suffix.
     pub(crate) fn is_generated(name: &str) -> bool {
-        name.rsplit('-').next().is_some_and(|last| last.len() == 5 && last.chars().all(|c| RANDOM_CHAR.contains(c)))
+        name.rsplit_once('-').is_some_and(|(_, last)| last.len() == 5 && last.chars().all(|c| RANDOM_CHAR.contains(c)))
     }
 
     pub(crate) fn regex(&self) -> String {

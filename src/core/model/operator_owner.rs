@@ -156,6 +156,10 @@ impl OperatorOwner {
         references.max_by_key(|owner| (owner.resource_source.is_some(), owner.is_controller))
     }
 
+    pub(crate) const fn decides_template(&self) -> bool {
+        self.is_controller || self.resource_source.is_some()
+    }
+
     /// Why the workload's pods must not be resized, as the rest of a sentence that starts with the workload's name.
     pub(crate) fn managed_reason(&self) -> Option<String> {
         let ResourceSource { operator, field, object } = self.resource_source.as_ref()?;
@@ -212,7 +216,7 @@ pub(crate) fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> 
 
 /// The custom resource whose operator decides the workload's template. Only that resource keeps new values.
 pub(crate) fn controlling_operator(workload: &WorkloadView) -> Option<&OperatorOwner> {
-    operator_owner(workload).filter(|owner| owner.is_controller || owner.resource_source.is_some())
+    operator_owner(workload).filter(|owner| owner.decides_template())
 }
 
 /// The warning that an unknown owner may overwrite the template.

@@ -118,7 +118,7 @@ pub enum AdoptionError {
         count: usize,
     },
     /// The next sync or upgrade would revert an adoption.
-    ManagedByTool { workload: WorkloadRef, managed_by: ManagedBy },
+    ManagedByTool { workload: WorkloadRef, managed_by: ManagedBy, owner: Option<String> },
     /// Applying the manifest would overwrite `field`, which keeps pods from being replaced.
     ManifestSetsHoldField { workload: WorkloadRef, field: &'static str },
     /// `reason` continues a sentence that starts with the workload. It is also the warning of a run whose adoption is

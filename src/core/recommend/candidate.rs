@@ -53,7 +53,8 @@ impl fmt::Display for Subject {
 #[derive(Clone, Debug)]
 pub(super) enum Controller {
     Workload(Box<WorkloadView>),
-    CronJob,
+    /// With the operator that controls it, if any.
+    CronJob(Option<OperatorOwner>),
     /// It owns the pods directly.
     Operator(OperatorOwner),
 }
@@ -82,9 +83,15 @@ impl Candidate {
         Self { subject, controller, template, names, pods, pod_template: None, is_named: false }
     }
 
-    pub(crate) fn cron_job(namespace: String, name: String, template: ContainerResources, manifest: Value) -> Self {
+    pub(crate) fn cron_job(
+        namespace: String,
+        name: String,
+        template: ContainerResources,
+        manifest: Value,
+        owner: Option<OperatorOwner>,
+    ) -> Self {
         let (names, subject) = (PodNames::of_cron_job(&name), Subject { kind: "CronJob".to_owned(), namespace, name });
-        let (controller, pod_template) = (Controller::CronJob, Some(manifest));
+        let (controller, pod_template) = (Controller::CronJob(owner), Some(manifest));
         Self { subject, controller, template, names, pods: Vec::new(), pod_template, is_named: false }
     }
 
@@ -114,7 +121,7 @@ impl Candidate {
     pub(crate) fn workload(&self) -> Option<&WorkloadView> {
         match &self.controller {
             Controller::Workload(workload) => Some(workload),
-            Controller::CronJob | Controller::Operator(_) => None,
+            Controller::CronJob(_) | Controller::Operator(_) => None,
         }
     }
 
@@ -136,7 +143,7 @@ impl Candidate {
         match &self.controller {
             Controller::Workload(workload) => controlling_operator(workload),
             Controller::Operator(owner) => Some(owner),
-            Controller::CronJob => None,
+            Controller::CronJob(owner) => owner.as_ref(),
         }
     }
 
@@ -163,7 +170,7 @@ impl Candidate {
 
     /// The queries that the sizing rules need. `has_charts` adds those for the usage charts.
     pub(crate) fn usage_target(&self, options: Options, has_charts: bool) -> UsageTarget {
-        let (current, is_job) = (self.current(), matches!(self.controller, Controller::CronJob));
+        let (current, is_job) = (self.current(), matches!(self.controller, Controller::CronJob(_)));
         let is_set = |key| current.values().any(|resources| resources.get(key).is_some());
         let is_autoscaled = |key| self.hpas().flat_map(|hpa| &hpa.targets).any(|target| target.key == key);
         // For a Guaranteed pod, the output says what the flag would free.
@@ -177,7 +184,7 @@ impl Candidate {
             (if is_job { UsageQuery::CpuOfJobs } else { UsageQuery::CpuPercentile }, true),
             (UsageQuery::CpuRecent, !is_job),
             (UsageQuery::CpuCounter, !is_job),
-            (UsageQuery::CpuIntervalPeaks, !is_job),
+            (UsageQuery::CpuIntervalPeaks, true),
             (UsageQuery::CpuTotalPeak, is_autoscaled(ResourceKey::RequestsCpu)),
             (UsageQuery::OomReason, true),
             (UsageQuery::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
@@ -246,10 +253,11 @@ impl Candidate {
     }
 }
 
-/// Whether the owner exists only for this pod, as a CI runner's does: the pod ends, or the owner has a generated name.
+/// Whether the owner exists only for this pod, as a CI runner's does: the pod ends, or both have the same generated name.
 pub(crate) fn is_short_lived(owner: &OperatorOwner, pod: &Value) -> bool {
     let restarts = pod["spec"]["restartPolicy"].as_str().is_none_or(|policy| policy == "Always");
-    owner.resource_source.is_none() && (!restarts || PodNames::is_generated(&owner.name))
+    owner.resource_source.is_none()
+        && (!restarts || (PodNames::is_generated(&owner.name) && pod["metadata"]["name"] == *owner.name))
 }
 
 pub(super) fn is_running(pod: &PodView) -> bool {

@@ -333,16 +333,28 @@ fn cron_jobs_and_the_pods_of_operators_get_values_but_no_rollout() {
     let reference = json!({"apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "name": "db", "controller": true});
     let owner = OperatorOwner::of(&json!({"ownerReferences": [reference]})).unwrap();
     let of_operator = Candidate::of_operator("shop", &owner, fixture.candidate.pods()).remove(0);
+    let template = testing::containers(&[("app", BURSTABLE)]);
+    let owned_job = Candidate::cron_job("shop".into(), "backup".into(), template, json!({}), Some(owner.clone()));
     if let Controller::Workload(workload) = &mut fixture.candidate.controller {
         workload.conflicting_controllers.push(ConflictingController::Owner(owner));
     }
-    let cron_job =
-        Candidate::cron_job("shop".into(), "backup".into(), testing::containers(&[("app", BURSTABLE)]), json!({}));
+    let cron_job = Candidate::cron_job(
+        "shop".into(),
+        "backup".into(),
+        testing::containers(&[("app", BURSTABLE)]),
+        json!({}),
+        None,
+    );
     let (field, command) = (
         "change spec.resources of Cluster db",
         "kubectl set resources cronjob/backup -n shop -c app --requests=cpu=120m,memory=232Mi",
     );
-    for (candidate, want) in [(fixture.candidate.clone(), field), (of_operator, field), (cron_job, command)] {
+    for (candidate, want) in [
+        (fixture.candidate.clone(), field),
+        (of_operator, field),
+        (cron_job, command),
+        (owned_job, "change the resources of container app in Cluster db"),
+    ] {
         fixture.candidate = candidate;
         assert_eq!(not_resizable(&fixture), format!("requests.cpu=120m,requests.memory=232Mi: {want}"));
         assert_eq!(fixture.draft().recommendation(), None);
@@ -356,7 +368,7 @@ fn the_memory_limit_of_a_cron_job_is_lowered_only_on_demand(#[case] lower_limits
     let containers = [("app", "requests.cpu=1,requests.memory=2Gi,limits.memory=2Gi")];
     let mut fixture = Fixture::new(&containers, usage());
     fixture.candidate =
-        Candidate::cron_job("shop".into(), "backup".into(), testing::containers(&containers), json!({}));
+        Candidate::cron_job("shop".into(), "backup".into(), testing::containers(&containers), json!({}), None);
     fixture.options.lower_limits = lower_limits;
     assert_eq!(not_resizable(&fixture).split_once(':').unwrap().0, want);
 }
