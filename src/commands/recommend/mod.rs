@@ -26,7 +26,7 @@ use crate::render::recommend::{self, RecommendView};
 
 /// Recommend requests and limits from usage history
 ///
-/// Reads CPU and memory usage from Prometheus. Requests follow each pod's 95th percentile. Limits are raised where needed,
+/// Reads CPU and memory usage from Prometheus. Requests follow the pods' 95th percentile. Limits are raised where needed,
 /// and lowered only with --lower-limits, except a memory limit that equals its request. The values keep the quality of
 /// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]

@@ -104,7 +104,9 @@ impl Pods {
         for (PodValue { pod, intervals, value }, life) in lives {
             let is_lasting = by_interval.range(intervals.clone()).nth(life.len() * 3 / 2).is_none();
             let running = Running { pod, percentile: *value, median: medians.get(pod).copied(), is_lasting };
-            life.into_iter().for_each(|index| by_interval.entry(index).or_default().push(running));
+            for index in life {
+                by_interval.entry(index).or_default().push(running);
+            }
         }
         by_interval.into_values().collect()
     }
@@ -187,7 +189,7 @@ mod tests {
                 let samples = hours.map(|hour| usage(replica, hour));
                 if matches!(query, UsageQuery::Histogram(_)) {
                     samples.for_each(|value| {
-                        pods.add_bucket(&query, 0, (f64::from(value).ln() * BUCKETS_PER_E).ceil(), 1)
+                        pods.add_bucket(&query, 0, (f64::from(value).ln() * BUCKETS_PER_E).ceil(), 1);
                     });
                 } else {
                     let value = percentile(samples.map(u64::from), if query == first { PERCENTILE } else { 50 });

@@ -261,7 +261,7 @@ impl WorkloadUsage {
             // Another container of the workload may have called for it.
             UsageQuery::CpuRecentWithStarts if is_long_lived => {}
             UsageQuery::CpuRecent | UsageQuery::CpuRecentWithStarts => {
-                usage.recent_cpu.0.extend(levels(MILLICORES_PER_CORE))
+                usage.recent_cpu.0.extend(levels(MILLICORES_PER_CORE));
             }
             UsageQuery::MemoryTotalPeak => keep_highest(&mut summary.memory_total_peak, 1.0),
             UsageQuery::PageCache => keep_highest(&mut summary.page_cache, 1.0),

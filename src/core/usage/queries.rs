@@ -122,6 +122,7 @@ impl<'a> QueryWriter<'a> {
 
     /// `last_start` is the end of the last interval with a container start. Only [`UsageQuery::CpuStartup`] needs it,
     /// and takes a single workload.
+    #[expect(clippy::too_many_lines, reason = "one arm for each query")]
     pub(super) fn expression(&self, last_start: Option<Timestamp>) -> String {
         let (span, interval, window) = (self.span(), seconds(self.period.interval), seconds(CPU_RATE_WINDOW));
         let (rate, irate) =

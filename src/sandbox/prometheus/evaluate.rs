@@ -50,6 +50,7 @@ pub(super) fn range(
 }
 
 /// The value of an instant expression at each of `times`.
+#[expect(clippy::too_many_lines, reason = "one arm for each function")]
 pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'_>) -> Result<Matrix, String> {
     let over_time = |inner: &Expression, function: RangeFunction<'_>| {
         let (Some(first), Some(last)) = (times.first(), times.last()) else { return Ok(Matrix::new()) };
