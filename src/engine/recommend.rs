@@ -93,7 +93,7 @@ impl PreflightRunner<'_> {
                 }
             }
         }
-        // Nor is one of several owners whose pods share their history.
+        // Owners whose pods have the same pattern of names count as short-lived too: the history cannot tell them apart.
         let is_shared = |one: &&Candidate| candidates.iter().filter(|other| one.shares_history_with(other)).count() > 1;
         let (shared, own): (Vec<_>, Vec<_>) = candidates.iter().partition(is_shared);
         short_lived.extend(shared.into_iter().flat_map(Candidate::pods));

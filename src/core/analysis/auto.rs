@@ -16,7 +16,7 @@ pub(crate) const NAME: &str = "auto";
 
 /// The `cpu-throttling` threshold that `auto` sets. A request that arrives in a throttled period waits for up to 100
 /// ms, so tail latency suffers long before the ratio reaches the default threshold of 0.25.
-const THROTTLING_THRESHOLD: Decimal = Decimal::percent(4);
+pub(crate) const THROTTLING_THRESHOLD_PERCENT: u32 = 4;
 
 /// `auto` has no evaluator of its own: preflight replaces it.
 pub(crate) fn make(_policy: &AnalysisPolicy, _spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
@@ -91,7 +91,8 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
     let if_lowered =
         |key, name, threshold, subject| lowered.contains(&key).then(|| candidate(name, threshold, subject, Some(key)));
     let has_control = policy.control == ControlMode::Auto;
-    let throttling_threshold = (has_control && policy.explicit_threshold().is_none()).then_some(THROTTLING_THRESHOLD);
+    let throttling_threshold = (has_control && policy.explicit_threshold().is_none())
+        .then_some(Decimal::percent(THROTTLING_THRESHOLD_PERCENT));
     // A run that does not lower the memory limit does not cause high usage. With a threshold of 1, only OOM kills fail.
     let kills_only = candidate(memory_headroom::NAME, Some(Decimal::ONE), "OOM-killed child processes", None);
     let lowers_memory_limit = lowered.contains(&ResourceKey::LimitsMemory);

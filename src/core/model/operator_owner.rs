@@ -223,8 +223,7 @@ pub(crate) fn controlling_operator(workload: &WorkloadView) -> Option<&OperatorO
 pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
     let owner = operator_owner(workload)
-        .filter(|owner| owner.resource_source.is_none() && !reference.kind.has_immutable_template());
-    let owner = owner?;
+        .filter(|owner| owner.resource_source.is_none() && !reference.kind.has_immutable_template())?;
     let effect = if owner.is_controller { ", which replaces the pods and loses the values" } else { "" };
     Some(format!(
         "{reference} belongs to {owner} ({}), whose controller may overwrite its template{effect}",

@@ -147,8 +147,8 @@ impl Candidate {
         }
     }
 
-    /// The workload, if its values are for a rollout. Those of an operator's workload are only if it was named, and if
-    /// `rollout` accepts it.
+    /// The workload, if a rollout is to resize its pods. An operator's workload must have been named, and `rollout` must
+    /// accept it.
     pub(super) fn resizable(&self) -> Option<&WorkloadView> {
         let accepts = |owner: &OperatorOwner| self.is_named && owner.resource_source.is_none();
         self.workload().filter(|_| self.pod_template.is_none() && self.operator().is_none_or(accepts))

@@ -20,7 +20,7 @@ pub(super) struct Demand {
     /// The sustained usage of the last hours.
     pub recent: Option<u64>,
     /// The same without daily and weekly peaks.
-    pub new: Option<u64>,
+    pub non_recurring: Option<u64>,
     /// Set if the container was throttled or OOM-killed, so that usage understates demand.
     pub starvation: Option<Starvation>,
 }
@@ -88,7 +88,7 @@ impl Demand {
             highest: p95,
             earlier: usage.cpu_last_week.and(usage.cpu_p95),
             recent: usage.cpu_recent,
-            new: usage.cpu_new.or(usage.cpu_recent),
+            non_recurring: usage.cpu_non_recurring.or(usage.cpu_recent),
             starvation: usage.is_heavily_throttled().then_some(starvation),
         })
     }
@@ -106,7 +106,7 @@ impl Demand {
             highest: Usage::of_memory("peak usage", usage.memory_peak?, usage.uncached_peak),
             earlier: usage.memory_last_week.and(usage.memory_steady),
             recent: usage.memory_recent,
-            new: usage.memory_new.or(usage.memory_recent),
+            non_recurring: usage.memory_non_recurring.or(usage.memory_recent),
             starvation: usage.was_oom_killed().then_some(starvation),
         })
     }
@@ -114,11 +114,12 @@ impl Demand {
     /// The usage that stops the decrease of a request, but raises none, each with its label.
     pub(super) fn other_levels(&self) -> impl Iterator<Item = (String, u64)> {
         let Usage { label, value, with_cache } = self.steady;
+        // Up to a tenth above the last week's, it is no other level and needs no label of its own.
         let is_noise = |earlier: u64| earlier / 11 * 10 <= with_cache.unwrap_or(value);
         let earlier = self
             .earlier
             .map(|usage| (if is_noise(usage) { label.to_owned() } else { format!("earlier {label}") }, usage));
-        earlier.into_iter().chain(self.new.map(|usage| ("recent usage".to_owned(), usage)))
+        earlier.into_iter().chain(self.non_recurring.map(|usage| ("recent usage".to_owned(), usage)))
     }
 
     /// A throttled or OOM-killed container keeps at least its current value.

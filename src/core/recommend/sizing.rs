@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Options;
 use super::demand::Demand;
 use super::proposal::{MIB, Proposal, round_up};
+use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::runtime::{Heap, safe_limit};
@@ -16,9 +17,6 @@ const MIN_CHANGE_PERCENT: u64 = 10;
 
 /// With less data, a weekly peak may be missing, and a lower memory limit is much more likely to be exceeded.
 const MIN_HISTORY_TO_LOWER_LIMIT: Duration = Duration::from_hours(6 * 24);
-
-/// From this share of throttled periods, in percent, `--analyze auto` would count a lower limit as harm.
-const MIN_HARMFUL_THROTTLING: u64 = 4;
 
 pub(super) const RECENT_USAGE_IS_UNKNOWN: &str = "not lowered: its usage in the last 6h is unknown";
 
@@ -161,7 +159,7 @@ impl Sizing<'_> {
         let mut floors = if key.is_cpu() {
             let peak = self.usage.cpu_peak.map(|peak| with_margin("peak usage", peak).explaining_stop(current));
             let throttled = self.usage.throttled_percent.max(self.usage.throttled_percent_now);
-            let throttled = throttled.filter(|percent| *percent >= MIN_HARMFUL_THROTTLING);
+            let throttled = throttled.filter(|percent| *percent >= THROTTLING_THRESHOLD_PERCENT.into());
             vec![
                 throttled.map(|percent| kept(&format!("not lowered: it is throttled in {percent}% of its periods"))),
                 Some(peak.unwrap_or_else(|| kept("its peak usage is unknown"))),
@@ -255,7 +253,7 @@ impl Sizing<'_> {
     fn missing_request(&self, demand: &Demand, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
         let demand = if demand.steady.with_cache.is_some() {
-            Demand { recent: None, new: None, earlier: None, ..*demand }
+            Demand { recent: None, non_recurring: None, earlier: None, ..*demand }
         } else {
             *demand
         };

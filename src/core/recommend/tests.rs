@@ -145,7 +145,7 @@ impl Fixture {
 #[case::equal_memory_with_a_short_history(GUARANTEED, UsageSummary { covered: Duration::from_hours(143), ..usage() }, "")]
 #[case::earlier_usage_raises_nothing("requests.cpu=300m", UsageSummary { cpu_p95: Some(900), cpu_last_week: Some(100), ..usage() }, "")]
 #[case::earlier_usage_stops_a_decrease("requests.cpu=2", UsageSummary { cpu_p95: Some(900), cpu_last_week: Some(100), ..usage() }, "requests.cpu=1050m")]
-#[case::a_weekly_peak_is_no_new_level("requests.cpu=1", UsageSummary { cpu_recent: Some(600), cpu_new: Some(0), ..usage() }, "requests.cpu=120m")]
+#[case::a_weekly_peak_is_no_new_level("requests.cpu=1", UsageSummary { cpu_recent: Some(600), cpu_non_recurring: Some(0), ..usage() }, "requests.cpu=120m")]
 #[case::memory_stays_equal(
     "requests.memory=1Gi,limits.memory=1Gi",
     usage(),

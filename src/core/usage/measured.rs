@@ -49,9 +49,9 @@ pub struct UsageSummary {
     pub cpu_peak: Option<u64>,
     /// The highest level that a pod held for most of one of the last six hours.
     pub cpu_recent: Option<u64>,
-    /// Set if that is a recurring peak: the highest such level that is not, or 0.
+    /// Set if `cpu_recent` is a daily or weekly peak: the highest recent level that is none, or 0.
     #[serde(skip)]
-    pub cpu_new: Option<u64>,
+    pub cpu_non_recurring: Option<u64>,
     /// The highest 5-minute average of the last container start.
     pub cpu_startup: Option<u64>,
     /// The highest sum over all pods. Measured only for an HPA.
@@ -63,7 +63,7 @@ pub struct UsageSummary {
     pub memory_peak: Option<u64>,
     pub memory_recent: Option<u64>,
     #[serde(skip)]
-    pub memory_new: Option<u64>,
+    pub memory_non_recurring: Option<u64>,
     pub memory_total_peak: Option<u64>,
     /// Without page cache, in the last week. Measured only where the working set could raise a value.
     pub uncached_steady: Option<u64>,
@@ -327,16 +327,16 @@ impl WorkloadUsage {
         let Some(usage) = self.containers.get(container) else { return UsageSummary::default() };
         let (cpu_p95, cpu_last_week) = usage.levels(&usage.cpu_query(), &self.period);
         let (memory_steady, memory_last_week) = usage.levels(&UsageQuery::MemoryPercentile, &self.period);
-        let (cpu_recent, cpu_new) = usage.recent_cpu.highest(&self.period);
-        let (memory_recent, memory_new) = usage.recent_memory.highest(&self.period);
+        let (cpu_recent, cpu_non_recurring) = usage.recent_cpu.highest(&self.period);
+        let (memory_recent, memory_non_recurring) = usage.recent_memory.highest(&self.period);
         UsageSummary {
             covered: usage.memory.covered(&self.period),
             cpu_p95,
             cpu_last_week,
             cpu_recent,
-            cpu_new,
+            cpu_non_recurring,
             memory_recent,
-            memory_new,
+            memory_non_recurring,
             throttled_percent: usage.throttled_percent(&self.period),
             memory_steady,
             memory_last_week,

@@ -338,11 +338,10 @@ impl<'a> QueryWriter<'a> {
     /// restart, or in a new pod, which may restart before its first scrape.
     fn oom_kill(&self) -> String {
         let LabelNames { namespace, pod, .. } = &self.label_names;
-        let (by, window) = (self.pod_labels(), CPU_RATE_WINDOW.as_secs());
+        let window = CPU_RATE_WINDOW.as_secs();
         // By pod, because the series begin anew when kube-state-metrics moves.
-        let by_pod = |metric, matchers, function: &dyn Fn(&str) -> String| {
-            format!("max by ({by}) ({})", self.state(metric, matchers, function))
-        };
+        let by_pod =
+            |metric, matchers, function: &dyn Fn(&str) -> String| self.merged(&self.state(metric, matchers, function));
         let reason = format!("({} > 0)", by_pod(LAST_TERMINATION, OOM_KILLED, &str::to_owned));
         let earlier = |series: &str| format!("max_over_time({series}[3600s] offset {window}s)");
         let earlier_restarts = by_pod(RESTARTS, "", &earlier);
@@ -361,7 +360,7 @@ impl<'a> QueryWriter<'a> {
         // A container that is not restarted, as in a Job, has no last termination.
         let [now, before] =
             [&str::to_owned as &dyn Fn(&str) -> String, &earlier].map(|at| by_pod(TERMINATION, OOM_KILLED, at));
-        format!("max by ({by}) (({restarted}) or ({created}) or ({appeared}) or (({now} > 0) unless ({before} > 0)))")
+        self.merged(&format!("({restarted}) or ({created}) or ({appeared}) or (({now} > 0) unless ({before} > 0))"))
     }
 
     /// Containers that have had both no restart and an OOM kill in the period, which also finds a kill in a long gap.
@@ -370,7 +369,7 @@ impl<'a> QueryWriter<'a> {
         let (by, span) = (self.pod_labels(), self.span());
         let reason = self.state(LAST_TERMINATION, OOM_KILLED, |series| format!("max_over_time({series}[{span}]) > 0"));
         let fresh = self.state(RESTARTS, ",uid!=\"\"", |series| format!("min_over_time({series}[{span}]) == 0"));
-        format!("max by ({by}) (({reason}) and on ({by},uid) ({fresh}))")
+        self.merged(&format!("({reason}) and on ({by},uid) ({fresh})"))
     }
 
     /// The highest limit at which `condition` held.
