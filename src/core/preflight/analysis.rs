@@ -98,10 +98,11 @@ impl PreflightReport {
 
     /// Whether the run asks for an analysis of values that an aborted run has left on the pods without one.
     pub(super) fn needs_analysis(&self, spec: &RunSpec) -> bool {
+        if !spec.policy.verify && !spec.policy.analysis.is_enabled() {
+            return false;
+        }
         let Trace { values, reference } = self.trace(spec);
-        (spec.policy.verify || spec.policy.analysis.is_enabled())
-            && reference.is_some_and(|reference| !reference.unvalidated.is_empty())
-            && !lowered_from(&values, spec).is_empty()
+        reference.is_some_and(|reference| !reference.unvalidated.is_empty()) && !lowered_from(&values, spec).is_empty()
     }
 
     /// The distinct values of the eligible pods.
