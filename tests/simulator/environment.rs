@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kapr::core::model::workload::WorkloadKind;
-use kapr::sandbox::{Behavior, Lifecycle, NodeConfig, Sandbox, SandboxConfig, Version};
+use kapr::sandbox::{Behavior, Lifecycle, NodeConfig, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, Version};
 use serde_json::{Value, json};
 
 use crate::command_line::parse_change;
@@ -32,6 +32,14 @@ pub fn sandbox_config(seed: u64, minor: u32, nodes: Vec<NodeConfig>) -> SandboxC
     };
     let lifecycle = if minor == 38 { Lifecycle::Controllers } else { Lifecycle::Absent };
     SandboxConfig { version, lifecycle, nodes, behavior: Behavior::default(), seed, start_time: START.parse().ok() }
+}
+
+/// A sandbox with one node, the Service of its Prometheus, and an empty `NAMESPACE`.
+pub async fn monitored_sandbox(cpu: &str, memory: &str) -> Sandbox {
+    let sandbox = Sandbox::start(sandbox_config(1, 37, vec![NodeConfig::new("node-1", cpu, memory)])).await;
+    sandbox.apply_yaml(PROMETHEUS_SERVICE).await.unwrap();
+    sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
+    sandbox
 }
 
 /// Creates the objects, waits for the workload's pods, and then applies the pod faults.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use kapr::sandbox::{NodeConfig, PROMETHEUS_SERVICE, Sandbox};
+use kapr::sandbox::Sandbox;
 use rstest::rstest;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::command_line::recommendation;
-use crate::environment::{NAMESPACE, sandbox_config};
+use crate::environment::{NAMESPACE, monitored_sandbox};
 use crate::process::{Launch, WallClock};
 
 const REQUESTS: &str = r#"{"requests": {"cpu": "2", "memory": "1Gi"}}"#;
@@ -22,9 +22,7 @@ impl Cluster {
     /// Every pod has a week of history, with peaks of 200m.
     async fn with(objects: impl IntoIterator<Item = Value>) -> Self {
         let clock = WallClock::new();
-        let sandbox = Sandbox::start(sandbox_config(1, 37, vec![NodeConfig::new("node-1", "64", "256Gi")])).await;
-        sandbox.apply_yaml(PROMETHEUS_SERVICE).await.unwrap();
-        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
+        let sandbox = monitored_sandbox("64", "256Gi").await;
         sandbox.behave(NAMESPACE, "", |pod| (pod.cpu_demand, pod.history) = (200, Duration::from_hours(7 * 24)));
         for object in objects {
             sandbox.apply(object).await.unwrap();

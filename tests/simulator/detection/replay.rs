@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kapr::core::model::pod::PodUid;
 use kapr::core::model::stable_hash::stable_order;
-use kapr::sandbox::{Matrix, NodeConfig, PROMETHEUS_SERVICE, Sandbox};
+use kapr::sandbox::{Matrix, Sandbox};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use super::recording::{Pod, Recording};
 use crate::command_line::text;
-use crate::environment::{NAMESPACE, sandbox_config};
+use crate::environment::{NAMESPACE, monitored_sandbox};
 use crate::process::{Launch, WallClock};
 
 /// How long the pods run before the recording starts.
@@ -52,7 +52,7 @@ fn duration(milliseconds: i64) -> Duration {
 impl Replay<'_> {
     pub async fn run(&self) -> Replayed {
         let (clock, name) = (WallClock::new(), &self.recording.workload);
-        let sandbox = Sandbox::start(sandbox_config(1, 37, vec![NodeConfig::new("node-1", "16", "64Gi")])).await;
+        let sandbox = monitored_sandbox("16", "64Gi").await;
         let lead = POD_AGE_MS - self.recording.start;
         let (zero, zero_ms) = (Instant::now() + duration(lead), sandbox.now().as_millisecond() + lead);
         let pods = self.deploy(&sandbox).await;
@@ -96,8 +96,6 @@ impl Replay<'_> {
         let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
         let spec = json!({"replicas": replicas, "selector": {"matchLabels": labels}, "template": template});
         let metadata = json!({"name": name, "namespace": NAMESPACE});
-        sandbox.apply_yaml(PROMETHEUS_SERVICE).await.unwrap();
-        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
         let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec});
         let deployment = sandbox.apply(deployment).await.unwrap();
         let ready = sandbox.wait_until(duration(POD_AGE_MS), |view| view.ready_pods(NAMESPACE, name) == replicas).await;

@@ -5,13 +5,13 @@ mod fleet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kapr::sandbox::{NodeConfig, PROMETHEUS_SERVICE, Sandbox};
+use kapr::sandbox::Sandbox;
 use rstest::rstest;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::command_line::{items, text};
-use crate::environment::{NAMESPACE, sandbox_config};
+use crate::environment::{NAMESPACE, monitored_sandbox};
 use crate::process::{Launch, Output, WallClock};
 
 /// Throttles the pods, which need 200m, in 40 % of their periods. That is harmful but not severe.
@@ -26,9 +26,7 @@ impl Cluster {
     /// Deployments with a CPU limit of 400m, and a full baseline in Prometheus.
     async fn start(names: &[impl AsRef<str>], replicas: usize) -> Self {
         let clock = WallClock::new();
-        let sandbox = Sandbox::start(sandbox_config(1, 37, vec![NodeConfig::new("node-1", "64", "256Gi")])).await;
-        sandbox.apply_yaml(PROMETHEUS_SERVICE).await.unwrap();
-        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
+        let sandbox = monitored_sandbox("64", "256Gi").await;
         sandbox.behave(NAMESPACE, "", |pod| pod.cpu_demand = 200);
         for name in names {
             sandbox.apply(deployment(name.as_ref(), replicas)).await.unwrap();
