@@ -87,6 +87,7 @@ async fn results_name_the_operator_and_do_not_advise_adopt() {
     }
     assert!(cluster.run("report deployment/api").await.0.contains("kubectl edit agent.agents.kapr.test/main"));
     assert!(!cluster.run("status").await.0.contains("adopt"));
+    assert!(cluster.run("recommend deployment/api").await.0.contains("template lacks: set them in Agent main"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -109,8 +109,10 @@ impl Candidate {
         } else if let Some(key) = self.limit_range_violation(&draft.target(), &constraints.limit_ranges) {
             draft.skip(SkipReason::LimitRange(key));
         }
-        if self.is_ahead_of_template() && constraints.record.active().is_none() && self.operator().is_none() {
-            draft.notes.push("the pods have values that the template lacks: see `commit` and `adopt`".to_owned());
+        if self.is_ahead_of_template() && constraints.record.active().is_none() {
+            let keep = |owner| format!("set them in {owner}, which controls it");
+            let next = self.operator().map_or_else(|| "see `commit` and `adopt`".to_owned(), keep);
+            draft.notes.push(format!("the pods have values that the template lacks: {next}"));
         }
         draft
     }
@@ -283,7 +285,7 @@ impl Candidate {
 
     /// Whether a pod was resized to values that new pods do not get.
     fn is_ahead_of_template(&self) -> bool {
-        let mut resized = self.pods.iter().filter(|pod| pod.resized_by.is_some() && self.resizable().is_some());
+        let mut resized = self.pods.iter().filter(|pod| pod.resized_by.is_some() && self.workload().is_some());
         resized.any(|pod| {
             let differs = |(name, values): (&String, &Resources)| {
                 let values = values.with_implied_requests();

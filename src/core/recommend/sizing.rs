@@ -146,6 +146,9 @@ impl Sizing<'_> {
         let (key, follows) = (demand.limit_key, self.follows_limit(demand));
         let with_margin = |label: &str, base| Proposal::with_margin(key, label, base, self.options.margins.limit);
         let kept = |reason: &str| Proposal::new(current, reason);
+        if self.has_operator && !key.is_cpu() {
+            return vec![Some(kept("its operator may derive heaps and buffers from it"))];
+        }
         if !self.options.lower_limits {
             let reason = match (follows, key.is_cpu()) {
                 (false, _) => Some("a lower limit frees no capacity"),
@@ -168,7 +171,6 @@ impl Sizing<'_> {
             let denied = |(limit, run)| with_margin(&format!("run {run} was denied for an OOM kill at"), limit);
             let reason = format!("not lowered with less than {} of data", short_duration(MIN_HISTORY_TO_LOWER_LIMIT));
             vec![
-                self.has_operator.then(|| kept("its operator may derive heaps and buffers from it")),
                 // The history cannot show whether a smaller heap is safe.
                 self.heaps.iter().any(|heap| heap.follows_limit()).then(|| kept(HEAP_FOLLOWS_LIMIT)),
                 self.heaps.iter().any(|heap| heap.is_unreadable()).then(|| kept(HEAP_IS_UNREADABLE)),

@@ -391,6 +391,7 @@ fn an_unknown_operator_keeps_its_memory_limit(#[case] is_named: bool, #[case] in
         ("requests.cpu=120m".to_owned(), Some("Agent main"))
     );
     assert_eq!(fixture.values(), in_place);
+    assert!(draft.containers[0].reasons[&ResourceKey::LimitsMemory].contains("its operator"));
 }
 
 #[test]
