@@ -1,4 +1,4 @@
-//! The top-level command error: an exit code, a cause and hints. Errors from other layers get their hints here.
+//! The top-level command error: a kind, a cause and hints. Errors from other layers get their hints here.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::cluster::ClusterError;
 use crate::cluster::client::connection::ConnectError;
 use crate::cluster::errors::OperationError;
-use crate::core::exit::{Exit, SIGINT, SIGTERM};
+use crate::core::exit::Exit;
 use crate::core::intent::Declined;
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
@@ -27,10 +27,32 @@ use crate::repository::git::GitError;
 use crate::source::SourceError;
 use crate::store::StoreError;
 
+/// What went wrong. The exit code and the workload's outcome follow from it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ErrorKind {
+    Usage,
+    /// Nothing was changed.
+    Refused,
+    /// Another process holds the lease.
+    LeaseHeld,
+    /// A request got no answer, so a retry may succeed.
+    Unreachable,
+    Unexpected,
+    Stopped(StopReason),
+    /// The command had already changed other workloads.
+    PartiallyDone,
+}
+
+impl ErrorKind {
+    pub(crate) const fn from_signal(signal: i32) -> Self {
+        Self::Stopped(StopReason::Interrupted { signal })
+    }
+}
+
 /// Printed as `error: …`, then the causes, then `hint: …` lines.
 #[derive(Debug)]
 pub struct CommandError {
-    pub exit: Exit,
+    pub kind: ErrorKind,
     pub error: anyhow::Error,
     pub hints: Vec<Hint>,
     /// Text to copy, printed last and unwrapped.
@@ -40,20 +62,20 @@ pub struct CommandError {
 pub(crate) type CommandResult<T = Exit> = Result<T, CommandError>;
 
 impl CommandError {
-    pub fn new(exit: Exit, error: impl Into<anyhow::Error>) -> Self {
-        Self { exit, error: error.into(), hints: Vec::new(), block: None }
+    pub fn new(kind: ErrorKind, error: impl Into<anyhow::Error>) -> Self {
+        Self { kind, error: error.into(), hints: Vec::new(), block: None }
     }
 
-    pub(crate) fn from_message(exit: Exit, message: impl Into<String>) -> Self {
-        Self::new(exit, anyhow::Error::msg(message.into()))
+    pub(crate) fn from_message(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self::new(kind, anyhow::Error::msg(message.into()))
     }
 
     pub fn usage(message: impl Into<String>) -> Self {
-        Self::from_message(Exit::Usage, message)
+        Self::from_message(ErrorKind::Usage, message)
     }
 
     pub fn refused(message: impl Into<String>) -> Self {
-        Self::from_message(Exit::Refused, message)
+        Self::from_message(ErrorKind::Refused, message)
     }
 
     #[must_use]
@@ -86,7 +108,7 @@ impl CommandError {
             Declined::UnconfirmedHolder(holder) => {
                 let message =
                     format!("{workload} is now locked by {}, which the prompt did not mention", format_holder(&holder));
-                Self::from_message(Exit::LeaseHeld, message)
+                Self::from_message(ErrorKind::LeaseHeld, message)
                     .hint(hint!["to follow it: ", command("status -w", workload)])
                     .hint("to stop it and take over: rerun the command")
             }
@@ -99,22 +121,30 @@ impl CommandError {
     }
 
     /// The outcome of a workload whose command ended with this error.
-    pub(crate) const fn outcome(&self) -> Outcome {
-        match self.exit {
-            Exit::Refused => Outcome::Refused,
-            Exit::LeaseHeld => Outcome::Busy,
-            Exit::Usage => Outcome::Invalid,
-            Exit::TimedOut => Outcome::Unfinished(StopReason::TimedOut),
-            Exit::Interrupted => Outcome::Unfinished(StopReason::Interrupted { signal: SIGINT }),
-            Exit::Terminated => Outcome::Unfinished(StopReason::Interrupted { signal: SIGTERM }),
-            _ => Outcome::Error,
+    pub(crate) fn outcome(&self) -> Outcome {
+        match &self.kind {
+            ErrorKind::Refused => Outcome::Refused,
+            ErrorKind::LeaseHeld => Outcome::Busy,
+            ErrorKind::Usage => Outcome::Invalid,
+            ErrorKind::Stopped(reason) => Outcome::Unfinished(reason.clone()),
+            ErrorKind::Unreachable | ErrorKind::Unexpected | ErrorKind::PartiallyDone => Outcome::Error,
         }
+    }
+
+    pub fn exit(&self) -> Exit {
+        if self.kind == ErrorKind::PartiallyDone { Exit::PartiallyDone } else { self.outcome().exit() }
+    }
+
+    /// Whether something failed, as opposed to being refused or stopped.
+    pub(crate) const fn is_failure(&self) -> bool {
+        matches!(self.kind, ErrorKind::Unreachable | ErrorKind::Unexpected)
     }
 
     /// The final JSON event. It includes the exit code, which wrappers may not propagate.
     pub fn event(&self, at: Timestamp) -> String {
         let message = self.error.chain().map(ToString::to_string).collect::<Vec<_>>().join(": ");
-        let event = json!({"at": at, "kind": "Error", "exitCode": self.exit, "message": message, "hints": self.hints});
+        let event =
+            json!({"at": at, "kind": "Error", "exitCode": self.exit(), "message": message, "hints": self.hints});
         format!("{event}\n")
     }
 
@@ -166,8 +196,8 @@ const ADMISSION_HINT: &str = "a run needs a ConfigMap and a Lease, both labelled
 impl From<ClusterError> for CommandError {
     fn from(error: ClusterError) -> Self {
         match error {
-            ClusterError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(check_hint()),
-            ClusterError::Unknown { .. } => Self::new(Exit::Unexpected, error),
+            ClusterError::Forbidden { .. } => Self::new(ErrorKind::Refused, error).hint(check_hint()),
+            ClusterError::Unknown { .. } => Self::new(ErrorKind::Unreachable, error),
         }
     }
 }
@@ -175,14 +205,14 @@ impl From<ClusterError> for CommandError {
 impl From<StoreError> for CommandError {
     fn from(error: StoreError) -> Self {
         match error {
-            StoreError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(check_hint()),
-            StoreError::Unreadable { .. } => Self::new(Exit::Unexpected, error)
+            StoreError::Forbidden { .. } => Self::new(ErrorKind::Refused, error).hint(check_hint()),
+            StoreError::Unreadable { .. } => Self::new(ErrorKind::Unexpected, error)
                 .hint("use the version of kubectl-kapr that wrote it, or delete that ConfigMap to discard this workload's history"),
-            StoreError::Denied { .. } => Self::new(Exit::Refused, error).hint(ADMISSION_HINT),
+            StoreError::Denied { .. } => Self::new(ErrorKind::Refused, error).hint(ADMISSION_HINT),
             StoreError::WebhookUnavailable { .. } | StoreError::NamespaceTerminating { .. } | StoreError::TooLarge { .. } => {
-                Self::new(Exit::Refused, error)
+                Self::new(ErrorKind::Refused, error)
             }
-            StoreError::Conflict { .. } | StoreError::Unknown { .. } => Self::new(Exit::Unexpected, error),
+            StoreError::Conflict { .. } | StoreError::Unknown { .. } => Self::new(ErrorKind::Unreachable, error),
         }
     }
 }
@@ -190,7 +220,7 @@ impl From<StoreError> for CommandError {
 impl From<PreflightError> for CommandError {
     fn from(error: PreflightError) -> Self {
         let (hints, block) = (preflight::hints(&error), preflight::manifest(&error));
-        Self { hints, block, ..Self::new(Exit::Refused, anyhow::Error::msg(error)) }
+        Self { hints, block, ..Self::new(ErrorKind::Refused, anyhow::Error::msg(error)) }
     }
 }
 
@@ -234,7 +264,9 @@ impl From<LeaseError> for CommandError {
         match error {
             LeaseError::Held { ref workload, .. } => {
                 let follow = hint!["to follow it: ", command("status -w", workload)];
-                Self::new(Exit::LeaseHeld, error).hint(follow).hint("to stop it and take over: rerun with --supersede")
+                Self::new(ErrorKind::LeaseHeld, error)
+                    .hint(follow)
+                    .hint("to stop it and take over: rerun with --supersede")
             }
             LeaseError::Store(error) => error.into(),
         }
@@ -248,17 +280,17 @@ impl From<RunError> for CommandError {
             RunError::Declined(workload, declined) => Self::declined(&workload, declined),
             RunError::Engine(error) => error.into(),
             RunError::ConcurrentWrite { workload } => {
-                Self::from_message(Exit::LeaseHeld, "another kapr process just modified the record")
+                Self::from_message(ErrorKind::LeaseHeld, "another kapr process just modified the record")
                     .hint(hint!["to see the run's status: ", command("status", &workload)])
             }
             RunError::LeaseExpired { workload } => {
-                Self::from_message(Exit::LeaseHeld, "the lease expired while the run was starting")
+                Self::from_message(ErrorKind::LeaseHeld, "the lease expired while the run was starting")
                     .hint(hint!["to see the run's status: ", command("status", &workload)])
                     .hint(hint!["to continue it: ", command("resume", &workload)])
             }
             RunError::RelatedRunActive { workload, with, run, by } => {
                 let message = format!("{workload} shares its pods with {with}, whose run {run} by {by} is unfinished");
-                Self::from_message(Exit::LeaseHeld, message)
+                Self::from_message(ErrorKind::LeaseHeld, message)
                     .hint(hint!["to follow it: ", command("status -w", &with)])
                     .hint(hint!["to continue it: ", command("resume", &with)])
                     .hint(hint!["to end it: ", command("abort", &with)])
@@ -266,7 +298,7 @@ impl From<RunError> for CommandError {
             RunError::Stopped(reason) => {
                 let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "stopped" };
                 let message = format!("{cause} while the run was starting; no pods were resized by this command");
-                Self::from_message(Outcome::Unfinished(reason).exit(), message)
+                Self::from_message(ErrorKind::Stopped(reason), message)
             }
             RunError::NoRun => Self::refused("the record has no unfinished run"),
         }
@@ -281,29 +313,29 @@ impl From<ConnectError> for CommandError {
             | ConnectError::InCluster { .. }
             | ConnectError::Client { .. }
             | ConnectError::ServerChanged { .. }
-            | ConnectError::NotRebuildable => Self::new(Exit::Unexpected, error),
+            | ConnectError::NotRebuildable => Self::new(ErrorKind::Unexpected, error),
             ConnectError::KubeconfigMissing { .. }
             | ConnectError::KubeconfigIsDirectory { .. }
             | ConnectError::KubeconfigUnreadable { .. }
             | ConnectError::KubeconfigInvalid { .. }
             | ConnectError::BadEntry { .. }
             | ConnectError::NoCurrentContext { .. } => {
-                Self::new(Exit::Usage, error).hint("specify another file with --kubeconfig or $KUBECONFIG")
+                Self::new(ErrorKind::Usage, error).hint("specify another file with --kubeconfig or $KUBECONFIG")
             }
-            _ => Self::new(Exit::Usage, error),
+            _ => Self::new(ErrorKind::Usage, error),
         }
     }
 }
 
 impl From<OperationError> for CommandError {
     fn from(error: OperationError) -> Self {
-        Self::new(Exit::Unexpected, error)
+        Self::new(ErrorKind::Unreachable, error)
     }
 }
 
 impl From<SourceError> for CommandError {
     fn from(error: SourceError) -> Self {
-        Self::new(Exit::Usage, error)
+        Self::new(ErrorKind::Usage, error)
     }
 }
 
@@ -359,19 +391,19 @@ impl From<PlacementError> for CommandError {
 impl From<GitError> for CommandError {
     fn from(error: GitError) -> Self {
         match error {
-            GitError::Spawn(_) => Self::new(Exit::Usage, error).hint("install git, or add it to $PATH"),
+            GitError::Spawn(_) => Self::new(ErrorKind::Usage, error).hint("install git, or add it to $PATH"),
             GitError::Failed { ref output, .. } => {
                 let output = output.clone();
-                Self::new(Exit::Refused, error).block(output)
+                Self::new(ErrorKind::Refused, error).block(output)
             }
-            GitError::File { .. } | GitError::Changed { .. } => Self::new(Exit::Refused, error),
+            GitError::File { .. } | GitError::Changed { .. } => Self::new(ErrorKind::Refused, error),
         }
     }
 }
 
 impl From<std::io::Error> for CommandError {
     fn from(error: std::io::Error) -> Self {
-        Self::new(Exit::Unexpected, error)
+        Self::new(ErrorKind::Unexpected, error)
     }
 }
 

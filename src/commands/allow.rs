@@ -160,7 +160,8 @@ mod tests {
     fn resolves_a_revision_prefix(#[case] denied: &[&str], #[case] prefix: &str, #[case] want: &str) {
         let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
         let got = find_revision(&record(denied), prefix, &web);
-        let got = got.map_or_else(|e| format!("{} (exit {})", e.error, e.exit.code()), |revision| revision.to_string());
+        let got =
+            got.map_or_else(|e| format!("{} (exit {})", e.error, e.exit().code()), |revision| revision.to_string());
         assert_eq!(got, want);
     }
 }

@@ -20,7 +20,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::RecommenderOptions;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::{
     Export, TemplateLayout, UnchangedContainers, accepts_partial_apply, component, field_manager, yaml,
 };
@@ -256,7 +256,7 @@ async fn layout_from_cluster(session: &Session, recommendation: &Recommendation)
     let layout = TemplateLayout::find(&text, recommendation, any_namespace)
         .map_err(|error| CommandError::refused(error.text))?;
     layout.ok_or_else(|| {
-        CommandError::from_message(Exit::Unexpected, format!("the API server did not return {workload}"))
+        CommandError::from_message(ErrorKind::Unexpected, format!("the API server did not return {workload}"))
     })
 }
 

@@ -22,7 +22,7 @@ use crate::core::preflight::RunSpec;
 use crate::core::run::policy::Pause;
 use crate::core::startup::StartupMode;
 use crate::core::suggestion::Suggestion;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
 use crate::render::term::text::plural;
@@ -151,7 +151,7 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
     let mut document =
         Export { recommendation: &spec.recommendation, template: None, header_lines: &[] }.recommendation_file();
     document["spec"]["policy"] =
-        serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+        serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
     // A default that is written out would be explicit in the Job.
     if let Some(analysis) = document.pointer_mut("/spec/policy/analysis").and_then(|value| value.as_object_mut()) {
         analysis.retain(|name, _| match name.as_str() {

@@ -3,8 +3,7 @@
 use std::io::{self, Read};
 
 use crate::commands::environment;
-use crate::core::exit::Exit;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::source::SourceError;
 use crate::source::diagnostic::InputError;
 use crate::source::text::decode;
@@ -16,7 +15,7 @@ const MAX_BYTES: u64 = 256 << 20;
 pub(crate) fn read_input(file: &str) -> CommandResult<String> {
     let mut bytes = Vec::new();
     let failed = |error: io::Error| {
-        CommandError::new(Exit::Usage, anyhow::Error::new(error).context(format!("cannot read {file}")))
+        CommandError::new(ErrorKind::Usage, anyhow::Error::new(error).context(format!("cannot read {file}")))
     };
     let size = if file == "-" {
         environment::current().stdin().take(MAX_BYTES).read_to_end(&mut bytes)

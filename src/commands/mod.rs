@@ -44,7 +44,7 @@ use self::environment::{Environment, Stream};
 use self::session::Session;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::source::SourceScope;
 
@@ -199,7 +199,7 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
         if streams_events {
             let _ = session::print(&error.event(environment::current().now()));
         }
-        error.exit
+        error.exit()
     });
     exit.code()
 }
@@ -258,7 +258,7 @@ async fn dispatch(cli: Cli) -> CommandResult {
         Command::Check(args) => check::run(&args, &kube, &output, &mut environment::current().stdout()).await,
         Command::Completion(args) => {
             completion::run(&args, &mut environment::current().stdout())
-                .map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+                .map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
             Ok(Exit::Done)
         }
         Command::Version => {

@@ -20,7 +20,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::report::{LiveWorkload, Report, ReportInputs, ReportScope, RunReport};
 use crate::core::suggestion::{command, hint};
 use crate::engine::final_check;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::report;
 use crate::store::RecordOwner;
 
@@ -67,7 +67,7 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     let report = progress::during(session.mode(), "reading records", None, read).await?;
     let text = match document(format, || report::json(&report))? {
         Some(text) => text,
-        None if is_html => report::html(&report).map_err(|error| CommandError::new(Exit::Unexpected, error))?,
+        None if is_html => report::html(&report).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?,
         None => report::markdown(&report),
     };
     print(&text)?;

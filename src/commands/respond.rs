@@ -22,7 +22,7 @@ use crate::core::preflight::PermissionPurpose;
 use crate::core::respond::event::Event;
 use crate::core::run::event::Level;
 use crate::engine::respond::{Responder, ShutdownPhase};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::hook::{Command, Endpoint, Hook, Kubeconfig, KubeconfigSource};
 use crate::render::respond::reporter;
 
@@ -84,7 +84,7 @@ fn is_within(domain: &str, parent: &str) -> bool {
 pub(crate) async fn run(args: &RespondArgs, kube: &KubeFlags, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "respond")?;
     if let Some(url) = &args.http {
-        let endpoint = Endpoint::new(url).map_err(|error| CommandError::new(Exit::Usage, error))?;
+        let endpoint = Endpoint::new(url).map_err(|error| CommandError::new(ErrorKind::Usage, error))?;
         return respond(args, session, &endpoint).await;
     }
     let kubeconfig = Some(kubeconfig_source(kube)?);

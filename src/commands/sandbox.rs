@@ -12,7 +12,7 @@ use super::session::{print, write_stderr};
 use crate::commands::environment::{self, Stream};
 use crate::commands::ui::signals;
 use crate::core::exit::Exit;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::shell_quote;
 use crate::sandbox::{Lifecycle, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, Version};
 
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
     let sandbox = Sandbox::start(config).await;
     sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
     let applied = sandbox.apply_yaml(PROMETHEUS_SERVICE).await;
-    applied.map_err(|failure| CommandError::from_message(Exit::Unexpected, failure.message))?;
+    applied.map_err(|failure| CommandError::from_message(ErrorKind::Unexpected, failure.message))?;
     if args.filename.is_empty() {
         apply_default_workloads(&sandbox).await?;
     }
@@ -105,7 +105,7 @@ async fn apply_default_workloads(sandbox: &Sandbox) -> CommandResult<()> {
 
 /// An internal error of the embedded cluster. `problem` follows "the embedded cluster" in the message.
 pub(super) fn embedded_error(problem: &str) -> CommandError {
-    CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {problem}"))
+    CommandError::from_message(ErrorKind::Unexpected, format!("the embedded cluster {problem}"))
 }
 
 /// The startup message, with commands to try.

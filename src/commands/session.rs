@@ -18,13 +18,12 @@ use crate::cluster::KubeCluster;
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
 use crate::cluster::discovery::{ServerVersion, server_version};
-use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::live;
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
@@ -203,7 +202,7 @@ impl Session {
             }
         }
         let message = format!("the record of {} keeps changing; try again", workload.reference);
-        Err(CommandError::from_message(Exit::Unexpected, message))
+        Err(CommandError::from_message(ErrorKind::Unexpected, message))
     }
 
     /// Refuses a server that has no in-place resize.

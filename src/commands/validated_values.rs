@@ -6,7 +6,6 @@ use super::session::{Session, warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::core::adopt::with_live_requests;
 use crate::core::evidence::recheck::{self, UnhealthyPod};
-use crate::core::exit::Exit;
 use crate::core::journal::{Record, RunStarted, Validated};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
@@ -14,7 +13,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::values::{RunValues, drop_injected, values_to_keep};
 use crate::core::persist::with_earlier_values;
 use crate::core::suggestion::command;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 
 /// The values as a recommendation, and the run that validated them. Refuses them if the live template has changed since.
 pub(crate) async fn validated_values<'a>(
@@ -44,7 +43,7 @@ pub(crate) fn values_for_template<'a>(
 
 /// The values come from a valid recommendation, so an error is unexpected.
 fn recommendation_of(workload: &WorkloadRef, values: ContainerResources) -> CommandResult<Recommendation> {
-    Recommendation::new(workload.clone(), values).map_err(|error| CommandError::new(Exit::Unexpected, error))
+    Recommendation::new(workload.clone(), values).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))
 }
 
 /// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.

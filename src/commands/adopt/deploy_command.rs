@@ -15,7 +15,7 @@ use crate::core::outcome::Outcome;
 use crate::core::run::outcome::StopReason;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::engine::{DeployGate, Shutdown};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::wording::changes;
 
@@ -113,7 +113,7 @@ impl<'a> DeployCommand<'a> {
             Err(error) => format!("cannot run {program}: {error}"),
         };
         gates.iter().for_each(DeployGate::cancel);
-        Err(CommandError::from_message(Exit::Unexpected, message)
+        Err(CommandError::from_message(ErrorKind::Unexpected, message)
             .hint(hint!["run `", status_of_all(), "` to see what the command applied before it failed"])
             .hint("fix the command and run adopt again"))
     }

@@ -42,7 +42,7 @@ use crate::core::status::LeaseHolder;
 use crate::core::suggestion::{command, hint};
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::adopt::AdoptReporter;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
@@ -297,12 +297,12 @@ async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandRe
     let workload = session.workload(reference).await?;
     let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
     let LeaseHolder::Held { identity, expired_age: None, .. } = holder else { return Ok(()) };
-    Err(CommandError::from_message(Exit::LeaseHeld, format!("{reference} is locked by {}", format_holder(&identity)))
-        .hint(hint!["to follow it: ", command("status -w", reference)])
-        .hint(hint![
-            "if that process has died, this command takes over within a minute: ",
-            command("resume", reference)
-        ]))
+    Err(CommandError::from_message(
+        ErrorKind::LeaseHeld,
+        format!("{reference} is locked by {}", format_holder(&identity)),
+    )
+    .hint(hint!["to follow it: ", command("status -w", reference)])
+    .hint(hint!["if that process has died, this command takes over within a minute: ", command("resume", reference)]))
 }
 
 fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {

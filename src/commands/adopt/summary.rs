@@ -38,10 +38,10 @@ pub(super) fn finish(
     });
     let exit = errors
         .iter()
-        .map(|error| error.exit)
+        .map(CommandError::exit)
         .fold(worst_exit(&outcomes, was_command_skipped).max(deploy_exit), Exit::max);
     // Only an error that decides the exit code can be the command's own.
-    let last = errors.iter().rposition(|error| error.exit == exit).map(|index| errors.remove(index));
+    let last = errors.iter().rposition(|error| error.exit() == exit).map(|index| errors.remove(index));
     for error in errors {
         write_stderr_verbatim(&error.render(stderr_columns(), flags));
     }

@@ -15,7 +15,6 @@ use crate::commands::environment::{Scope, Stream};
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::progress;
 use crate::core::digest::MAX_NAME_LEN;
-use crate::core::exit::Exit;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -24,7 +23,7 @@ use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::recommender::{self, FitError, FitInputs};
 use crate::core::run::policy::Policy;
 use crate::core::suggestion::{Suggestion, hint};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::sanitize;
 use crate::source::set::names_no_container;
 use crate::source::{LoadedRecommendation, SourceScope, Sources, document, from_set, load};
@@ -119,7 +118,7 @@ impl SourceArgs {
             let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
             match fit_to_workload(&mut loaded, session, notify).await {
                 Ok(()) => fitted.push(loaded),
-                Err(error) if is_skippable && error.exit == Exit::Refused => {
+                Err(error) if is_skippable && error.kind == ErrorKind::Refused => {
                     notify(&format!("skipped from {}: {}", loaded.origin, error.error));
                     first_refusal.get_or_insert(error);
                 }

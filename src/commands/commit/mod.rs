@@ -27,7 +27,7 @@ use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{plural, shell_quote};
 use crate::repository::error::PlacementError;
@@ -147,7 +147,7 @@ fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOpt
     let resolve = |given: &PathBuf| {
         let failed = |error: std::io::Error| {
             let error = anyhow::Error::new(error).context(format!("cannot find {}", given.display()));
-            CommandError::new(Exit::Usage, error).hint("paths are relative to --repo, or to the current directory")
+            CommandError::new(ErrorKind::Usage, error).hint("paths are relative to --repo, or to the current directory")
         };
         let (path, root) = (args.repo.join(given).canonicalize().map_err(failed)?, git.root.canonicalize()?);
         let inside = path.strip_prefix(&root).map_err(|_| {
@@ -313,8 +313,8 @@ async fn commit_all(
     for item in items.iter_mut().filter(|item| !item.placement.changes.is_empty()) {
         let name = workload_label(&item.recommendation.workload);
         let failed = move |error: CommandError| {
-            let exit = if commits == 0 { error.exit } else { Exit::PartiallyDone };
-            CommandError { exit, ..error }.hint(format!("the files of {name} are unchanged"))
+            let kind = if commits == 0 { error.kind } else { ErrorKind::PartiallyDone };
+            CommandError { kind, ..error }.hint(format!("the files of {name} are unchanged"))
         };
         // Plan again if a file differs from what the edit expects: a git hook may have reformatted it in an earlier
         // commit.

@@ -9,10 +9,9 @@ use serde_json::Value;
 use crate::cluster::gitops;
 use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
-use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::workload::WorkloadRef;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
@@ -33,7 +32,7 @@ pub(crate) struct Refusal {
 }
 
 pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
-    CommandError::from_message(Exit::from_signal(signal), message)
+    CommandError::from_message(ErrorKind::from_signal(signal), message)
 }
 
 /// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.
@@ -51,7 +50,7 @@ async fn blocking<T: Send + 'static>(
             drop(task.await);
             Err(interrupted(signal, "interrupted while rendering"))
         }
-        result = &mut task => result.map_err(|error| CommandError::new(Exit::Unexpected, error)),
+        result = &mut task => result.map_err(|error| CommandError::new(ErrorKind::Unexpected, error)),
     }
 }
 

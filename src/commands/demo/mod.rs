@@ -29,7 +29,7 @@ use crate::cluster::FIELD_MANAGER;
 use crate::commands::environment;
 use crate::core::exit::Exit;
 use crate::core::startup::StartupMode;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::sandbox::{Behavior, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, SandboxServer};
 
@@ -105,7 +105,7 @@ fn finish_demo(command: &str, epilogue: &str, exit: Exit, expected: Exit) -> Com
         return Ok(Exit::Done);
     }
     let message = format!("the {command} exited with {}, expected {}", exit.code(), expected.code());
-    Err(CommandError::from_message(Exit::Unexpected, message))
+    Err(CommandError::from_message(ErrorKind::Unexpected, message))
 }
 
 fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
@@ -230,7 +230,7 @@ impl DemoCluster {
         tokio::time::sleep(PAUSE).await;
         if self.pod_uids() != *uids_before_rollout {
             let message = "applying the manifest unexpectedly replaced pods in the embedded cluster";
-            return Err(CommandError::from_message(Exit::Unexpected, message));
+            return Err(CommandError::from_message(ErrorKind::Unexpected, message));
         }
         write_stderr("Nothing rolls out: these are still the 11 pods from the beginning, and none was restarted.\n");
         Ok(())

@@ -8,11 +8,10 @@ use crate::commands::pipeline::{Operation, Target};
 use crate::commands::session::CONCURRENT_READS;
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
-use crate::core::exit::Exit;
 use crate::core::fleet::WorkloadOutcome;
 use crate::core::fleet::approval::{self, Incomplete};
 use crate::core::outcome::Outcome;
-use crate::error::CommandResult;
+use crate::error::{CommandResult, ErrorKind};
 use crate::render::control;
 use crate::render::term::mode::Mode;
 
@@ -61,7 +60,7 @@ async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Opt
     if let Some(loaded) = &mut loaded {
         match fit_to_workload(loaded, session, |_| {}).await {
             // `rollout` skips an entry of a recommender's report that cannot be fitted, so it has no run to complete.
-            Err(error) if error.exit == Exit::Refused => return Ok(None),
+            Err(error) if error.kind == ErrorKind::Refused => return Ok(None),
             result => result?,
         }
     }

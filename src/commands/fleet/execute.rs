@@ -23,7 +23,7 @@ use crate::core::fleet::{
 use crate::core::outcome::Outcome;
 use crate::core::run::event::{Event as RunEvent, Level};
 use crate::engine::{DeployGate, Shutdown};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{plural, sanitize};
 use crate::render::{Reporter, fleet};
 
@@ -181,10 +181,11 @@ async fn run_member(
             Err(error) if error.is_lack_of_room() && Instant::now() < room_deadline => {
                 tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await;
             }
-            // Otherwise only an unexpected error, such as an API server outage, is retried.
-            Err(error) if error.exit != Exit::Unexpected => return Err(error),
-            Err(error) if Instant::now() >= deadline => return Ok(not_tried(&error)),
-            Err(_) => tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await,
+            Err(error) if error.kind == ErrorKind::Unreachable && Instant::now() < deadline => {
+                tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await;
+            }
+            Err(error) if error.is_failure() => return Ok(not_tried(&error)),
+            Err(error) => return Err(error),
         }
     };
     warn(&warnings);

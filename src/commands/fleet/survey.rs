@@ -9,7 +9,6 @@ use crate::commands::plan::{self, HistoryResult};
 use crate::commands::session::{CONCURRENT_READS, Session, inform};
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
-use crate::core::exit::Exit;
 use crate::core::final_check::Problem;
 use crate::core::fleet::{FleetItem, FleetMember, RequestsDelta, WorkloadOutcome, approval};
 use crate::core::journal::Run;
@@ -114,7 +113,7 @@ pub(super) async fn survey<'a>(
             Ok(SurveyResult::Pending { .. }) => (None, None),
             Ok(SurveyResult::NothingToDo(outcome)) => (Some(outcome), None),
             Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
-            Err(error) if error.exit == Exit::Unexpected => (Some(not_tried(&error)), Some(error)),
+            Err(error) if error.is_failure() => (Some(not_tried(&error)), Some(error)),
             Ok(SurveyResult::NotFound(error)) | Err(error) => (Some(failed(&error)), Some(error)),
         };
         Some(Surveyed { target, member, outcome, error, lacks_room, frees_room })

@@ -35,7 +35,7 @@ use crate::core::run::outcome::StopReason;
 use crate::core::suggestion::{command, hint};
 use crate::engine::RunRequest;
 use crate::engine::Shutdown;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
@@ -286,7 +286,7 @@ impl Target<'_> {
         let stopped = |reason: StopReason| {
             let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "interrupted" };
             let message = format!("{cause} before {} was changed", self.workload());
-            CommandError::from_message(Outcome::Unfinished(reason).exit(), message)
+            CommandError::from_message(ErrorKind::Stopped(reason), message)
         };
         let prepared = match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
             Preflight::Ready(prepared) => prepared.into_planned(confirmed.unwrap_or(&PlannedChecks::default()))?,
@@ -326,10 +326,9 @@ pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<
     for (target, confirmed) in targets {
         let outcome = match Box::pin(target.run_planned(None, confirmed)).await {
             // Exit code 7 would say that nothing changed.
-            Err(error) if has_changed && error.exit == Exit::Refused => {
-                return Err(
-                    CommandError { exit: Exit::PartiallyDone, ..error }.hint("the workloads before it were changed")
-                );
+            Err(error) if has_changed && error.kind == ErrorKind::Refused => {
+                return Err(CommandError { kind: ErrorKind::PartiallyDone, ..error }
+                    .hint("the workloads before it were changed"));
             }
             outcome => outcome?,
         };

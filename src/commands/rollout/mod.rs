@@ -26,7 +26,7 @@ use crate::core::startup::preflight::description;
 use crate::core::suggestion::command;
 use crate::engine::RunRequest;
 use crate::engine::preflight::PreflightDepth;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER};
 use crate::render::plan as plan_view;
 use crate::render::prompt::Prompt;
@@ -41,7 +41,9 @@ impl RolloutArgs {
             // Among several clusters, one that fails is skipped. A usage error always ends the command.
             match progress::during(session.mode(), "reading recommendations", None, self.load(session)).await {
                 Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
-                Err(error) if clusters.sessions.len() > 1 && matches!(error.exit, Exit::Refused | Exit::Unexpected) => {
+                Err(error)
+                    if clusters.sessions.len() > 1 && (error.kind == ErrorKind::Refused || error.is_failure()) =>
+                {
                     warn_skipped(session.connection.context.as_deref(), &error);
                     coverage.is_partial = true;
                     if !self.recommendation.source.selects_only_missing_workloads(session).await {

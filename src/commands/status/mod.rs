@@ -27,7 +27,7 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::status::{Status, scheduled_check_exit};
 use crate::engine::final_check::read_cached;
 use crate::engine::{StatusReader, lease_holder};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::status::json;
 use crate::render::status::list::{self, StatusRow};
 use crate::render::status::workload::{self, StatusView};
@@ -97,7 +97,9 @@ fn reader(session: &Session) -> StatusReader<'_, KubeStore> {
 pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
     match session.workload(reference).await {
         Err(error) => error,
-        Ok(_) => CommandError::from_message(Exit::Unexpected, format!("{reference} was just recreated; try again")),
+        Ok(_) => {
+            CommandError::from_message(ErrorKind::Unexpected, format!("{reference} was just recreated; try again"))
+        }
     }
 }
 

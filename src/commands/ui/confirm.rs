@@ -9,11 +9,10 @@ use super::signals;
 use crate::clock::Clock as _;
 use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, stderr_columns, write_stderr, write_stderr_verbatim};
-use crate::core::exit::Exit;
 use crate::core::lease::{LeaseView, format_holder};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::prompt::Prompt;
 use crate::store::{RecordOwner, Store as _};
 
@@ -73,7 +72,7 @@ pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandR
         signal = signals.first() => {
             // Ends the line of the prompt.
             write_stderr("\n");
-            Err(CommandError::from_message(Exit::from_signal(signal), "cancelled; this request changed nothing"))
+            Err(CommandError::from_message(ErrorKind::from_signal(signal), "cancelled; this request changed nothing"))
         }
         answer = answer => answer.unwrap_or(Ok(false)),
     }

@@ -7,7 +7,7 @@ use crate::commands::args::global::OutputFormat;
 use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, print};
 use crate::core::exit::Exit;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::format::document::Document;
 use crate::render::format::jsonpath;
 use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging_lines};
@@ -55,7 +55,7 @@ fn escaped_json(value: &Document<'_>) -> String {
 }
 
 pub(crate) fn yaml(value: &Document<'_>) -> CommandResult<String> {
-    let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
     // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
     let is_printable = text.lines().all(|line| sanitize(line) == line);
     Ok(if is_printable { text } else { escaped_json(value) })

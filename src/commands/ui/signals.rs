@@ -16,10 +16,10 @@ use tokio::time::Instant;
 use super::screen::Screen;
 use crate::commands::environment::{self, Scope};
 use crate::commands::session::write_stderr;
-use crate::core::exit::{Exit, SIGTERM};
+use crate::core::exit::SIGTERM;
 use crate::core::run::outcome::StopReason;
 use crate::engine::Shutdown;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::sanitize;
 
 pub(crate) const SIGHUP: i32 = 1;
@@ -86,7 +86,7 @@ impl Signals {
     pub(crate) async fn interruptible<T>(&self, message: &str, work: impl Future<Output = T>) -> CommandResult<T> {
         tokio::select! {
             biased;
-            signal = self.first() => Err(CommandError::from_message(Exit::from_signal(signal), message)),
+            signal = self.first() => Err(CommandError::from_message(ErrorKind::from_signal(signal), message)),
             result = work => Ok(result),
         }
     }
