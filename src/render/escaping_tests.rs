@@ -85,8 +85,8 @@ fn poison_cause(cause: &mut Cause, payload: &str) {
         | Cause::Diverged { pod, message } => (*pod, *message) = (payload.into(), payload.into()),
         Cause::ResizeTimeout { pod, state, .. } => (*pod, *state) = (payload.into(), payload.into()),
         Cause::NotSent { pod, .. } | Cause::NotReady { pod, .. } => *pod = payload.into(),
-        Cause::Unhealthy { pod, container, message }
-        | Cause::StartupFailed(StartupFailure { pod, container, message }) => {
+        Cause::Unhealthy { pod, container, message, .. }
+        | Cause::StartupFailed(StartupFailure { pod, container, message, .. }) => {
             (*pod, *container, *message) = (payload.into(), payload.into(), payload.into());
         }
         Cause::Analysis { evaluator, message, query, .. } => {

@@ -143,6 +143,11 @@ impl GroupStats {
 }
 
 impl Measurement {
+    /// The containers in which the resize has caused OOM kills.
+    pub(crate) fn oom_containers(&self) -> BTreeSet<Box<str>> {
+        self.pods.iter().filter_map(|pod| Some(pod.oom_kills.as_ref()?.container.clone())).collect()
+    }
+
     /// Judges the query results. Of an early check's measurement, only `severe` counts.
     pub fn new(
         policy: &AnalysisPolicy,

@@ -9,6 +9,7 @@ use crate::core::model::pod::{ContainerRole, ContainerState, ContainerTerminatio
 pub(crate) struct Unhealthy {
     pub container: String,
     pub message: String,
+    pub oom_killed: bool,
 }
 
 /// Non-zero restart counts by container.
@@ -55,7 +56,6 @@ pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) 
         let count_before = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);
         let new_restarts = container.restart_count.saturating_sub(count_before);
-        let unhealthy = |message: String| Some(Unhealthy { container: name.to_string(), message });
         let termination = match &container.state {
             // The container was already stopped before the resize and has not started since.
             _ if container.restart_count < count_before => None,
@@ -67,7 +67,9 @@ pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) 
                 container.previous_termination.as_ref().filter(|_| new_restarts > 0)
             }
         };
-        if termination.is_some_and(|termination| &*termination.reason == "OOMKilled") {
+        let oom_killed = termination.is_some_and(ContainerTermination::is_oom_kill);
+        let unhealthy = |message: String| Some(Unhealthy { container: name.to_string(), message, oom_killed });
+        if oom_killed {
             return unhealthy("was killed because it ran out of memory (OOMKilled)".to_owned());
         }
         if new_restarts > allowed {

@@ -5,6 +5,7 @@ use crate::core::analysis::evaluators::memory_headroom;
 use crate::core::journal::{Denial, Record};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::cause::Cause;
+use crate::core::startup::StartupFailure;
 
 /// One warning per container, for the highest limit at which it was OOM-killed. A denial of `target` itself is skipped,
 /// because it is reported as an error.
@@ -33,15 +34,15 @@ pub(crate) fn highest_killed_limit<'a>(
     kills.filter_map(|denial| Some((denial.target.get(container)?.get(ResourceKey::LimitsMemory)?, denial.run))).max()
 }
 
+/// Records of 0.3.0 and earlier have only the messages, as those versions worded them.
 fn was_oom_killed(denial: &Denial, name: &str) -> bool {
-    if let Cause::Unhealthy { container, message, .. } = &denial.cause {
-        container == name && message.contains("OOMKilled")
-    } else if let Cause::StartupFailed(failure) = &denial.cause {
-        failure.container == name && failure.is_oom_kill()
-    } else if let Cause::Analysis { evaluator, message, .. } = &denial.cause {
-        evaluator == memory_headroom::NAME
-            && message.contains(&format!("container {name}:"))
-            && message.contains("kill")
+    if let Cause::Unhealthy { container, message, oom_killed, .. }
+    | Cause::StartupFailed(StartupFailure { container, message, oom_killed, .. }) = &denial.cause
+    {
+        container == name && (*oom_killed || message.contains("OOMKilled"))
+    } else if let Cause::Analysis { evaluator, message, oom_containers, .. } = &denial.cause {
+        let names_a_kill = message.contains(&format!("container {name}:")) && message.contains("kill");
+        oom_containers.contains(name) || (evaluator == memory_headroom::NAME && names_a_kill)
     } else {
         false
     }
@@ -52,25 +53,39 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::startup::StartupFailure;
     use crate::core::testing::containers;
 
     fn crashed(container: &str, message: &str) -> Cause {
-        Cause::Unhealthy { pod: "web-0".into(), container: container.into(), message: message.into() }
+        Cause::Unhealthy {
+            pod: "web-0".into(),
+            container: container.into(),
+            message: message.into(),
+            oom_killed: message.is_empty(),
+        }
     }
 
     fn oom_killed_at_startup() -> Cause {
         Cause::StartupFailed(StartupFailure {
             pod: "web-0".into(),
             container: "app".into(),
-            message: "OOMKilled".into(),
+            message: String::new(),
+            oom_killed: true,
         })
+    }
+
+    fn process_killed(containers: &[&str], message: &str) -> Cause {
+        let (evaluator, oom_containers) =
+            (memory_headroom::NAME.into(), containers.iter().copied().map(Box::from).collect());
+        Cause::Analysis { evaluator, message: message.into(), query: String::new(), seen: Vec::new(), oom_containers }
     }
 
     #[rstest]
     #[case::lower(crashed("app", "OOMKilled"), "limits.memory=31Mi", true)]
     #[case::same_limit_in_another_revision(crashed("app", "OOMKilled"), "limits.memory=32Mi,requests.cpu=1", true)]
     #[case::startup_check(oom_killed_at_startup(), "limits.memory=31Mi", true)]
+    #[case::without_a_message(crashed("app", ""), "limits.memory=31Mi", true)]
+    #[case::child_process(process_killed(&["app"], ""), "limits.memory=31Mi", true)]
+    #[case::older_record(process_killed(&[], "container app: 1 process was OOM-killed"), "limits.memory=31Mi", true)]
     #[case::higher(crashed("app", "OOMKilled"), "limits.memory=33Mi", false)]
     #[case::the_denied_revision_is_refused_instead(crashed("app", "OOMKilled"), "limits.memory=32Mi", false)]
     #[case::other_container(crashed("log", "OOMKilled"), "limits.memory=31Mi", false)]

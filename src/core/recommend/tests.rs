@@ -132,7 +132,8 @@ impl Fixture {
 
     /// Records that run 4 was denied because `app` was OOM-killed at `target`.
     pub(super) fn deny(&mut self, revision: &str, target: ContainerResources) {
-        let cause = Cause::Unhealthy { pod: "web-0".into(), container: "app".into(), message: "OOMKilled".into() };
+        let cause =
+            Cause::Unhealthy { pod: "web-0".into(), container: "app".into(), message: String::new(), oom_killed: true };
         let denial = Denial { run: 4, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target };
         self.record.compacted.denied.insert(revision.into(), denial);
     }

@@ -216,7 +216,8 @@ fn failure_cause(progress: &AnalysisProgress, evaluator: String) -> Cause {
     let failed_at = progress.state.evaluators.get(&evaluator).map(|state| state.failed.clone()).unwrap_or_default();
     let message = measurement.map(failure_message).unwrap_or_default();
     let query = measurement.map(|measurement| measurement.query.clone()).unwrap_or_default();
-    Cause::Analysis { evaluator, message, query, seen: failed_at }
+    let oom_containers = measurement.map(Measurement::oom_containers).unwrap_or_default();
+    Cause::Analysis { evaluator, message, query, seen: failed_at, oom_containers }
 }
 
 fn next_action(

@@ -97,7 +97,8 @@ impl Rollout {
         let measurements = measurements_from(&self.run, &round.collect::<Vec<_>>(), &evaluators, &expected);
         let measurement = measurements.into_iter().find(|measurement| measurement.severe)?;
         let Measurement { evaluator, query, .. } = measurement.clone();
-        let cause = Cause::Analysis { evaluator, message: failure_message(&measurement), query, seen: vec![end] };
+        let (message, oom_containers) = (failure_message(&measurement), measurement.oom_containers());
+        let cause = Cause::Analysis { evaluator, message, query, seen: vec![end], oom_containers };
         self.record(out, Entry::Measured { step, measurements: vec![measurement.for_record()] });
         out.events.push(Event::Measured { step, measurement: Box::new(measurement) });
         Some(cause)

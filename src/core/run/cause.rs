@@ -1,5 +1,6 @@
 //! The reason a run failed or was rolled back. Stored with the denial, so every variant carries its evidence.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -57,7 +58,13 @@ pub enum Cause {
         waited: Duration,
     },
     /// A restart, crash or OOM kill that the resize does not explain.
-    Unhealthy { pod: Box<str>, container: String, message: String },
+    Unhealthy {
+        pod: Box<str>,
+        container: String,
+        message: String,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        oom_killed: bool,
+    },
     /// An evaluator failed the required number of measurements.
     Analysis {
         evaluator: String,
@@ -67,6 +74,9 @@ pub enum Cause {
         query: String,
         /// The end time of each failed window.
         seen: Vec<Timestamp>,
+        /// The containers in which a process was OOM-killed.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        oom_containers: BTreeSet<Box<str>>,
     },
     /// The analysis was inconclusive, but it measured harm or the policy requires a rollback.
     Inconclusive { evaluator: String, message: String },
@@ -192,7 +202,7 @@ impl fmt::Display for Cause {
             Self::NotReady { pod, waited } => {
                 write!(f, "pod {pod}: at target but not ready after {}", format_wait(waited))
             }
-            Self::Unhealthy { pod, container, message } => write!(f, "pod {pod}, container {container}: {message}"),
+            Self::Unhealthy { pod, container, message, .. } => write!(f, "pod {pod}, container {container}: {message}"),
             Self::Analysis { evaluator, message, seen, .. } => {
                 let times = match seen.len() {
                     0 | 1 => String::new(),

@@ -59,12 +59,9 @@ pub struct StartupFailure {
     pub container: String,
     /// Completes the sentence "container NAME …".
     pub message: String,
-}
-
-impl StartupFailure {
-    pub(crate) fn is_oom_kill(&self) -> bool {
-        self.message.contains("OOMKilled")
-    }
+    /// Absent in records of 0.3.0 and earlier.
+    #[serde(rename = "oomKilled", default, skip_serializing_if = "std::ops::Not::not")]
+    pub oom_killed: bool,
 }
 
 impl fmt::Display for StartupFailure {

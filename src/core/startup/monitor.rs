@@ -70,10 +70,12 @@ impl StartupMonitor {
         if pod.terminating {
             return Some(StartupVerdict::Blocked(format!("pod {} was deleted", pod.name)));
         }
-        let crashes =
-            pod.containers.iter().filter_map(|(name, container)| Some(failure(pod, name, crash_message(container)?)));
+        let crashes = pod.containers.iter().filter_map(|(name, container)| {
+            let (message, oom_killed) = crash(container)?;
+            Some(StartupFailure { oom_killed, ..failure(pod, name, message) })
+        });
         // Report an OOM kill first, because it explains the exit of the other containers.
-        if let Some(failure) = crashes.min_by_key(|failure| !failure.is_oom_kill()) {
+        if let Some(failure) = crashes.min_by_key(|failure| !failure.oom_killed) {
             return Some(StartupVerdict::Failed(failure));
         }
         if pod.phase == PodPhase::Failed {
@@ -135,15 +137,15 @@ impl StartupMonitor {
 }
 
 fn failure(pod: &PodView, container: &str, message: String) -> StartupFailure {
-    StartupFailure { pod: pod.name.clone(), container: container.to_owned(), message }
+    StartupFailure { pod: pod.name.clone(), container: container.to_owned(), message, oom_killed: false }
 }
 
 fn waiting_reason(container: &ContainerView) -> Option<&str> {
     if let ContainerState::Waiting { reason } = &container.state { Some(reason) } else { None }
 }
 
-/// How the container crashed, if it did. Even exit code 0 counts: a server exits cleanly when a failed probe stops it.
-fn crash_message(container: &ContainerView) -> Option<String> {
+/// How the container crashed, and whether by an OOM kill. Even exit code 0 counts: a server exits cleanly when a failed probe stops it.
+fn crash(container: &ContainerView) -> Option<(String, bool)> {
     let current = if let ContainerState::Terminated(end) = &container.state { Some(end) } else { None };
     let is_down = current.is_some_and(|end| end.exit_code != 0 || container.role != ContainerRole::Init)
         || waiting_reason(container) == Some("CrashLoopBackOff");
@@ -152,7 +154,7 @@ fn crash_message(container: &ContainerView) -> Option<String> {
     let is_habitual =
         |end: &ContainerTermination| exits <= 1 && !end.is_oom_kill() && (1..128).contains(&end.exit_code);
     let ends = current.into_iter().chain(&container.previous_termination);
-    ends.filter(|end| !is_habitual(end)).find_map(|end| termination_message(container, end))
+    ends.filter(|end| !is_habitual(end)).find_map(|end| Some((termination_message(container, end)?, end.is_oom_kill())))
 }
 
 fn termination_message(container: &ContainerView, termination: &ContainerTermination) -> Option<String> {

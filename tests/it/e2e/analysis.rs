@@ -131,7 +131,7 @@ fn assert_failure_recorded(ns: &TestNamespace, times: &[Timestamp]) {
     let kapr::core::journal::Stage::Ended { outcome: RunOutcome::RolledBack { cause }, .. } = &run.stage else {
         panic!("{:?}", run.stage)
     };
-    let Cause::Analysis { evaluator, message, query, seen } = cause else { panic!("{cause:?}") };
+    let Cause::Analysis { evaluator, message, query, seen, .. } = cause else { panic!("{cause:?}") };
     assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", times));
     assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("(cutoff 0."), "{message}");
     let selector = format!("namespace=\"{}\"", ns.namespace);

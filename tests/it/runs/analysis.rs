@@ -76,7 +76,7 @@ const VALIDATED: Conclusion = Conclusion::Ended(RunOutcome::ValidatedWithoutPers
 async fn a_throttling_limit_is_rolled_back_and_denied_after_two_failed_measurements() {
     let harness = setup("200m", CPU_LIMIT).await;
     let (_, result) = rollout(&harness, THROTTLING_LIMIT, analysis_policy()).await;
-    let Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { evaluator, message, query, seen } }) =
+    let Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { evaluator, message, query, seen, .. } }) =
         &result.conclusion
     else {
         panic!("{:?}", result.conclusion);

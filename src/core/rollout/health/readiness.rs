@@ -40,5 +40,5 @@ pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Optio
     let container = unready_container(view)?.to_owned();
     let comparison = if is_control_stable { ", while untouched pods stayed ready" } else { "" };
     let message = format!("lost readiness {losses} times after the resize{comparison}");
-    Some(Cause::Unhealthy { pod: view.name.clone(), container, message })
+    Some(Cause::Unhealthy { pod: view.name.clone(), container, message, oom_killed: false })
 }

@@ -38,12 +38,12 @@ pub(crate) fn cause(
     unhealthy: Unhealthy,
     server_minor: u32,
 ) -> Cause {
-    let Unhealthy { container, message } = unhealthy;
+    let Unhealthy { container, message, oom_killed } = unhealthy;
     if is_recovering_container(run, recorded, view, &container) && resize::may_keep_pod_memory_limit(view, server_minor)
     {
         let message =
             format!("pod {}, container {container} was OOM-killed again; {}", view.name, resize::POD_LIMIT_ADVICE);
         return Cause::Inconclusive { evaluator: "health-check".to_owned(), message };
     }
-    Cause::Unhealthy { pod: view.name.clone(), container, message }
+    Cause::Unhealthy { pod: view.name.clone(), container, message, oom_killed }
 }

@@ -223,7 +223,7 @@ impl Rollout {
             change.is_some_and(|(new, old)| resize::raises_memory_limit(new, old))
         });
         let may_keep_lower_limit = rollback_raises_limit && resize::may_keep_pod_memory_limit(pod, self.server_minor);
-        Some(if may_keep_lower_limit && failure.is_oom_kill() {
+        Some(if may_keep_lower_limit && failure.oom_killed {
             StartupCheck::Failed(failure.clone())
         } else {
             StartupCheck::control_failed(failure, &problem)
