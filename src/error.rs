@@ -120,6 +120,10 @@ impl CommandError {
         self.error.downcast_ref().is_some_and(PreflightError::is_lack_of_room)
     }
 
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self.error.downcast_ref(), Some(PreflightError::Denied { .. }))
+    }
+
     /// The outcome of a workload whose command ended with this error.
     pub(crate) fn outcome(&self) -> Outcome {
         match &self.kind {

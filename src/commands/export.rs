@@ -14,12 +14,13 @@ use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::status::history::read_workload_record;
 use super::ui::progress;
-use super::validated_values::{drop_injected_sidecars, validated_values, warn_if_unhealthy};
+use super::validated_values::{Present, drop_injected_sidecars};
 use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::revision::Revision;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::RecommenderOptions;
+use crate::core::status::owner_advice;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::{
     Export, TemplateLayout, UnchangedContainers, accepts_partial_apply, component, field_manager, yaml,
@@ -32,7 +33,7 @@ use crate::source::SourceScope;
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
-/// Without -f or --set, prints the values of the workload's last validated run. Changes nothing. With -f or --set it
+/// Without -f or --set, prints the workload's validated values that still stand. Changes nothing. With -f or --set it
 /// needs no cluster access, except that `json6902` reads the container order from the workload unless --manifest is
 /// given. `ssa` reads the workload if it can, to choose a command that removes no field.
 #[derive(Args, Clone, Debug, Default)]
@@ -182,14 +183,17 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
     }
     let workload = parse(&args.source.workload, &session.connection.namespace)?;
     let record = read_workload_record(session, &workload).await?.record;
-    let (recommendation, run) = validated_values(session, &workload, &record).await?;
-    warn_if_unhealthy(session, &workload, &record).await;
-    let started_at = run.at.strftime("%Y-%m-%d %H:%M:%SZ");
+    let present = Present::read(session, &workload, record, true).await?;
+    let (recommendation, run) = present.recommendation()?;
+    present.warn_if_unhealthy();
+    present.warn(present.workload.as_ref().and_then(WorkloadView::owner).as_deref().map(owner_advice));
     let (number, revision) = (run.started.run, &run.started.revision);
-    let header_lines = vec![format!(
-        "{workload}: revision {revision}, validated in run {number}, started by {} at {started_at}",
-        run.by
-    )];
+    let at = run.validated_at().unwrap_or(run.ended).strftime("%Y-%m-%d %H:%M:%SZ");
+    let header_lines = vec![if present.standing.validated.is_empty() {
+        format!("{workload}: restored by the rollback of run {number}")
+    } else {
+        format!("{workload}: revision {revision}, validated in run {number}, started by {} at {at}", run.by)
+    }];
     Ok(ExportItem { recommendation, recommender_options: None, header_lines, template: None })
 }
 

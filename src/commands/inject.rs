@@ -11,11 +11,12 @@ use super::manifest_input::{diagnostic, read_input};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::ui::progress;
-use super::validated_values::{values_for_template, warn_if_unhealthy};
+use super::validated_values::{Present, recommendation_of};
 use crate::core::exit::Exit;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{format_values, restrict_to_keys};
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::run::policy::PolicyPatch;
+use crate::core::standing::newer_values;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
@@ -43,7 +44,7 @@ pub struct InjectArgs {
     pub set: Vec<String>,
     #[command(flatten)]
     pub resources: super::args::resources::ResourceFlags,
-    /// Use the values of each workload's last validated run in the cluster
+    /// Use each workload's validated values that still stand in the cluster
     #[arg(long, conflicts_with_all = ["workload", "recommendation", "set", "requests", "limits", "containers"])]
     pub proven: bool,
     /// Fail instead of skipping report entries or containers
@@ -81,7 +82,8 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
     let recommendations = match inputs.first() {
         _ if args.proven => {
             let session = Session::open(kube, output, "inject").await?;
-            validated_recommendations(inputs.iter().map(|(_, text)| text.as_str()), &session).await?
+            let manifests = inputs.iter().map(|(_, text)| text.as_str()).collect::<Vec<_>>();
+            Box::pin(validated_recommendations(&manifests, &session)).await?
         }
         Some((name, text)) if from_flags.is_empty() => from_function_config(name, text, &scope.namespace)?,
         _ => from_flags,
@@ -123,42 +125,70 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
 }
 
 /// The validated values of the workloads in these manifests. The session's namespace is the default.
-async fn validated_recommendations(
-    manifests: impl Iterator<Item = &str>,
-    session: &Session,
-) -> CommandResult<Vec<LoadedRecommendation>> {
+async fn validated_recommendations(manifests: &[&str], session: &Session) -> CommandResult<Vec<LoadedRecommendation>> {
     let default_namespace = &session.connection.namespace;
     // Invalid YAML is reported later, by the injection.
-    let workloads =
-        manifests.flat_map(|text| workload_refs(text, default_namespace).unwrap_or_default()).collect::<BTreeSet<_>>();
+    let workloads = manifests
+        .iter()
+        .flat_map(|text| workload_refs(text, default_namespace).unwrap_or_default())
+        .collect::<BTreeSet<_>>();
     let mut recommendations = Vec::new();
     for namespace in workloads.iter().map(|workload| &workload.namespace).collect::<BTreeSet<_>>() {
         for (owner, stored) in session.store.list(Some(namespace)).await? {
             if !workloads.contains(&owner.workload) {
                 continue;
             }
-            let record = stored?.record;
-            if record.validated().is_none() {
-                continue;
-            }
-            // These values override the manifest's by design, so the live template does not matter.
-            let (recommendation, run) = values_for_template(&owner.workload, &record, &ContainerResources::new())?;
-            warn_if_unhealthy(session, &owner.workload, &record).await;
-            let source = format!("run {} of {}", run.started.run, owner.workload);
-            recommendations.push(LoadedRecommendation {
-                recommendation,
-                policy: PolicyPatch::default(),
-                origin: Origin { source, document: None, line: None },
-                has_namespace: true,
-                // Treat these as a recommender's output, so that a sidecar missing from the manifest is only a warning.
-                recommender_options: Some(RecommenderOptions::default()),
-            });
+            let present = Present::read(session, &owner.workload, stored?.record, false).await?;
+            recommendations.extend(standing_values(&present, manifests)?);
         }
     }
     if recommendations.is_empty() {
-        write_stderr("no workload of these manifests has a validated run\n");
+        write_stderr("no workload of these manifests has a validated run whose values stand\n");
     }
     Ok(recommendations)
+}
+
+/// The values that stand, except for containers to which the manifests are about to release other values.
+fn standing_values(present: &Present, manifests: &[&str]) -> CommandResult<Option<LoadedRecommendation>> {
+    let Ok((recommendation, run)) = present.recommendation() else {
+        present.warn(present.standing.notes());
+        return Ok(None);
+    };
+    present.warn_if_unhealthy();
+    // As for a recommender's output, a sidecar that the manifest lacks is only a warning.
+    let options = RecommenderOptions::default();
+    let injection =
+        [Injection { recommendation: &recommendation, any_namespace: false, recommender_options: Some(&options) }];
+    let mut values = recommendation.containers().clone();
+    for change in
+        manifests.iter().filter_map(|text| inject(text, &injection).ok()).flat_map(|injected| injected.changes)
+    {
+        let [before, changed] =
+            [change.before, change.changed].map(|values| [(change.container.clone(), values)].into());
+        let newer = newer_values(&present.record, &restrict_to_keys(&before, &changed));
+        if !newer.is_empty() {
+            values.remove(&change.container);
+            present.warn([format!(
+                "the manifest has changed since run {}, and keeps {}",
+                run.started.run,
+                format_values(&newer)
+            )]);
+        }
+    }
+    if values.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(LoadedRecommendation {
+        recommendation: recommendation_of(&present.reference, values)?,
+        policy: PolicyPatch::default(),
+        origin: Origin {
+            source: format!("run {} of {}", run.started.run, present.reference),
+            document: None,
+            line: None,
+        },
+        has_namespace: true,
+        recommender_options: Some(options),
+    }))
 }
 
 /// Appends a YAML or JSON stream to `out`, with the separator that `kubectl apply` needs.

@@ -11,7 +11,7 @@ use super::session::{Session, print, write_stderr};
 use super::status::not_found;
 use super::ui::confirm::confirm;
 use super::ui::printer::show;
-use super::validated_values::{drop_injected_sidecars, values_for_template};
+use super::validated_values::{Present, drop_injected_sidecars};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
@@ -209,7 +209,7 @@ async fn persist_request(
 ) -> CommandResult<PersistRequest> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
-    let (mut recommendation, run) = values_for_template(reference, &record, &workload.template)?;
+    let (mut recommendation, run) = Present::read(session, reference, record, true).await?.recommendation()?;
     drop_injected_sidecars(session, &mut recommendation).await?;
     let pods = session.cluster.pods(workload).await?.pods;
     let owners = pods.iter().filter(|pod| workload.owns(pod)).filter_map(|pod| pod.owner_uid.as_deref());
@@ -219,7 +219,7 @@ async fn persist_request(
         owners: owners.map(str::to_owned).collect(),
         target: recommendation.containers().clone(),
         validated: recommendation.containers().clone(),
-        ..PersistRequest::of(reference, run.started, &session.process.operator, &run.baselines)
+        ..PersistRequest::of(reference, &run.started, &session.process.operator, &[])
     })
 }
 

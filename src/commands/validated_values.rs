@@ -1,98 +1,94 @@
-//! The values of a workload's last validated run, for `commit`, `export`, `inject` and `persist policy`: reads them,
-//! adapts them to the manifest, and rechecks the health of the pods that have them.
+//! The values that stand, for `commit`, `export`, `inject` and `persist policy`: reads the workload and its pods, and
+//! adapts the values to a manifest.
 
 use super::args::recommendation::injected;
 use super::session::{Session, warn, write_stderr};
 use crate::clock::Clock as _;
-use crate::core::adopt::with_live_requests;
+use crate::cluster::ClusterError;
 use crate::core::evidence::recheck::{self, UnhealthyPod};
-use crate::core::journal::{Record, RunStarted, Validated};
+use crate::core::journal::{Record, RunSummary};
+use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::values::{RunValues, drop_injected, values_to_keep};
-use crate::core::persist::with_earlier_values;
-use crate::core::suggestion::command;
+use crate::core::persist::drop_injected;
+use crate::core::standing::Standing;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 
-/// The values as a recommendation, and the run that validated them. Refuses them if the live template has changed since.
-pub(crate) async fn validated_values<'a>(
-    session: &Session,
-    workload: &WorkloadRef,
-    record: &'a Record,
-) -> CommandResult<(Recommendation, Validated<'a>)> {
-    let template = session.find_workload(workload).await?.map(|live| live.template).unwrap_or_default();
-    values_for_template(workload, record, &template)
+/// A workload with its record, as it is now.
+pub(crate) struct Present {
+    pub reference: WorkloadRef,
+    pub record: Record,
+    /// `None` if it was deleted.
+    pub workload: Option<WorkloadView>,
+    /// Its own pods; none if they cannot be read.
+    pub pods: Vec<PodView>,
+    pub pods_error: Option<ClusterError>,
+    pub standing: Standing,
+    /// The pods that have crashed at the validated values.
+    pub unhealthy: Vec<UnhealthyPod>,
 }
 
-/// Like [`validated_values`], for a given template. No template change overtakes the run if `template` is empty.
-pub(crate) fn values_for_template<'a>(
-    workload: &WorkloadRef,
-    record: &'a Record,
-    template: &ContainerResources,
-) -> CommandResult<(Recommendation, Validated<'a>)> {
-    let Some(run) = record.validated() else {
-        return Err(CommandError::refused(format!("{workload} has no validated run in its record"))
-            .hint(command("history", workload)));
-    };
-    let RunStarted { revision, target, .. } = run.started;
-    let with_earlier = &with_earlier_values(target, &run.baselines, &record.values_left_on_pods());
-    let values = RunValues { run: run.started.run, revision, target, with_earlier };
-    Ok((recommendation_of(workload, values_to_keep(record, workload, values, template)?)?, run))
+impl Present {
+    /// Naming a workload takes up its reverted values again.
+    pub(crate) async fn read(
+        session: &Session,
+        reference: &WorkloadRef,
+        record: Record,
+        is_named: bool,
+    ) -> CommandResult<Self> {
+        let (workload, mut pods, mut pods_error) = (session.find_workload(reference).await?, Vec::new(), None);
+        if let Some(workload) = &workload {
+            match session.cluster.cached_pods(workload).await {
+                Ok(listed) => pods.extend(listed.into_iter().filter(|pod| workload.owns(pod))),
+                Err(error) => pods_error = Some(error),
+            }
+        }
+        let standing = Standing::of(&record, workload.as_ref(), pods.iter());
+        let standing = if is_named { standing.revived(&record) } else { standing };
+        let unhealthy = recheck::since_validation(&record, pods.iter(), session.clock.now());
+        Ok(Self { reference: reference.clone(), record, workload, pods, pods_error, standing, unhealthy })
+    }
+
+    /// The values that stand, and the last run that has a part in them. Names the containers that are left out.
+    pub(crate) fn recommendation(&self) -> CommandResult<(Recommendation, RunSummary)> {
+        let restored = self.standing.restored.as_ref().map(|restored| &restored.run);
+        let run =
+            self.standing.validated.keys().next_back().or(restored).and_then(|number| self.record.summary_of(*number));
+        let run = run.ok_or_else(|| self.standing.refusal(&self.reference))?;
+        self.warn(self.standing.notes());
+        Ok((recommendation_of(&self.reference, self.standing.values())?, run))
+    }
+
+    pub(crate) fn warn(&self, warnings: impl IntoIterator<Item = String>) {
+        warn(&warnings.into_iter().map(|warning| format!("{}: {warning}", self.reference)).collect::<Vec<_>>());
+    }
+
+    /// The health recheck for commands that only print the values.
+    pub(crate) fn warn_if_unhealthy(&self) {
+        let unread = self.pods_error.as_ref().map(|error| format!("pod health was not rechecked: {error}"));
+        self.warn(unread.or_else(|| recheck::describe(&self.unhealthy)));
+    }
 }
 
-/// The values come from a valid recommendation, so an error is unexpected.
-fn recommendation_of(workload: &WorkloadRef, values: ContainerResources) -> CommandResult<Recommendation> {
+/// The values come from valid recommendations, so an error is unexpected.
+pub(crate) fn recommendation_of(workload: &WorkloadRef, values: ContainerResources) -> CommandResult<Recommendation> {
     Recommendation::new(workload.clone(), values).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))
 }
 
-/// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.
+/// Drops injected sidecars, which are not in the workload's manifest.
 pub(crate) async fn drop_injected_sidecars(
     session: &Session,
     recommendation: &mut Recommendation,
-) -> CommandResult<Option<WorkloadView>> {
-    let Some(view) = session.find_workload(&recommendation.workload).await? else { return Ok(None) };
+) -> CommandResult<()> {
+    let Some(view) = session.find_workload(&recommendation.workload).await? else { return Ok(()) };
     let mut values = recommendation.containers().clone();
     if values.keys().all(|name| view.template.contains_key(name)) {
-        return Ok(Some(view));
+        return Ok(());
     }
     if let Some(note) = drop_injected(&view.reference, &mut values, &injected(session, &view).await?)? {
         write_stderr(&format!("{note}\n"));
         *recommendation = recommendation_of(&view.reference, values)?;
     }
-    Ok(Some(view))
-}
-
-/// Adds the running pods' requests where the template has none, as `adopt` does. Otherwise the API server would default
-/// each missing request to its limit.
-pub(crate) async fn add_defaulted_requests(
-    session: &Session,
-    workload: &WorkloadView,
-    recommendation: &mut Recommendation,
-) -> CommandResult<()> {
-    let pods = session.cluster.cached_pods(workload).await?;
-    let owned = pods.iter().filter(|pod| workload.owns(pod));
-    let values = with_live_requests(recommendation.containers().clone(), &workload.template, owned);
-    *recommendation = recommendation_of(&recommendation.workload, values)?;
     Ok(())
-}
-
-/// Reads the pods again and returns those that have crashed at the validated values.
-pub(crate) async fn recheck_pods(
-    session: &Session,
-    workload: &WorkloadRef,
-    record: &Record,
-) -> CommandResult<Vec<UnhealthyPod>> {
-    let Some(workload) = session.find_workload(workload).await? else { return Ok(Vec::new()) };
-    let pods = session.cluster.cached_pods(&workload).await?;
-    Ok(recheck::since_validation(record, pods.iter().filter(|pod| workload.owns(pod)), session.clock.now()))
-}
-
-/// The health recheck for commands that only print the values.
-pub(crate) async fn warn_if_unhealthy(session: &Session, workload: &WorkloadRef, record: &Record) {
-    let warning = match recheck_pods(session, workload, record).await {
-        Ok(pods) => recheck::describe(&pods),
-        Err(error) => Some(format!("pod health was not rechecked: {:#}", error.error)),
-    };
-    warn(warning.map(|warning| format!("{workload}: {warning}")).as_slice());
 }

@@ -1,7 +1,7 @@
 //! The operation that a command requests for one workload, and the entries that record it before anything else happens.
 
+use super::adopt::AdoptableValues;
 use super::adopt::options::AdoptOptions;
-use super::adopt::preflight::{self, AdoptableValues};
 use super::control::{ControlAction, ControlError, ControlIntent};
 use super::evidence::scope::Gap;
 use super::final_check::FinalCheck;
@@ -61,11 +61,10 @@ impl RunIntent {
                 intent.first_entries(record, by).map_err(|error| Declined::Control(intent.action, error))
             }
             Self::Adopt { options, confirmed, is_in_template, startup_gap } => {
-                let validated = preflight::adoptable_values(record, workload)?;
-                if validated != **confirmed {
+                if !confirmed.is_current(record) {
                     return Err(Declined::ValuesChanged);
                 }
-                Ok(options.entries(record, validated, *is_in_template, startup_gap.clone()))
+                Ok(options.entries(record, (**confirmed).clone(), *is_in_template, startup_gap.clone()))
             }
         }
     }

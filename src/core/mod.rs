@@ -35,6 +35,7 @@ pub(crate) mod report;
 pub mod respond;
 pub mod rollout;
 pub mod run;
+pub mod standing;
 pub mod startup;
 pub mod status;
 pub mod suggestion;

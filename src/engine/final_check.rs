@@ -20,7 +20,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The workload and the pods that its selector matches, from the server. `None` if it was deleted, even if another one has its name.
-async fn read_live(
+pub(crate) async fn read_live(
     cluster: &KubeCluster,
     owner: &RecordOwner,
 ) -> Result<Option<(WorkloadView, Vec<PodView>)>, ClusterError> {

@@ -62,7 +62,7 @@ impl<S: Store + Sync> StatusReader<'_, S> {
         let observed = ObservedWorkload::Present(Box::new(workload.clone()));
         let mut status = self.build_status(&workload.reference, stored, &pods, &observed, None, &BTreeMap::new());
         // Only the suggested command depends on this read, so its errors are ignored.
-        if let Some(values) = status.values_to_adopt()
+        if let Some(values) = status.values_to_adopt(&workload.template)
             && let Ok(Some(snapshot)) = self.cluster.snapshot(&workload.reference).await
         {
             status.check_adoption(&snapshot, &values);

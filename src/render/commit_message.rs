@@ -1,60 +1,41 @@
 //! The commit message for validated values: the change and its evidence.
 
-use jiff::Timestamp;
-
 use super::analysis::measurement;
 use super::rollout::checks;
 use super::term::text;
 use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::evidence::scope::CheckScope;
-use crate::core::journal::{Record, StepRecord, Validated};
+use crate::core::journal::{RunStarted, RunSummary, StepRecord};
 use crate::core::model::workload::WorkloadRef;
 
 /// The conventional width of a commit message.
 const COLUMNS: usize = 72;
 
+/// Names a run in a commit message. `commit` searches the history for it, so it is a stored format.
+pub(crate) fn run_marker(run: &RunStarted) -> String {
+    format!("run {} ({})", run.run, run.revision)
+}
+
 /// The evidence for new values of a workload.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitEvidence {
     pub workload: WorkloadRef,
-    pub run: u32,
-    pub revision: String,
-    /// Who validated the values, and when.
-    pub by: String,
-    pub at: Timestamp,
-    /// One line per step and per evaluator.
-    steps: Vec<String>,
-    checks: Checks,
-    check_scope: CheckScope,
+    /// The runs that have validated the values, oldest first.
+    pub validated: Vec<RunSummary>,
+    /// The run whose values the commit takes out again.
+    pub undone: Option<RunSummary>,
+    pub unhealthy: Vec<UnhealthyPod>,
 }
 
 impl CommitEvidence {
-    pub(crate) fn new(
-        workload: &WorkloadRef,
-        validated: &Validated<'_>,
-        record: &Record,
-        unhealthy: &[UnhealthyPod],
-    ) -> Self {
-        let run = validated.started.run;
-        let summary = record.summaries(validated.at).into_iter().find(|summary| summary.started.run == run);
-        let shares = validated.started.policy.steps.shares();
-        let prefix = |step: &StepRecord| shares.get(step.step).map_or_else(String::new, |share| format!("{share}: "));
-        let steps = summary.as_ref().map(|summary| summary.steps.as_slice()).unwrap_or_default();
-        Self {
-            workload: workload.clone(),
-            run,
-            revision: validated.started.revision.to_string(),
-            by: text::sanitize(validated.by).into_owned(),
-            at: validated.at,
-            checks: summary.as_ref().map(Checks::of).unwrap_or_default().rechecked(unhealthy),
-            check_scope: CheckScope::of(validated.started, steps),
-            steps: steps.iter().flat_map(|step| step_lines(&prefix(step), step)).collect(),
-        }
+    /// The run that the commit is about.
+    pub(crate) fn run(&self) -> Option<&RunStarted> {
+        self.validated.last().or(self.undone.as_ref()).map(|run| &run.started)
     }
 
     pub(crate) fn subject(&self) -> String {
-        let short = format!("Set resources of {}", self.workload);
+        let short = format!("{} resources of {}", if self.undone.is_some() { "Restore" } else { "Set" }, self.workload);
         let with_namespace = format!("{short} in {}", self.workload.namespace);
         let subject = if text::width(&with_namespace) <= COLUMNS { with_namespace } else { short };
         text::truncate_middle(&subject, COLUMNS).into_owned()
@@ -63,26 +44,41 @@ impl CommitEvidence {
     /// The whole message. `changes` has one line per container, and `unverified` is the reason why the edit was not
     /// verified by rendering.
     pub(crate) fn message(&self, changes: &[String], context: Option<&str>, unverified: Option<&str>) -> String {
-        let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::sanitize(context)));
-        let evidence_heading =
-            format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
-        let footer = format!("Validated at {} by {}.", text::time(self.at), self.by);
-        let checks = checks::lines(self.checks, &self.check_scope).map(|line| format!("- {line}"));
-        let rendering = unverified.map_or_else(
+        let mut lines = changes.to_vec();
+        lines.push(unverified.map_or_else(
             || "The edit was verified by rendering.".to_owned(),
             |reason| format!("The edit was not verified: {}", text::sanitize(reason)),
-        );
-        let lines = [
-            changes,
-            &[rendering, String::new(), evidence_heading],
-            &self.steps,
-            &["Checks:".to_owned()],
-            &checks,
-            &[footer],
-        ]
-        .concat();
+        ));
+        if let Some(run) = &self.undone {
+            let cause = run.outcome.cause().map_or_else(String::new, |cause| format!(": {cause}"));
+            lines.extend([
+                String::new(),
+                text::sanitize(&format!("Run {} was undone{cause}.", run.started.run)).into_owned(),
+            ]);
+        }
+        if let Some((run, earlier)) = self.validated.split_last() {
+            lines.push(String::new());
+            lines.extend(self.validation_lines(run, context));
+            lines.extend(earlier.iter().map(|run| format!("Includes the values of {}.", run_marker(&run.started))));
+        }
         let lines = lines.iter().map(|line| text::wrap_hanging(line, COLUMNS)).collect::<Vec<_>>();
         format!("{}\n\n{}\n", self.subject(), lines.join("\n"))
+    }
+
+    fn validation_lines(&self, run: &RunSummary, context: Option<&str>) -> Vec<String> {
+        let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::sanitize(context)));
+        let shares = run.started.policy.steps.shares();
+        let prefix = |step: &StepRecord| shares.get(step.step).map_or_else(String::new, |share| format!("{share}: "));
+        let checks =
+            checks::lines(Checks::of(run).rechecked(&self.unhealthy), &CheckScope::of(&run.started, &run.steps));
+        // A later adoption does not change the validation time.
+        let at = run.steps.last().and_then(|step| step.passed).unwrap_or(run.ended);
+        let mut lines = vec![format!("Validated on the running pods by {}{cluster}:", run_marker(&run.started))];
+        lines.extend(run.steps.iter().flat_map(|step| step_lines(&prefix(step), step)));
+        lines.push("Checks:".to_owned());
+        lines.extend(checks.map(|line| format!("- {line}")));
+        lines.push(format!("Validated at {} by {}.", text::time(at), text::sanitize(&run.by)));
+        lines
     }
 }
 
@@ -107,6 +103,10 @@ mod tests {
 
     const REVISION_DIGIT: char = '3';
 
+    fn evidence(workload: WorkloadRef, builder: &RecordBuilder) -> CommitEvidence {
+        CommitEvidence { workload, validated: builder.record.all_runs(), undone: None, unhealthy: Vec::new() }
+    }
+
     #[test]
     fn a_message_has_the_change_and_its_evidence() {
         let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
@@ -116,8 +116,7 @@ mod tests {
             builder.step(step, &pods[from..to], to);
         }
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
-        let run = builder.record.validated().unwrap();
-        let evidence = CommitEvidence::new(&record_fixtures::reference(), &run, &builder.record, &[]);
+        let evidence = evidence(record_fixtures::reference(), &builder);
         insta::assert_snapshot!(evidence.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
         Set resources of deployment/payments in shop
 
@@ -146,7 +145,7 @@ mod tests {
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {
             let workload = WorkloadRef { name: name.to_owned(), ..record_fixtures::reference() };
-            CommitEvidence::new(&workload, &builder.record.validated().unwrap(), &builder.record, &[]).subject()
+            evidence(workload, &builder).subject()
         };
         assert_eq!(subject("web"), "Set resources of deployment/web in shop");
         assert_eq!(subject(&"w".repeat(43)), format!("Set resources of deployment/{}", "w".repeat(43)));

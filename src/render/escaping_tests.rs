@@ -337,8 +337,7 @@ fn pages(
         record,
         holder: LeaseHolder::Unknown(payload.into()),
         uid: String::new(),
-        managed_by: None,
-        has_owner: false,
+        subcommands: None,
         final_check: None,
     });
     let (all_namespaces, wide) = (true, true);

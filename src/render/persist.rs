@@ -7,7 +7,7 @@ use super::rollout::wording;
 use super::term::page::Page;
 use super::term::table::{Column, Table, TruncateAt};
 use super::term::text;
-use crate::core::journal::{Record, Stage, Validated, outcome_name};
+use crate::core::journal::{Record, Stage, outcome_name};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
@@ -49,7 +49,7 @@ pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
     page.field("namespace", &text::sanitize(&view.workload.namespace));
     page.field("workload", &text::sanitize(&view.workload.to_string()));
     page.field("state", &state(view));
-    if let Some(Validated { started, .. }) = view.record.validated() {
+    if let Some(started) = view.record.validated() {
         let verb = if view.template.has_values(&started.target) { "has" } else { "does not have" };
         page.field("template", &format!("{verb} {}", wording::values(&started.target)));
     }
@@ -160,7 +160,7 @@ fn policy_json(policy: &PolicyWithRole) -> Value {
 }
 
 pub(crate) fn json(view: &PersistView<'_>) -> Value {
-    let target = view.record.validated().map(|run| &run.started.target);
+    let target = view.record.validated().map(|started| &started.target);
     let is_in_template = |target: &ContainerResources| view.template.has_values(target);
     json!({
         "kind": "Persist",

@@ -220,13 +220,9 @@ fn adoption_message(error: &AdoptionError) -> String {
     use AdoptionError as E;
     match error {
         E::AdoptionRefused { workload, reason } => format!("{workload} {reason}"),
-        E::NoValidatedRun(workload) => format!("{workload} has no validated run"),
         E::RunUnfinished { workload, run } => format!("run {run} of {workload} has not finished"),
         E::RunNotValidated { workload, run, outcome } => {
             format!("run {run} of {workload} did not validate its values: it ended as {outcome}")
-        }
-        E::RestoredValuesNotValidated { workload, run, .. } => {
-            format!("the pods of {workload} are back at the values of aborted run {run}, which were never validated")
         }
         E::PodsLackValues { workload, pod, reason, count, .. } => {
             let reason = reason.as_ref().map_or("does not have them".to_owned(), ToString::to_string);
@@ -246,13 +242,15 @@ fn adoption_message(error: &AdoptionError) -> String {
 fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
     use AdoptionError as E;
     match error {
-        E::NoValidatedRun(workload) => vec![command("rollout --set requests.cpu=VALUE", workload).into()],
         E::RunUnfinished { workload, .. } => {
             vec![command("status", workload).into(), command("resume", workload).into()]
         }
-        E::RunNotValidated { workload, .. } => vec![command("history", workload).into()],
-        E::RestoredValuesNotValidated { workload, values, .. } => {
-            vec![hint!["to validate and keep them: ", rollout_and_adopt(workload, values)]]
+        E::RunNotValidated { workload, .. } => vec![command("status", workload).into()],
+        E::PodsLackValues { workload, values, is_managed: true, .. } => {
+            vec![hint![
+                "to resize the pods first: ",
+                command("rollout", workload).with_flags(&format_set_flags(values))
+            ]]
         }
         E::PodsLackValues { workload, values, .. } => {
             vec![hint!["to resize the pods and then adopt: ", rollout_and_adopt(workload, values)]]

@@ -96,6 +96,19 @@ impl Git {
         Ok(split_nul(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
     }
 
+    /// Whether a commit of the current branch has this text in its message, and has changed one of the files.
+    pub(crate) async fn has_commit(&self, text: &str, files: impl Iterator<Item = &str>) -> bool {
+        let options = [
+            "-1",
+            "--format=%H",
+            "--no-show-signature",
+            "--full-history",
+            "--fixed-strings",
+            &format!("--grep={text}"),
+        ];
+        self.run("log", &options, files, "").await.is_ok_and(|found| !found.is_empty())
+    }
+
     /// The contents of a file; `None` if it is missing, a symbolic link or not UTF-8.
     pub(crate) fn read(&self, file: &str) -> Option<String> {
         let path = self.root.join(file);

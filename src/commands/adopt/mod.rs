@@ -14,7 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::sync::Semaphore;
 
 use self::deploy_command::{DeployCommand, Unchanged};
-use self::selection::{select, skipped_label};
+use self::selection::{how_selected, select, warn_left_out};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
@@ -40,6 +40,7 @@ use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
 use crate::core::status::LeaseHolder;
 use crate::core::suggestion::{command, hint};
+use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -66,7 +67,7 @@ pub struct AdoptArgs {
     pub selector: Option<String>,
     /// The workloads of these recommendations: a file, directory, URL or -
     ///
-    /// May be repeated. Workloads without a run are skipped.
+    /// May be repeated. Workloads with nothing to keep are left out.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath, conflicts_with = "selector")]
     pub filename: Vec<String>,
     /// Process the directory given with -f recursively
@@ -155,7 +156,8 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let selected = select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
     let Checked { targets, unchanged, has_skipped } =
-        progress::during(mode, "checking workloads", total, check_all(args, selected)).await?;
+        progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
+            .await?;
     let flags = shared_flags(&sessions);
     // The command runs even if no workload has to be held.
     let proceeds = if targets.is_empty() {
@@ -224,41 +226,47 @@ struct Checked<'a> {
     targets: Vec<AdoptTarget<'a>>,
     /// Their templates already have the values.
     unchanged: Vec<Unchanged<'a>>,
-    /// A labelled workload with validated values cannot be adopted.
+    /// A workload that is left out has values that its template lacks.
     has_skipped: bool,
 }
 
 /// Checks every selected workload before any is changed.
-async fn check_all<'a>(args: &AdoptArgs, selected: Vec<(&'a Session, WorkloadRef)>) -> CommandResult<Checked<'a>> {
+async fn check_all<'a>(
+    args: &AdoptArgs,
+    selected: Vec<(&'a Session, WorkloadRef)>,
+    how: Selected,
+) -> CommandResult<Checked<'a>> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let result = session.preflight().check_adoption(&reference, args.options(session.clock.now())).await;
+        let result = session.preflight().check_adoption(&reference, args.options(session.clock.now()), how).await;
         if result.is_err() {
             fail_if_locked(session, &reference).await?;
         }
         let label = label(args, session, &reference);
-        // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
-        if let Err(PreflightFailure::Refused(error)) = &result
-            && args.selector.is_some()
-            && reference.kind.is_argo_rollout()
-        {
-            session.warn(&[format!("{} ({error}): {label}", skipped_label(args))]);
-            return Ok(None);
-        }
-        let adoptable = result.map_err(|error| match CommandError::from(error) {
-            error if args.contexts_arg.is_set() => error.hint(format!("the affected workload is {label}")),
-            error => error,
-        })?;
-        Ok::<_, CommandError>(Some(AdoptTarget { session, label, adoptable }))
+        let checked = match result {
+            // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
+            Err(PreflightFailure::Refused(error)) if args.selector.is_some() && reference.kind.is_argo_rollout() => {
+                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true }
+            }
+            Err(error) if args.contexts_arg.is_set() => {
+                return Err(CommandError::from(error).hint(format!("the affected workload is {label}")));
+            }
+            result => result?,
+        };
+        Ok((session, label, checked))
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let mut checked = Checked::default();
-    while let Some(target) = checks.next().await.transpose()? {
+    while let Some((session, label, check)) = checks.next().await.transpose()? {
         progress::advance();
-        let Some(target) = target else {
-            checked.has_skipped = true;
-            continue;
+        let target = match check {
+            AdoptionCheck::Ready(adoptable) => AdoptTarget { session, label, adoptable: *adoptable },
+            AdoptionCheck::LeftOut { reason, lacks_values } => {
+                warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
+                checked.has_skipped |= lacks_values;
+                continue;
+            }
         };
-        let Adoptable { workload, values, warnings, .. } = &target.adoptable;
+        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
         target.session.warn(&warnings.collect::<Vec<_>>());
         target
@@ -271,7 +279,7 @@ async fn check_all<'a>(args: &AdoptArgs, selected: Vec<(&'a Session, WorkloadRef
             let mut printed = Ok(());
             progress::suspend(|| printed = print_wrapped(&line));
             printed?;
-            checked.unchanged.push((target.session, workload.reference.clone(), values.clone()));
+            checked.unchanged.push((target.session, workload.reference.clone(), validated.values.clone()));
         } else {
             checked.targets.push(target);
         }
@@ -307,8 +315,8 @@ async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandRe
 
 fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
     let describe = |target: &AdoptTarget<'_>| {
-        let Adoptable { workload, values, new_pods, .. } = &target.adoptable;
-        let changes = changes(values, std::slice::from_ref(&workload.template), "→").join("; ");
+        let Adoptable { workload, validated, new_pods, .. } = &target.adoptable;
+        let changes = changes(&validated.values, std::slice::from_ref(&workload.template), "→").join("; ");
         let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
         format!("{}: {changes}{}", target.label, if *new_pods == 0 { "" } else { &resizes })
     };

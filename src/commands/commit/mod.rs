@@ -1,5 +1,6 @@
 //! `kubectl kapr commit`: writes validated values to the manifests in a git work tree, one commit per workload.
 
+mod choice;
 mod next_steps;
 mod output;
 mod planner;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueHint};
 
+use self::choice::{Choice, Chooser};
 use self::next_steps::{Checkout, Committed};
 use self::output::CommitItem;
 use self::planner::{Planner, interrupted};
@@ -22,14 +24,12 @@ use super::status::{list_records, none_recorded};
 use super::ui::confirm::confirm_interruptibly;
 use super::ui::progress;
 use super::ui::signals::{self, Signals};
-use super::validated_values::{add_defaulted_requests, drop_injected_sidecars, recheck_pods, validated_values};
+use super::validated_values::Present;
 use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::exit::Exit;
-use crate::core::journal::Record;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::commit_message::CommitEvidence;
-use crate::render::term::text::{plural, shell_quote};
+use crate::render::term::text::{plural, sanitize, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::{Git, GitError, Write};
 use crate::repository::{Placement, PlacementOptions, Repository, Tools};
@@ -37,7 +37,7 @@ use crate::repository::{Placement, PlacementOptions, Repository, Tools};
 /// Commit validated values to a git repository, one commit per workload
 ///
 /// Finds the manifest, patch or Helm values behind each workload, starting from its Argo CD, Flux or Helm owner, and writes
-/// the values of its last validated run. Each edit is verified with kubectl kustomize and helm template: the workload gets the
+/// its validated values, or the restored ones after a rollback. Each edit is verified with kubectl kustomize and helm template: the workload gets the
 /// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::COMMIT)]
@@ -93,23 +93,23 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = placement_options(args, &git)?;
-    let (mut items, some_not_loaded) =
-        progress::during(session.mode(), "reading records", None, selected_items(args, session)).await?;
-    if items.is_empty() && some_not_loaded {
+    let (selected, some_not_loaded) =
+        progress::during(session.mode(), "reading records", None, Box::pin(select(args, session))).await?;
+    if selected.is_empty() && some_not_loaded {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
-    }
-    if items.is_empty() {
-        let none = none_recorded(session, args.all_namespaces);
-        write_stderr(&format!("nothing to commit: {none}, or none was validated\n"));
     }
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let signals = signals::current()?;
     let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..Tools::default() };
     let opening = Planner::open(session, &git, options, tools, &signals);
     let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
-    let total = Some(items.len());
-    let planning = plan_edits(args, session, &git, &planner, &mut items, &signals);
-    let some_not_planned = progress::during(session.mode(), "rendering", total, planning).await?;
+    let (total, chooser) =
+        (Some(selected.len()), Chooser { args, session, git: &git, planner: &planner, signals: &signals });
+    let (mut items, some_not_planned) =
+        progress::during(session.mode(), "rendering", total, plan_edits(&chooser, &selected)).await?;
+    if selected.is_empty() {
+        write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
+    }
     let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
         output::print(session, &git, &items, || output::diff(&git, &items))?;
@@ -168,107 +168,106 @@ fn to_slash_path(path: &Path) -> String {
     path.iter().map(|component| component.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
-/// The selected workloads with their validated values, and whether any failed to load and was skipped. If workloads
-/// were named on the command line, a failure ends the command.
-async fn selected_items(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<CommitItem>, bool)> {
-    let (mut items, mut some_not_loaded) = (Vec::new(), false);
+/// The selected workloads, and whether any could not be read and was skipped. If workloads were named on the command
+/// line, a failure ends the command.
+async fn select(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Present>, bool)> {
+    let read = async |workload: &WorkloadRef, record| {
+        let mut present = Present::read(session, workload, record, !args.workloads.is_empty()).await?;
+        match present.pods_error.take().filter(|_| !args.allow_unhealthy && !present.standing.validated.is_empty()) {
+            Some(error) => Err(CommandError::from(error).hint("--allow-unhealthy commits without the health recheck")),
+            None => Ok(present),
+        }
+    };
+    let (mut selected, mut some_not_loaded) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
-        let record = read_workload_record(session, &workload).await?.record;
-        items.push(load_item(args, session, &workload, &record).await?);
+        let present = read(&workload, read_workload_record(session, &workload).await?.record).await?;
+        if present.standing.values_with(present.standing.restored_in(None).as_ref()).is_empty() {
+            return Err(present.standing.refusal(&workload).into());
+        }
+        reject_unhealthy(args, &present)?;
+        selected.push(present);
     }
     if !args.workloads.is_empty() {
-        return Ok((items, some_not_loaded));
+        return Ok((selected, some_not_loaded));
     }
     for stored in list_records(session, args.all_namespaces).await? {
-        let result = match &stored.record {
-            Ok(record) if record.validated().is_some() => load_item(args, session, &stored.workload, record).await,
-            Ok(record) => {
-                let unfinished = record
-                    .active()
-                    .map(|_| format!("{} is skipped: its run has not finished", workload_label(&stored.workload)));
-                warn(unfinished.as_slice());
-                continue;
-            }
+        let result = match stored.record {
+            Ok(record) => read(&stored.workload, record).await,
             Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
         };
         some_not_loaded |= result.is_err();
         match result {
-            Ok(item) => items.push(item),
+            Ok(present) => selected.push(present),
             Err(error) => warn(&[format!("{} is skipped: {:#}", workload_label(&stored.workload), error.error)]),
         }
     }
-    Ok((items, some_not_loaded))
+    Ok((selected, some_not_loaded))
 }
 
-async fn load_item(
-    args: &CommitArgs,
-    session: &Session,
-    workload: &WorkloadRef,
-    record: &Record,
-) -> CommandResult<CommitItem> {
-    let (mut recommendation, run) = validated_values(session, workload, record).await?;
-    let unhealthy = match recheck_pods(session, workload, record).await {
-        Err(_) if args.allow_unhealthy => Vec::new(),
-        pods => pods.map_err(|error| error.hint("--allow-unhealthy commits without the health recheck"))?,
-    };
-    if let Some(refusal) = unhealthy_refusal(workload, record, &unhealthy) {
-        if !args.allow_unhealthy {
-            return Err(refusal.into());
+/// Refuses to write values at which pods have crashed.
+fn reject_unhealthy(args: &CommitArgs, present: &Present) -> CommandResult<()> {
+    let refusal = unhealthy_refusal(&present.reference, &present.record, &present.unhealthy);
+    match refusal.filter(|_| !present.standing.validated.is_empty()) {
+        Some(refusal) if !args.allow_unhealthy => Err(refusal.into()),
+        refusal => {
+            warn(refusal.map(|refusal| refusal.to_string()).as_slice());
+            Ok(())
         }
-        warn(&[refusal.to_string()]);
     }
-    let evidence = CommitEvidence::new(workload, &run, record, &unhealthy);
-    let live = drop_injected_sidecars(session, &mut recommendation).await?;
-    if let Some(live) = &live {
-        // With --allow-unhealthy, the pods need not be readable.
-        let added = add_defaulted_requests(session, live, &mut recommendation).await;
-        added.or_else(|error| if args.allow_unhealthy { Ok(()) } else { Err(error) })?;
-    }
-    let owner = live.as_ref().and_then(WorkloadView::owner);
-    let is_adopted = live.is_some_and(|live| live.new_pods_have(recommendation.containers()));
-    Ok(CommitItem { recommendation, evidence, is_adopted, owner, placement: Placement::default(), commit: None })
 }
 
 fn workload_label(workload: &WorkloadRef) -> String {
     format!("{workload} in {}", workload.namespace)
 }
 
-/// Plans each item's edit, and removes the items for which that fails. Returns whether any was skipped, not counting
-/// those that are not in the repository. If workloads were named on the command line, a failure ends the command.
-async fn plan_edits(
-    args: &CommitArgs,
-    session: &Session,
-    git: &Git,
-    planner: &Planner,
-    items: &mut Vec<CommitItem>,
-    signals: &Signals,
-) -> CommandResult<bool> {
-    let (mut some_not_planned, mut not_in_repository) = (false, Vec::new());
+/// Plans each workload's edit. Also returns whether any was skipped, not counting those that have nothing to do or are
+/// not in the repository. If workloads were named on the command line, a failure ends the command.
+async fn plan_edits(chooser: &Chooser<'_>, selected: &[Present]) -> CommandResult<(Vec<CommitItem>, bool)> {
+    let Chooser { args, git, planner, signals, .. } = *chooser;
+    let (mut items, mut some_not_planned, mut not_in_repository) = (Vec::new(), false, Vec::new());
     let dirty = signals.interruptible("interrupted", git.dirty()).await??;
-    for item in std::mem::take(items) {
-        let name = workload_label(&item.recommendation.workload);
-        let placement = planner.place(session, &item.recommendation, signals).await?;
+    for present in selected {
+        let (name, choice) = (workload_label(&present.reference), chooser.choose(present).await);
         progress::advance();
-        let placement = match placement {
-            Ok(placement) => reject_dirty(git, &dirty, &placement).map(|()| placement),
+        let item = match choice {
+            Ok(Choice::Placed(item)) => {
+                // A named workload has been checked, even if git has its values.
+                let is_unchecked = args.workloads.is_empty() && !item.placement.changes.is_empty();
+                let health = if is_unchecked { reject_unhealthy(args, present) } else { Ok(()) };
+                health.and(reject_dirty(git, &dirty, &item.placement)).map(|()| *item)
+            }
+            Ok(Choice::Nothing(reason)) if args.workloads.is_empty() => {
+                write_stderr(
+                    &reason.map_or_else(String::new, |reason| format!("{name} is left out: {}\n", sanitize(&reason))),
+                );
+                continue;
+            }
+            Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
             // A repository need not contain everything that runs in a cluster.
-            Err(refusal) if args.workloads.is_empty() && matches!(refusal.error, PlacementError::Absent { .. }) => {
+            Ok(Choice::Refused(item, refusal))
+                if args.workloads.is_empty() && matches!(refusal.error, PlacementError::Absent { .. }) =>
+            {
                 not_in_repository
                     .push(item.owner.map_or(name.clone(), |owner| format!("{name} (set its values in {owner})")));
                 continue;
             }
-            Err(refusal) => Err(refusal::explain(*refusal, &item, args, git)),
+            Ok(Choice::Refused(item, refusal)) => Err(refusal::explain(*refusal, &item, args, git)),
+            Err(error) if error.kind == ErrorKind::Refused => Err(error),
+            Err(error) => return Err(error),
         };
-        match placement {
-            Ok(placement) => {
+        match item {
+            Ok(item) => {
+                let placement = &item.placement;
+                present.warn(present.standing.notes());
                 if placement.changes.is_empty() {
-                    write_stderr(&format!("{name}: git already has the validated values\n"));
+                    let kind = if item.evidence.validated.is_empty() { "restored" } else { "validated" };
+                    write_stderr(&format!("{name}: git already has the {kind} values\n"));
                 }
                 let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
                 let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
                 warn(&unverified.chain(shared).collect::<Vec<_>>());
                 planner.update(|repository| repository.apply(placement.files.clone()));
-                items.push(CommitItem { placement, ..item });
+                items.push(item);
             }
             Err(error) if args.workloads.is_empty() => {
                 some_not_planned = true;
@@ -281,7 +280,7 @@ async fn plan_edits(
     if !not_in_repository.is_empty() {
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
-    Ok(some_not_planned)
+    Ok((items, some_not_planned))
 }
 
 /// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other

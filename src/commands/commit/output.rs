@@ -62,8 +62,8 @@ impl CommitItem {
         let consumers = self.placement.unknown_consumers.iter();
         json!({
             "workload": self.recommendation.workload,
-            "run": self.evidence.run,
-            "revision": self.evidence.revision,
+            "run": self.evidence.run().map(|run| run.run),
+            "revision": self.evidence.run().map(|run| run.revision.to_string()),
             "changes": changes.collect::<Vec<_>>(),
             "files": self.placement.files.keys().collect::<Vec<_>>(),
             "verified": self.placement.unverified.is_none(),

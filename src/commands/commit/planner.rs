@@ -31,6 +31,14 @@ pub(crate) struct Refusal {
     pub advice: Advice,
 }
 
+impl Refusal {
+    /// Whether the source was found, has other values, and cannot be edited safely.
+    pub(super) const fn is_about_the_edit(&self) -> bool {
+        use PlacementError as E;
+        matches!(self.error, E::Shared { .. } | E::Consumed { .. } | E::SideEffect { .. } | E::Generated { .. })
+    }
+}
+
 pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
     CommandError::from_message(ErrorKind::from_signal(signal), message)
 }

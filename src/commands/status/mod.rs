@@ -24,7 +24,8 @@ use crate::core::exit::Exit;
 use crate::core::final_check::FinalCheck;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
-use crate::core::status::{Status, scheduled_check_exit};
+use crate::core::standing::{Standing, Todo};
+use crate::core::status::{Status, next_subcommands, scheduled_check_exit};
 use crate::engine::final_check::read_cached;
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -220,8 +221,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
             uid: owner.uid,
             record,
             holder,
-            managed_by: None,
-            has_owner: false,
+            subcommands: None,
             final_check: None,
         }
     });
@@ -238,8 +238,16 @@ async fn read_present(session: &Session, rows: &mut [StatusRow]) {
         let owner = RecordOwner { workload: row.workload.clone(), uid: row.uid.clone() };
         row.final_check = Some(match read_cached(&session.cluster, &owner).await {
             Ok(Some((workload, pods))) => {
-                (row.managed_by, row.has_owner) = (workload.managed_by, workload.owner().is_some());
-                FinalCheck::of(record, &workload, pods.iter(), session.clock.now())
+                let check = FinalCheck::of(record, &workload, pods.iter(), session.clock.now());
+                let standing = Standing::of(record, Some(&workload), pods.iter());
+                // `status` names the owner.
+                let names_owner =
+                    (workload.owner().is_some() && standing.todo == Todo::Keep && record.active().is_none())
+                        .then(|| vec!["status"]);
+                row.subcommands = names_owner.or_else(|| {
+                    Some(next_subcommands(&workload, record.run.as_ref()?, &row.holder, &standing, &check))
+                });
+                check
             }
             Ok(None) => FinalCheck::WorkloadGone,
             Err(error) => FinalCheck::Unknown { reason: error.to_string() },

@@ -2,8 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::AdoptionState;
-use super::preflight::AdoptableValues;
+use super::{AdoptableValues, AdoptionState};
 use crate::core::evidence::scope::Gap;
 use crate::core::journal::{Entry, Record};
 use crate::core::startup::{StartupCheck, StartupMode};

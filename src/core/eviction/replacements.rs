@@ -54,7 +54,7 @@ fn effective_run(record: &Record) -> Option<&RunStarted> {
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
         Stage::RollingBack { .. } | Stage::Ended { .. } => false,
     });
-    unfinished.map(|run| &run.started).or_else(|| record.validated().map(|run| run.started))
+    unfinished.map(|run| &run.started).or_else(|| record.validated())
 }
 
 /// Describes the values that replacement pods get instead of `target`, such as

@@ -27,6 +27,10 @@ pub struct SafetyChecks {
     pub unready: Option<Problem>,
     /// The record has the requested persistence, but the cluster lacks its admission policy.
     pub lacks_policy: bool,
+    /// The template has the recommended values in place of those that stand, so a run records that they are intended.
+    pub accepts_template: bool,
+    /// The spec of every pod has the recommended values, eligible or not.
+    pub is_on_all_pods: bool,
 }
 
 impl SafetyChecks {

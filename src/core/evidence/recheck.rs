@@ -43,14 +43,15 @@ pub(crate) fn unhealthy_pods<'a>(
     unhealthy
 }
 
-/// The recheck of the last validated run, for commands that only display it.
+/// The recheck of each container at the values of its last validated run.
 pub(crate) fn since_validation<'a>(
     record: &Record,
     pods: impl Iterator<Item = &'a PodView>,
     now: Timestamp,
 ) -> Vec<UnhealthyPod> {
-    let Some(run) = record.validated() else { return Vec::new() };
-    unhealthy_pods(&record.summaries(now), &run.started.target, pods, now)
+    let earlier = record.compacted.runs.iter().filter(|run| run.is_validated()).map(|run| &run.started);
+    let values = earlier.chain(record.validated()).flat_map(|started| started.target.clone()).collect();
+    unhealthy_pods(&record.summaries(now), &values, pods, now)
 }
 
 /// Like [`since_validation`], except that a run that awaits approval is rechecked at its own values, from its start.

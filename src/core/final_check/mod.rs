@@ -2,6 +2,7 @@
 //!
 //! A run's result, `status` and `report` all take the present from here, never from the record.
 
+mod again;
 mod problem;
 mod result;
 pub(crate) mod rollback;
@@ -9,6 +10,7 @@ pub(crate) mod rollback;
 use jiff::Timestamp;
 use serde::Serialize;
 
+pub(crate) use self::again::check_again;
 pub use self::problem::{NamedPod, Problem};
 use self::rollback::ChangedValues;
 use super::evidence::recheck::{self, UnhealthyPod};
@@ -20,6 +22,7 @@ use super::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
 use super::preflight::eligibility::has_older_template;
 use super::run::cause::Cause;
 use super::run::outcome::RunOutcome;
+use super::standing::{Standing, Todo};
 use super::time::elapsed;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -58,7 +61,11 @@ impl FinalCheck {
         let live = Live { workload, pods, now };
         let crashed = recheck::of_current_run(record, live.pods.iter().copied(), now);
         let (with_values, mut problems) = match &record.run {
-            Some(run) => live.compare(record, run, &crashed),
+            Some(run) => {
+                let (with_values, mut problems) = live.compare(record, run, &crashed);
+                problems.extend(live.standing_problems(record, run));
+                (with_values, problems)
+            }
             None => (0, Vec::new()),
         };
         if !crashed.is_empty() {
@@ -104,6 +111,17 @@ impl FinalCheck {
     /// Whether pods have the values of a run that was rolled back.
     pub(crate) fn keeps_values(&self) -> bool {
         self.problems().iter().any(|problem| matches!(problem, Problem::KeepsValues { .. }))
+    }
+
+    /// Whether the pods or the template differ from the values that stand.
+    pub(crate) fn has_other_values(&self) -> bool {
+        let differs = |problem: &Problem| {
+            matches!(
+                problem,
+                Problem::LacksValues { .. } | Problem::TemplateLacksValues | Problem::EarlierValuesLost { .. }
+            )
+        };
+        self.problems().iter().any(differs) || self.keeps_values() || self.template_keeps_values()
     }
 
     pub(crate) fn template_keeps_values(&self) -> bool {
@@ -178,12 +196,14 @@ impl Live<'_> {
         self.named(is_unready).map(|pods| Problem::Unready { pods })
     }
 
-    /// Injected containers are in no template.
+    /// Injected containers are in no template. Without pods, nothing runs with the other values, or can validate them.
     fn overwritten(&self, started: &RunStarted, outcome: &RunOutcome) -> Option<Problem> {
         let mut values = started.target.clone();
         values.retain(|name, _| self.workload.template.contains_key(name));
-        (*outcome == RunOutcome::Persisted && !contains_values(&self.workload.template, &values))
-            .then_some(Problem::TemplateLacksValues)
+        (*outcome == RunOutcome::Persisted
+            && self.workload.replicas > 0
+            && !contains_values(&self.workload.template, &values))
+        .then_some(Problem::TemplateLacksValues)
     }
 
     fn lacking(&self, started: &RunStarted, steps: &[StepRecord], with_values: usize) -> Option<Problem> {
@@ -225,17 +245,13 @@ impl Live<'_> {
             .filter(|_| is_requested);
         let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
         let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
-        let earlier = earlier_validated_run(record);
+        let earlier = record.compacted.runs.iter().rfind(|run| run.leaves_values()).filter(|run| run.is_validated());
         let brings_values = is_requested && values.any_is_in(&self.workload.template) && self.awaits_new_pods();
         let problems = [
             kept.map(|pods| Problem::KeepsValues { pods }),
             earlier.and_then(|earlier| self.unready(&earlier.started, run, crashed)),
-            earlier.and_then(|earlier| self.lost(earlier)),
             from_before.map(|pods| Problem::HadValuesBefore { pods, any_restored: self.pods.iter().any(is_restored) }),
             brings_values.then_some(Problem::UpdateBringsValues),
-            values.are_in(&self.workload.template).then(|| Problem::TemplateKeepsValues {
-                source: self.workload.managed_by.map(|tool| tool.source().to_owned()),
-            }),
         ];
         (with_values, problems.into_iter().flatten().collect())
     }
@@ -250,19 +266,29 @@ impl Live<'_> {
         self.pods.iter().any(is_due) || uses_template && (self.pods.len() as u64) < workload.replicas
     }
 
-    fn lost(&self, run: &RunSummary) -> Option<Problem> {
-        let started = &expected(&run.started, Some(&run.outcome));
-        let lacking = || self.lacking(started, &run.steps, self.count_with_values(started));
-        let problem = self.overwritten(&run.started, &run.outcome).or_else(lacking);
-        problem.map(|_| Problem::EarlierValuesLost { run: run.started.run })
+    /// What is wrong with the values that stand, apart from those that the last run has just validated.
+    fn standing_problems(&self, record: &Record, last: &Run) -> Vec<Problem> {
+        let Some(outcome) = last.outcome() else { return Vec::new() };
+        let standing = Standing::of(record, Some(self.workload), self.pods.iter().copied());
+        // An abort leaves the pods as they are on purpose.
+        let is_expected = |run: &&RunSummary| {
+            (last.is_validated() || outcome.cause().is_some())
+                && (run.started.run != last.started.run || !outcome.is_validated())
+        };
+        let is_lost = |run: &&RunSummary| {
+            if let Some(values) = standing.validated.get(&run.started.run) {
+                let started =
+                    expected(&RunStarted { target: values.clone(), ..run.started.clone() }, Some(&run.outcome));
+                return self.lacking(&started, &run.steps, self.count_with_values(&started)).is_some();
+            }
+            let is_last_validated = record.validated().is_some_and(|started| started.run == run.started.run);
+            is_last_validated && matches!(standing.todo, Todo::Accept(_)) && !self.pods.is_empty()
+        };
+        let lost = record.all_runs().iter().filter(is_expected).rfind(is_lost).map(|run| run.started.run);
+        let source = self.workload.managed_by.map(|tool| tool.source().to_owned());
+        let rejected = standing.restored.map(|restored| Problem::TemplateKeepsValues { run: restored.run, source });
+        lost.map(|run| Problem::EarlierValuesLost { run }).into_iter().chain(rejected).collect()
     }
-}
-
-/// After rollbacks, the values that count are those of the validated run before them.
-fn earlier_validated_run(record: &Record) -> Option<&RunSummary> {
-    let left_nothing =
-        |outcome: &RunOutcome| outcome.cause().is_some() || matches!(outcome, RunOutcome::Superseded { .. });
-    record.compacted.runs.iter().rfind(|run| !left_nothing(&run.outcome)).filter(|run| run.outcome.is_validated())
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub enum Problem {
     KeepsValues {
         pods: Vec<NamedPod>,
     },
-    /// The last run was rolled back, and the values of this earlier run are missing.
+    /// The values of this earlier run are missing.
     EarlierValuesLost {
         run: u32,
     },
@@ -42,6 +42,7 @@ pub enum Problem {
     },
     /// New pods get values of a run that was rolled back. `source` is where another tool takes the template from.
     TemplateKeepsValues {
+        run: u32,
         source: Option<String>,
     },
     /// The controller is about to create pods from a template with the values of a run that was rolled back.
@@ -67,10 +68,7 @@ impl NamedPod {
 impl Problem {
     /// Whether the workload is unhealthy at kapr's values or lacks those that it should have.
     pub(crate) const fn needs_attention(&self) -> bool {
-        !matches!(
-            self,
-            Self::Held | Self::HadValuesBefore { .. } | Self::TemplateKeepsValues { .. } | Self::UpdateBringsValues
-        )
+        !matches!(self, Self::Held | Self::HadValuesBefore { .. } | Self::UpdateBringsValues)
     }
 }
 
@@ -97,13 +95,10 @@ impl fmt::Display for Problem {
             Self::HadValuesBefore { pods, .. } => {
                 write_pods(f, pods, ["keeps", "keep"], "the values, which were set before the run")
             }
-            Self::TemplateKeepsValues { source: None } => {
-                f.write_str("the template still has the run's values, so new pods get them again")
+            Self::TemplateKeepsValues { run, source } => {
+                write!(f, "the template still has the values of run {run}, so new pods get them again")?;
+                source.as_ref().map_or(Ok(()), |source| write!(f, " until you revert them in {source}"))
             }
-            Self::TemplateKeepsValues { source: Some(source) } => write!(
-                f,
-                "the template still has the run's values, so new pods get them again until you revert them in {source}"
-            ),
             Self::UpdateBringsValues => f.write_str("an unfinished update is creating pods with the run's values"),
             Self::ResizePending { pods } => write_pods(f, pods, ["still has", "still have"], "a pending resize"),
         }

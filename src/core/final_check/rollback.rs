@@ -63,21 +63,13 @@ impl<'a> ChangedValues<'a> {
         self.own_changes(pod).any(|change| has(pod, change)) || !self.inherited(pod).is_empty()
     }
 
-    pub(super) fn are_in(&self, template: &ContainerResources) -> bool {
-        self.counts_as_present(self.found_in(template))
-    }
-
     pub(super) fn any_is_in(&self, template: &ContainerResources) -> bool {
-        self.found_in(template).any(identity)
-    }
-
-    fn found_in(&self, template: &ContainerResources) -> impl Iterator<Item = bool> {
-        changes(&self.run.started.target, &self.usual_baseline).map(|(name, key, value, _)| {
+        changes(&self.run.started.target, &self.usual_baseline).any(|(name, key, value, _)| {
             template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
         })
     }
 
-    /// Whether a template or a pod made from it has the run's values, given which of them it has. One is enough until the
+    /// Whether a pod that was made from a template has the run's values, given which of them it has. One is enough until the
     /// run is rolled back, because a release may have changed the others. After that, keeping some is a deliberate choice.
     fn counts_as_present(&self, mut found: impl Iterator<Item = bool>) -> bool {
         if matches!(self.run.outcome(), Some(RunOutcome::RolledBack { .. })) {

@@ -48,7 +48,7 @@ fn problems(outcome: RunOutcome, template: &str, pods: &[PodView]) -> Vec<String
 #[case::restored(undone(), OLD, [OLD, OLD, OLD], &[])]
 #[case::released(undone(), NEW, [OLD, OLD, NEW], &[
     "1 pod still has the run's values: web-2",
-    "the template still has the run's values, so new pods get them again",
+    "the template still has the values of run 1, so new pods get them again",
 ])]
 fn pods_and_template_are_compared_with_the_request(
     #[case] outcome: RunOutcome,

@@ -45,9 +45,22 @@ pub struct RunSummary {
     pub preempted: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub startup: Option<StartupCheck>,
+    /// See [`Run::keeps_validation`](super::Run::keeps_validation).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_validation: bool,
 }
 
 impl RunSummary {
+    /// Whether every step has passed, and nothing has undone that.
+    pub(crate) const fn is_validated(&self) -> bool {
+        self.keeps_validation || self.outcome.is_validated()
+    }
+
+    /// Whether the pods keep its values after its end.
+    pub(crate) const fn leaves_values(&self) -> bool {
+        self.outcome.is_validated() || matches!(self.outcome, RunOutcome::Aborted { .. })
+    }
+
     /// When the last step passed, if it did.
     pub(crate) fn validated_at(&self) -> Option<Timestamp> {
         let step_count = self.started.policy.steps.shares().len();

@@ -55,18 +55,6 @@ pub struct Record {
     pub had_secrets: bool,
 }
 
-/// A run whose every step passed.
-#[derive(Clone, Debug)]
-pub struct Validated<'a> {
-    pub started: &'a RunStarted,
-    /// The operator who started it.
-    pub by: &'a str,
-    /// When its last step passed.
-    pub at: Timestamp,
-    /// The distinct baselines, most frequent first.
-    pub baselines: Vec<ContainerResources>,
-}
-
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum JournalError {
     #[error("the record was written by a newer kubectl-kapr (schema {0}, this one reads {SCHEMA}): use that version")]
@@ -116,28 +104,10 @@ impl Record {
         self.run.as_ref().filter(|run| !run.is_ended())
     }
 
-    /// The last validated run that the record still retains.
-    pub fn validated(&self) -> Option<Validated<'_>> {
-        let last_run = self.run.as_ref().and_then(|run| match &run.stage {
-            Stage::Ended { outcome, at, .. } if outcome.is_validated() => Some((run, at)),
-            // Every step has passed, and the values are being persisted.
-            Stage::Persisting { since } => Some((run, since)),
-            Stage::Ended { .. }
-            | Stage::Stepping { .. }
-            | Stage::Pausing { .. }
-            | Stage::Analyzing { .. }
-            | Stage::RollingBack { .. } => None,
-        });
-        if let Some((run, at)) = last_run {
-            let baselines = run.distinct_baselines();
-            // A later adoption does not change the validation time.
-            let at = run.steps.last().and_then(|step| step.passed).unwrap_or(*at);
-            return Some(Validated { started: &run.started, by: &run.by, at, baselines });
-        }
-        let run = self.compacted.runs.iter().rev().find(|run| run.outcome.is_validated())?;
-        let at = run.steps.last().and_then(|step| step.passed).unwrap_or(run.ended);
-        let baselines = run.baselines.iter().map(|(baseline, _)| baseline.clone()).collect();
-        Some(Validated { started: &run.started, by: &run.by, at, baselines })
+    /// The last validated run that the record still retains. `core::standing` tells whether its values still stand.
+    pub fn validated(&self) -> Option<&RunStarted> {
+        let last = self.run.as_ref().filter(|run| run.is_validated()).map(|run| &run.started);
+        last.or_else(|| self.compacted.runs.iter().rfind(|run| run.is_validated()).map(|run| &run.started))
     }
 
     /// Every run in the record, oldest first. An unfinished run is summarized as of `now`.
@@ -149,6 +119,10 @@ impl Record {
     /// Like [`Self::summaries`], for callers that do not need the end of an unfinished run.
     pub(crate) fn all_runs(&self) -> Vec<RunSummary> {
         self.summaries(self.run.as_ref().map_or(Timestamp::UNIX_EPOCH, |run| run.last_entry_at))
+    }
+
+    pub(crate) fn summary_of(&self, run: u32) -> Option<RunSummary> {
+        self.all_runs().into_iter().rfind(|summary| summary.started.run == run)
     }
 
     /// Whether any run has or requests a startup check, or any revision was denied by one.
@@ -295,6 +269,7 @@ impl Record {
             analysis: None,
             adoption,
             preempted: Vec::new(),
+            keeps_validation: false,
         });
         Ok(self)
     }

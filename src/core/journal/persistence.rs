@@ -6,7 +6,7 @@ use super::Record;
 use super::compacted::{Persistence, RunSummary};
 use super::entry::{Entry, RunStarted};
 use super::run::Stage;
-use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
+use crate::core::model::resources::{ContainerResources, contains_values};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{Persist, PersistRequest};
@@ -46,38 +46,6 @@ impl Record {
     fn finished(&self) -> impl Iterator<Item = (&RunStarted, &RunOutcome)> {
         let last = self.run.as_ref().and_then(|run| Some((&run.started, run.outcome()?)));
         last.into_iter().chain(self.compacted.runs.iter().rev().map(|run| (&run.started, &run.outcome)))
-    }
-
-    /// The values that finished runs may have left on pods, with their run numbers, newest first.
-    pub(crate) fn values_left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
-        let leaves_values =
-            |outcome: &RunOutcome| outcome.is_validated() || matches!(outcome, RunOutcome::Aborted { .. });
-        self.finished()
-            .filter(|(_, outcome)| leaves_values(outcome))
-            .map(|(run, _)| (run.run, run.target.clone()))
-            .collect()
-    }
-
-    /// The number of an aborted run that changed a pod to one of these values, if no run has validated that value.
-    /// Only compacted runs are searched for the abort.
-    pub(crate) fn aborted_run_that_set(&self, values: &ContainerResources) -> Option<u32> {
-        let value_of = |containers: &ContainerResources, name: &String, key: ResourceKey| {
-            containers.get(name).and_then(|resources| resources.get(key))
-        };
-        let aborted_run_of = |name: &String, key: ResourceKey, value: u64| {
-            let has_value = |target: &ContainerResources| value_of(target, name, key) == Some(value);
-            if self.finished().any(|(run, outcome)| outcome.is_validated() && has_value(&run.target)) {
-                return None;
-            }
-            let is_source = |run: &&RunSummary| {
-                let changed = run.baselines.iter().any(|(baseline, _)| value_of(baseline, name, key) != Some(value));
-                matches!(run.outcome, RunOutcome::Aborted { .. }) && has_value(&run.started.target) && changed
-            };
-            self.compacted.runs.iter().rev().find(is_source).map(|run| run.started.run)
-        };
-        values
-            .iter()
-            .find_map(|(name, resources)| resources.present().find_map(|(key, value)| aborted_run_of(name, key, value)))
     }
 
     /// The values that an admission policy sets on new pods, overriding the template.

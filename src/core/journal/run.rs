@@ -58,6 +58,8 @@ pub struct Run {
     pub has_trial_pod: bool,
     /// Pods preempted for this run, as `namespace/name`.
     pub preempted: Vec<String>,
+    /// It was aborted after every step had passed, while its values were being persisted.
+    pub keeps_validation: bool,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -170,6 +172,13 @@ impl Run {
         if let Stage::Ended { outcome, .. } = &self.stage { Some(outcome) } else { None }
     }
 
+    /// Whether every step has passed, and nothing has undone that.
+    pub(crate) fn is_validated(&self) -> bool {
+        self.keeps_validation
+            || matches!(self.stage, Stage::Persisting { .. })
+            || self.outcome().is_some_and(RunOutcome::is_validated)
+    }
+
     /// The index of the policy's last step.
     pub(crate) fn last_step(&self) -> usize {
         self.started.policy.steps.shares().len() - 1
@@ -205,6 +214,7 @@ impl Run {
             baselines: self.baselines(),
             startup: self.startup.clone(),
             preempted: self.preempted.clone(),
+            keeps_validation: self.keeps_validation,
         }
     }
 
@@ -247,7 +257,7 @@ impl Run {
             Entry::TrialPodDeleted => self.has_trial_pod = false,
             Entry::Adopting(adoption) => self.adoption = Some(AdoptionState::InProgress(*adoption)),
             Entry::TemplateRestored { unrestored } => (self.adoption, self.unrestored_template) = (None, unrestored),
-            Entry::RollbackStarted { cause, is_abort } => self.enter(Stage::RollingBack { cause, since: at, is_abort }),
+            Entry::RollbackStarted { cause, is_abort } => self.start_rollback(cause, is_abort, at),
             Entry::Resumed => {
                 self.stopped = None;
                 self.resumed = Some(at);
@@ -270,6 +280,11 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    fn start_rollback(&mut self, cause: Cause, is_abort: bool, at: Timestamp) {
+        self.keeps_validation = is_abort && matches!(self.stage, Stage::Persisting { .. });
+        self.enter(Stage::RollingBack { cause, since: at, is_abort });
     }
 
     fn stop(&mut self, reason: StopReason, at: Timestamp) {

@@ -55,6 +55,8 @@ pub struct RunSnapshot {
     has_trial_pod: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     preempted: Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keeps_validation: bool,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -110,6 +112,7 @@ impl RunSnapshot {
             has_trial_pod: run.has_trial_pod,
             unrestored_template: run.unrestored_template.clone(),
             preempted: run.preempted.clone(),
+            keeps_validation: run.keeps_validation,
             baselines,
         }
     }
@@ -155,6 +158,7 @@ impl RunSnapshot {
             has_trial_pod: self.has_trial_pod,
             unrestored_template: self.unrestored_template,
             preempted: self.preempted,
+            keeps_validation: self.keeps_validation,
         })
     }
 }

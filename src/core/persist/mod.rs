@@ -9,6 +9,7 @@
 
 mod block;
 mod cel;
+mod injected;
 mod manifest;
 pub(crate) mod notes;
 mod policy_blocks;
@@ -17,14 +18,14 @@ mod probe;
 mod request;
 mod role;
 mod template;
-pub(crate) mod values;
 
+pub(crate) use self::injected::drop_injected;
 pub use self::manifest::PolicyManifest;
 pub(crate) use self::manifest::{InstalledPolicy, PolicyType, binding_manifest, policy_name};
 pub(crate) use self::policy_blocks::PolicyBlocks;
 pub(crate) use self::preconditions::{PersistRefusal, check_can_clear};
 pub use self::request::{PersistDecision, PersistRequest, decide};
-pub(crate) use self::request::{earlier_revision_policy, unsupported_reason, with_earlier_values};
+pub(crate) use self::request::{earlier_revision_policy, unsupported_reason};
 pub(crate) use block::{ResourceBlock, ResourceBlocks};
 pub use probe::Probe;
 pub(crate) use role::PolicyRole;

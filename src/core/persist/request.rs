@@ -129,26 +129,6 @@ pub(crate) fn validated_values(target: &ContainerResources, baselines: &[Contain
     out
 }
 
-/// The recommendation, plus the values that earlier runs left in the same containers of all pods, because the run
-/// validated them together. `baselines` are the pods' values before the run; `earlier` has the values by run number.
-pub(crate) fn with_earlier_values(
-    target: &ContainerResources,
-    baselines: &[ContainerResources],
-    earlier: &[(u32, ContainerResources)],
-) -> ContainerResources {
-    let mut out = validated_values(target, baselines);
-    for (name, values) in &mut out {
-        let value_in = |containers: &ContainerResources, key| containers.get(name).and_then(|block| block.get(key));
-        for key in ResourceKey::ALL {
-            let value = values.get(key);
-            let is_set_by_a_run =
-                value_in(target, key).is_some() || earlier.iter().any(|(_, applied)| value_in(applied, key) == value);
-            values.set(key, value.filter(|_| is_set_by_a_run));
-        }
-    }
-    out
-}
-
 /// The recommendation, plus the validated values of the other keys that the template sets.
 pub(crate) fn values_to_write(
     target: &ContainerResources,
@@ -181,23 +161,5 @@ impl PersistRequest {
             validated: validated_values(&run.target, baselines),
             owners: BTreeSet::new(),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::testing::containers;
-
-    #[test]
-    fn values_of_earlier_runs_are_added_only_if_all_pods_still_had_them() {
-        let target = containers(&[("app", "requests.cpu=250m")]);
-        let earlier = [(1, containers(&[("app", "requests.memory=300Mi"), ("log", "requests.cpu=5m")]))];
-        let baseline =
-            |memory| containers(&[("app", &format!("requests.cpu=100m,requests.memory={memory},limits.memory=1Gi"))]);
-        let values = |baselines: &[ContainerResources]| with_earlier_values(&target, baselines, &earlier);
-        assert_eq!(values(&[baseline("300Mi")]), containers(&[("app", "requests.cpu=250m,requests.memory=300Mi")]));
-        assert_eq!(values(&[baseline("300Mi"), baseline("200Mi")]), target);
-        assert_eq!(values(&[baseline("200Mi")]), target);
     }
 }

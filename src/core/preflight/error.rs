@@ -14,6 +14,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
+use crate::core::standing::Lapse;
 use crate::core::startup::trial_blocker::TrialBlocker;
 
 #[derive(Clone, PartialEq, Debug)]
@@ -87,13 +88,11 @@ pub enum PreflightError {
     StartupCheck(StartupCheckError),
 }
 
-/// Why the values of validated run number `run` may not be made permanent.
+/// Why a workload has no values to keep.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ValuesError {
-    /// Another run with the same values failed.
-    Denied { workload: WorkloadRef, run: u32, denial: Box<Denial> },
-    /// Since the run, the template was changed to the values in `template`.
-    Overtaken { workload: WorkloadRef, run: u32, target: ContainerResources, template: ContainerResources },
+    /// `lapse` is that of the last run, if there is one.
+    NoneStand { workload: WorkloadRef, lapse: Option<Box<Lapse>> },
     /// The run changed only containers that are injected at admission, which `message` names.
     OnlyInjected { message: String },
 }
@@ -101,14 +100,10 @@ pub enum ValuesError {
 /// Why the values cannot be adopted into the pod template.
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionError {
-    /// The record has no run to take the values from.
-    NoValidatedRun(WorkloadRef),
     /// The run is still active.
     RunUnfinished { workload: WorkloadRef, run: u32 },
     /// The run ended with `outcome` instead of passing every step.
     RunNotValidated { workload: WorkloadRef, run: u32, outcome: &'static str },
-    /// The pods' values, which a rollback restored, come from this earlier run, which was aborted.
-    RestoredValuesNotValidated { workload: WorkloadRef, run: u32, values: ContainerResources },
     /// `count` pods lack the values. `pod` is the first, with its reason if it is ineligible.
     PodsLackValues {
         workload: WorkloadRef,
@@ -116,6 +111,8 @@ pub enum AdoptionError {
         pod: Box<str>,
         reason: Option<Box<IneligibleReason>>,
         count: usize,
+        /// A tool manages the manifest, so `--persist=adopt` would be refused.
+        is_managed: bool,
     },
     /// The next sync or upgrade would revert an adoption.
     ManagedByTool { workload: WorkloadRef, managed_by: ManagedBy, owner: Option<String> },

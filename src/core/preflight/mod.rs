@@ -15,6 +15,7 @@ pub(crate) mod recommender;
 mod reference;
 pub(crate) mod reversibility;
 pub(crate) mod runtime;
+mod selection;
 pub(crate) mod start_decision;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -186,6 +187,7 @@ impl PreflightReport {
             StartDecision::Start | StartDecision::Denied(_) => {
                 self.plan.has_changes()
                     || !is_persisted
+                    || self.safety.accepts_template
                     || needs_startup_check(&self.record, spec)
                     || self.needs_analysis(spec)
             }

@@ -15,8 +15,9 @@ use crate::core::model::resources::{self, ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
+use crate::core::standing::{Standing, Todo};
 use crate::core::status::history::{HistoryEntry, history_entries};
-use crate::core::status::{LeaseHolder, next_subcommands};
+use crate::core::status::{LeaseHolder, persist_subcommand};
 use crate::core::suggestion::{Suggestion, command};
 
 /// The inputs for one workload's report.
@@ -325,26 +326,32 @@ fn measurement_gaps(series: &EvaluatorMeasurements) -> Vec<ObservationGap> {
 
 /// Whether new pods get the values of a validated run.
 fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
-    let (template, managed_by, owner) = match inputs.live {
-        LiveWorkload::Present { workload, .. } => {
-            (&workload.template, workload.managed_by, controlling_operator(workload))
-        }
+    let (workload, pods) = match inputs.live {
+        LiveWorkload::Present { workload, pods } => (&**workload, pods),
         LiveWorkload::Unreadable(_) => return NewPodValues::NotKnown,
         LiveWorkload::Gone => return NewPodValues::NotApplicable,
     };
-    let persistence = inputs.record.compacted.persistence.as_ref();
-    if resources::contains_values(template, &run.started.target) {
+    let (persistence, template) = (inputs.record.compacted.persistence.as_ref(), &workload.template);
+    let standing = Standing::of(inputs.record, Some(workload), pods.values());
+    let mut values = standing.values();
+    values.extend(run.started.target.clone());
+    if resources::contains_values(template, &run.started.target) && standing.todo != Todo::Keep {
         NewPodValues::InTemplate
     } else if persistence.is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending()) {
         NewPodValues::WithNextDeploy
     } else {
-        let template_values = resources::template_differences(&run.started.target, template);
-        let verb = next_subcommands(inputs.workload, managed_by, run, inputs.holder).first().copied();
+        let template_values = resources::template_differences(&values, template);
+        // `status` explains a template that has moved on.
+        let verb = if standing.todo == Todo::Keep {
+            persist_subcommand(inputs.workload, workload.managed_by)
+        } else {
+            "status"
+        };
         let edit = |owner: &OperatorOwner| {
             let object = format!("{}.{}/{}", owner.kind.to_ascii_lowercase(), owner.group, owner.name);
             Suggestion::kubectl("edit").operand(&object).in_namespace(&inputs.workload.namespace)
         };
-        let persist = owner.map_or_else(|| command(verb.unwrap_or("adopt"), inputs.workload), edit);
+        let persist = controlling_operator(workload).map_or_else(|| command(verb, inputs.workload), edit);
         NewPodValues::OnThesePodsOnly { template_values, persist_command: persist.to_string() }
     }
 }

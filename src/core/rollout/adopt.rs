@@ -9,15 +9,13 @@ pub(super) use self::new_pods::NewPods;
 use super::pods::selection;
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
-use super::result::current_template;
-use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask, with_live_requests};
+use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask};
 use crate::core::journal::{Entry, ExclusionReason, Stage};
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::values::{later_changes, without_changes};
-use crate::core::persist::{ResourceBlock, with_earlier_values};
+use crate::core::persist::ResourceBlock;
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::startup::{StartupCheck, StartupMode};
@@ -267,50 +265,14 @@ impl Rollout {
 
     fn adoption_request(&self, task: AdoptionTask, observation: &Observation<'_>) -> AdoptionRequest {
         let started = &self.run.started;
-        let values = with_earlier_values(&started.target, &self.run.distinct_baselines(), &self.earlier_values);
         AdoptionRequest {
             workload: self.workload.clone(),
             uid: started.workload_uid.clone(),
             task,
-            values: self.values_for_template(values, observation),
+            values: self.values_for_template(observation),
             is_withdrawn: !matches!(self.run.stage, Stage::Persisting { .. }),
             is_provisional: self.run.startup == Some(StartupCheck::Pending { mode: StartupMode::Replace }),
         }
-    }
-
-    /// What the template gets of `values`: no injected containers, and no values of earlier runs that it has overtaken.
-    pub(super) fn values_for_template(
-        &self,
-        values: ContainerResources,
-        observation: &Observation<'_>,
-    ) -> ContainerResources {
-        let changes = without_changes(self.later_template_changes(&values, observation), &self.run.started.target);
-        let values = self.without_injected(without_changes(values, &changes), observation);
-        with_live_requests(values, &current_template(self, observation), observation.pods.values())
-    }
-
-    /// The run's target for the containers of the template.
-    pub(super) fn template_target(&self, observation: &Observation<'_>) -> ContainerResources {
-        self.without_injected(self.run.started.target.clone(), observation)
-    }
-
-    fn without_injected(&self, mut values: ContainerResources, observation: &Observation<'_>) -> ContainerResources {
-        let template = current_template(self, observation);
-        // A workload that is gone has no template to compare with.
-        if !template.is_empty() {
-            let is_injected = |name: &str| {
-                !template.contains_key(name) && observation.pods.values().any(|pod| pod.containers.get(name).is_some())
-            };
-            values.retain(|name, _| !is_injected(name));
-        }
-        values
-    }
-
-    /// The template's values for the keys of `values` that another client has changed since the run.
-    fn later_template_changes(&self, values: &ContainerResources, observation: &Observation<'_>) -> ContainerResources {
-        let number = self.run.started.run;
-        let runs = [&self.history[..], &[self.run.summary(number, observation.now)]].concat();
-        later_changes(&runs, number, values, &current_template(self, observation))
     }
 
     /// Restores pods that were created from the adopted template, which the run has not tracked so far. `undo` is the

@@ -241,6 +241,7 @@ mod tests {
             ready_at_target: None,
         };
         Run {
+            keeps_validation: false,
             started,
             at: START,
             by: "ana@laptop".into(),

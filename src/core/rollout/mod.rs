@@ -9,6 +9,7 @@ mod current_wait;
 mod early_check;
 pub(crate) mod health;
 pub(crate) mod inspection;
+mod next;
 mod persist;
 pub(crate) mod pods;
 mod progress;
@@ -17,6 +18,7 @@ mod properties;
 mod reconciler;
 mod result;
 mod stages;
+mod standing;
 mod startup;
 
 pub(crate) use self::reconciler::ReconcileOutput;

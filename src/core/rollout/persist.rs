@@ -47,7 +47,14 @@ pub(super) fn request(rollout: &Rollout, observation: &Observation<'_>) -> Persi
         owners.clone_from(&workload.pod_owners);
     }
     let baselines = rollout.run.distinct_baselines();
-    PersistRequest { owners, ..PersistRequest::of(&rollout.workload, started, &rollout.run.by, &baselines) }
+    let mut request = PersistRequest::of(&rollout.workload, started, &rollout.run.by, &baselines);
+    // Runs on different containers add up.
+    let template = current_template(rollout, observation);
+    let mut others = rollout.kept_values(observation);
+    others.retain(|name, _| !started.target.contains_key(name) && template.contains_key(name));
+    request.target.extend(others.clone());
+    request.validated.extend(others);
+    PersistRequest { owners, ..request }
 }
 
 /// Extends the rollback to the pods that got the new values from the run's admission policy.

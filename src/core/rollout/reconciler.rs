@@ -24,9 +24,8 @@ use super::startup::StartupState;
 use crate::core::adopt;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::eviction::objects::Target;
-use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Record, Run, RunSummary, Stage};
+use crate::core::journal::{Denial, Entry, ExclusionReason, PodDisposition, Record, Run, RunSummary, Stage};
 use crate::core::model::pod::PodUid;
-use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::PersistRequest;
 use crate::core::preflight::capacity::preemption;
@@ -61,8 +60,8 @@ pub struct Rollout {
     pub(super) startup: StartupState,
     /// The earlier runs, for the health recheck.
     pub(super) history: Vec<RunSummary>,
-    /// Values that earlier runs may have left on pods, with their run numbers, newest first.
-    pub(super) earlier_values: Vec<(u32, ContainerResources)>,
+    /// The denied revisions.
+    pub(super) denied: BTreeMap<String, Denial>,
     /// An earlier run's admission policy, to reinstall on rollback.
     pub(super) removed_policy: Option<RemovedPolicy>,
     /// The rollback has corrected the baselines of selected pods that were created with the run's values.
@@ -197,7 +196,7 @@ impl Rollout {
             adopting: AdoptionProgress::default(),
             startup: StartupState::default(),
             history: Vec::new(),
-            earlier_values: Vec::new(),
+            denied: BTreeMap::new(),
             removed_policy: None,
             has_examined_baselines: false,
         }
@@ -206,7 +205,7 @@ impl Rollout {
     /// Adds the history of earlier runs: the values they left and the policy that persisted them.
     #[must_use]
     pub(crate) fn with_history(mut self, record: &Record) -> Self {
-        self.earlier_values = record.values_left_on_pods();
+        self.denied.clone_from(&record.compacted.denied);
         self.history.clone_from(&record.compacted.runs);
         self.adopting.has_pending_policy =
             record.pending_persistence().is_some_and(|pending| pending.run == self.run.started.run);

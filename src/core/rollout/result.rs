@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::adopt::block_values;
+use super::next::next_commands;
 use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
@@ -13,11 +14,8 @@ use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::ineligible::IneligibleReason;
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodUid;
-use crate::core::model::resources::{
-    ContainerResources, Resources, contains_values, format_set_flags, restrict_to_keys, template_differences,
-};
+use crate::core::model::resources::{ContainerResources, contains_values, restrict_to_keys, template_differences};
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::persist::Persist;
 use crate::core::preflight::eligibility;
@@ -29,7 +27,6 @@ use crate::core::run::outcome::{Conclusion, OldValues, PodResult, RunOutcome, Ru
 use crate::core::run::policy::OnDeferred;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
-use crate::core::suggestion::{Suggestion, command};
 
 /// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
 /// which may lack the last entries of `rollout`.
@@ -80,7 +77,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     };
     let check_scope = CheckScope::of(&rollout.run.started, &rollout.run.steps);
     let (owner, mut next) =
-        (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation.workload));
+        (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation));
     next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb, &command.flags));
     RunResult {
         conclusion: conclusion.clone(),
@@ -210,16 +207,6 @@ pub(super) fn current_template(rollout: &Rollout, observation: &Observation<'_>)
     template
 }
 
-/// The recommendation as `--set` flags, with a placeholder for each value.
-fn placeholder_flags(rollout: &Rollout, cause: &Cause) -> String {
-    let placeholder = if cause.is_insufficient_capacity() { "SMALLER" } else { "OTHER" };
-    let set_flag = |(name, resources): (&String, &Resources)| {
-        let keys = resources.present().map(|(key, _)| format!("{key}={placeholder}")).collect::<Vec<_>>();
-        format!(" --set {name}={}", keys.join(","))
-    };
-    rollout.run.started.target.iter().map(set_flag).collect()
-}
-
 /// The restored values that differ from the template, and the template's values for the same keys.
 fn restored_and_template_values(
     rollout: &Rollout,
@@ -250,102 +237,16 @@ fn restored_and_template_values(
         if let Some(same) = groups.iter_mut().find(|old| old.values == values) {
             same.pods += count;
         } else if !values.is_empty() {
-            let has_values = |(_, target): &&(u32, ContainerResources)| restrict_to_keys(target, &values) == values;
-            let left_by = rollout.earlier_values.iter().find(has_values).map(|(run, _)| *run);
+            let left_by = rollout
+                .history
+                .iter()
+                .rfind(|run| run.leaves_values() && contains_values(&run.started.target, &values));
+            let left_by = left_by.map(|run| run.started.run);
             groups.push(OldValues { values, pods: count, left_by });
         }
     }
     groups.sort_by_key(|old| std::cmp::Reverse(old.pods));
     (groups, template_values)
-}
-
-fn next_commands(
-    rollout: &Rollout,
-    conclusion: &Conclusion,
-    new_pod_values: &ContainerResources,
-    observed: &ObservedWorkload,
-) -> Vec<Suggestion> {
-    let managed_by = observed.managed_by();
-    let command = |subcommand: &str| command(subcommand, &rollout.workload);
-    let history = command("history").with_flags(&format!(" --run {}", rollout.run.started.run));
-    match conclusion {
-        // The record was deleted with the workload.
-        Conclusion::Ended(
-            RunOutcome::RolledBack { cause: Cause::WorkloadGone { .. } }
-            | RunOutcome::RollbackIncomplete { cause: Cause::WorkloadGone { .. } },
-        ) => Vec::new(),
-        // Replacement pods lose the values, so suggest updating the template at its source.
-        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
-            vec![persist_command(rollout, managed_by), command("status"), command("rollback")]
-        }
-        Conclusion::Ended(RunOutcome::RollbackIncomplete { .. } | RunOutcome::Aborted { .. }) => {
-            vec![command("status"), command("rollback")]
-        }
-        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
-            vec![command("persist status"), command("rollback")]
-        }
-        // The manifest needs the values too, unless they came from it.
-        Conclusion::Ended(RunOutcome::Persisted) if rollout.run.adoption.is_some() => {
-            let commit = (managed_by.is_none() && !rollout.run.is_adopted_from_manifest()).then(|| command("commit"));
-            commit.into_iter().chain([command("status"), command("rollback")]).collect()
-        }
-        Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
-        // In-place resize is impossible, so only new pods can get the values.
-        Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.is_static_policy() => {
-            vec![command("export").with_flags(&format_set_flags(&rollout.run.started.target)), history]
-        }
-        // The same values would fail again, so suggest planning others first.
-        Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.denies_revision() => vec![
-            command("plan").with_flags(&placeholder_flags(rollout, cause)),
-            history,
-            command("allow").operand(&rollout.run.started.revision),
-        ],
-        // The template still has the failed values.
-        Conclusion::Ended(RunOutcome::RolledBack { .. }) if !rollout.run.unrestored_template.is_empty() => {
-            let old = format_set_flags(&rollout.run.unrestored_template);
-            vec![history, command("rollout").with_flags(&old).with_flags(" --persist=adopt")]
-        }
-        // The manifest must be reverted too; `adopt` can then apply it without replacing pods.
-        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if managed_by.is_some() => {
-            vec![history, command("adopt").deploying_with(managed_by)]
-        }
-        // The restored values differ from the template's, so suggest rolling out the template's values.
-        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if !new_pod_values.is_empty() => {
-            vec![history, command("rollout").with_flags(&format_set_flags(new_pod_values))]
-        }
-        Conclusion::Ended(RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. }) => vec![history],
-        Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
-            vec![command("resume"), command("status")]
-        }
-        Conclusion::Stopped(reason) => {
-            let suggest = |verb: &&str| Suggestion::kapr(verb).on(&rollout.workload);
-            subcommands_after_stop(reason).iter().map(suggest).collect()
-        }
-    }
-}
-
-const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] {
-    match reason {
-        StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. } => &["status"],
-        StopReason::Inconclusive { .. } => &["rollback", "resume", "resume --skip-analysis"],
-        StopReason::Interrupted { .. }
-        | StopReason::TimedOut
-        | StopReason::AwaitingApproval { .. }
-        | StopReason::Refused { .. } => &["resume", "rollback", "abort"],
-    }
-}
-
-/// The command that keeps validated values.
-fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggestion {
-    let (run, workload) = (&rollout.run, &rollout.workload);
-    let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
-    match status::persist_subcommand(workload, managed_by) {
-        // `adopt` refuses while the pods beyond the last step lack the values.
-        "adopt" if has_pods_beyond_steps => command("rollout", workload)
-            .with_flags(&format_set_flags(&run.started.target))
-            .with_flags(" --persist=adopt"),
-        subcommand => command(subcommand, workload),
-    }
 }
 
 pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, recorded: &RecordedPod) -> PodResult {

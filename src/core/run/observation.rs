@@ -98,6 +98,10 @@ pub enum ObservedWorkload {
 }
 
 impl ObservedWorkload {
+    pub(crate) fn view(&self) -> Option<&WorkloadView> {
+        if let Self::Present(view) = self { Some(view) } else { None }
+    }
+
     /// The tool that manages the workload's manifest.
     /// The custom resource that controls the workload, as `Kind name`.
     pub(crate) fn owner(&self) -> Option<String> {

@@ -201,7 +201,7 @@ mod tests {
         let previous = ContainerTermination { reason: "Error".into(), exit_code: 1, finished_at: None };
         (container.restart_count, container.state) = (restarts, state);
         container.previous_termination = (restarts > 0).then_some(previous);
-        assert_eq!(crash_message(container).is_some(), fails);
+        assert_eq!(crash(container).is_some(), fails);
     }
 
     /// `states` holds the second at which the container enters each state, and `at` the second of the verdict.

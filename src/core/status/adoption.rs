@@ -1,16 +1,16 @@
 //! Whether `adopt` would be refused, so that `status` suggests only commands that work.
 
-use super::Status;
-use crate::core::adopt::WorkloadSnapshot;
-use crate::core::adopt::preflight::{adoptable_values, check_workload, count_pods_to_resize, is_created_since};
+use super::{Status, suggestion};
+use crate::core::adopt::preflight::check_workload;
+use crate::core::adopt::{AdoptableValues, WorkloadSnapshot};
 use crate::core::journal::Record;
-use crate::core::model::resources::ContainerResources;
-use crate::core::persist::values::later_changes;
+use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
-use crate::core::run::observation::{Observation, ObservedWorkload};
-use crate::core::run::outcome::RunOutcome;
+use crate::core::run::observation::Observation;
 use crate::core::run::policy::Policy;
+use crate::core::standing::{Standing, Todo};
+use crate::core::suggestion::Suggestion;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionBlocker {
@@ -25,44 +25,42 @@ pub enum AdoptionBlocker {
 /// `Pods` if the preflight of `adopt` would refuse the current pods.
 pub(super) fn pods_blocker(
     record: &Record,
+    standing: &Standing,
     observation: &Observation<'_>,
     server_minor: u32,
 ) -> Option<AdoptionBlocker> {
-    let ObservedWorkload::Present(workload) = observation.workload else { return None };
+    let workload = observation.workload.view()?;
     let pods = observation.pods.values().filter(|pod| !pod.terminating);
-    let validated = adoptable_values(record, &workload.reference).ok()?;
-    let (validated, _) = validated.for_template(record, workload, pods.clone()).ok()?;
-    let plan = plan(workload, pods, &validated.target, &Policy::default(), server_minor);
-    let is_new = |uid: &_| observation.pods.get(uid).is_some_and(|pod| is_created_since(record, pod));
-    count_pods_to_resize(&plan, &workload.reference, &validated, is_new).err()?;
-    let can_resize = plan.eligible().next().is_some();
-    Some(if can_resize {
-        AdoptionBlocker::Pods(validated.target_with_earlier_values)
-    } else {
-        AdoptionBlocker::NoEligiblePods
-    })
+    let adoptable = AdoptableValues::of(record, standing, workload, pods.clone()).ok()?;
+    adoptable.count_pods_to_resize(record, workload, pods.clone(), server_minor).err()?;
+    let can_resize =
+        plan(workload, pods, &adoptable.values, &Policy::default(), server_minor).eligible().next().is_some();
+    Some(if can_resize { AdoptionBlocker::Pods(adoptable.values) } else { AdoptionBlocker::NoEligiblePods })
 }
 
 impl Status {
-    /// The values that `adopt` would write. `None` if it has nothing to write or is not the suggested subcommand.
-    pub(crate) fn values_to_adopt(&self) -> Option<ContainerResources> {
-        let validated =
-            adoptable_values(&self.record, &self.workload).ok().filter(|validated| !validated.ended_as_persisted)?;
-        let mut values = validated.target;
-        let in_template = self.record.run.as_ref()?.started.template_target();
-        values.retain(|name, _| in_template.contains_key(name));
-        (super::persist_subcommand(&self.workload, self.managed_by) == "adopt" && self.owner.is_none())
-            .then_some(values)
+    /// The suggested commands, most likely first. An `adopt` that would be refused is replaced by a command that works.
+    pub(crate) fn next_commands(&self) -> Vec<Suggestion> {
+        let suggest = |subcommand| suggestion(subcommand, &self.workload, self.managed_by);
+        let rollout = |values: &ContainerResources| suggest("rollout").with_flags(&format_set_flags(values));
+        let resolve = |subcommand: &&'static str| match (*subcommand, &self.adoption_blocker, &self.standing.todo) {
+            ("rollout", _, Todo::Accept(values)) => rollout(values),
+            ("rollout", ..) => rollout(&self.standing.values()),
+            ("adopt", Some(AdoptionBlocker::Pods(values)), _) => {
+                rollout(values).with_flags(if self.managed_by.is_none() { " --persist=adopt" } else { "" })
+            }
+            ("adopt", Some(_), _) => suggest("export"),
+            (subcommand, ..) => suggest(subcommand),
+        };
+        let has_values = !self.standing.values().is_empty() || matches!(self.standing.todo, Todo::Accept(_));
+        self.subcommands.iter().filter(|subcommand| has_values || **subcommand != "rollout").map(resolve).collect()
     }
 
-    /// Whether a later change of the template has overtaken the last run, so that no command keeps its values.
-    pub(crate) fn is_overtaken(&self) -> bool {
-        let Some(run) = self.record.run.as_ref().filter(|run| run.outcome().is_some_and(RunOutcome::is_validated))
-        else {
-            return false;
-        };
-        let runs = self.record.all_runs();
-        !later_changes(&runs, run.started.run, &run.started.target, &self.new_pod_values).is_empty()
+    /// The values that `adopt` would write by itself, if that is suggested.
+    pub(crate) fn values_to_adopt(&self, template: &ContainerResources) -> Option<ContainerResources> {
+        let mut values = self.standing.values();
+        values.retain(|name, _| template.contains_key(name));
+        (self.managed_by.is_none() && self.subcommands.contains(&"adopt") && !values.is_empty()).then_some(values)
     }
 
     /// Sets the blocker if the workload itself prevents an adoption. This replaces any `AdoptionBlocker::Pods`.

@@ -14,8 +14,10 @@ use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
 
-pub(crate) use self::suggestions::{bypasses_operator, next_subcommands, owner_advice, persist_subcommand};
-use super::adopt::preflight;
+pub(crate) use self::suggestions::{
+    bypasses_operator, next_subcommands, owner_advice, persist_subcommand, recorded_subcommands, restore_subcommands,
+    suggestion,
+};
 use super::evidence::recheck::UnhealthyPod;
 use super::evidence::{CheckResult, Checks};
 use super::exit::Exit;
@@ -31,6 +33,7 @@ use super::rollout::inspection::{RunInspection, inspect_run};
 use super::run::event::{PodEvent, PodState};
 use super::run::observation::{Observation, ObservedWorkload};
 use super::run::outcome::{RunOutcome, StopReason};
+use super::standing::Standing;
 
 /// A snapshot of a workload.
 #[derive(Clone, PartialEq, Debug)]
@@ -64,6 +67,9 @@ pub struct Status {
     /// name.
     pub unhealthy: Vec<UnhealthyPod>,
     pub final_check: FinalCheck,
+    pub standing: Standing,
+    /// The subcommands to suggest, before `adoption_blocker` is considered.
+    pub subcommands: Vec<&'static str>,
     /// See [`WorkloadView::required_collision_count`](super::model::workload::WorkloadView::required_collision_count).
     pub required_collision_count: Option<i64>,
     /// Why `adopt` would be refused, if that is known.
@@ -177,22 +183,6 @@ impl Status {
     pub(crate) fn is_overwritten(&self) -> bool {
         self.final_check.problems().contains(&Problem::TemplateLacksValues)
     }
-
-    /// Argo CD, Flux or Helm has deployed the validated values, so there is nothing left to commit.
-    pub fn is_delivered(&self) -> bool {
-        self.managed_by.is_some()
-            && self.new_pod_values.is_empty()
-            && self.record.new_pod_overrides().is_none()
-            && self.outcome() == Some(&RunOutcome::ValidatedWithoutPersistence)
-    }
-
-    /// Whether the last run was rolled back to an earlier run's values, which the template lacks.
-    pub(crate) fn has_earlier_values(&self) -> bool {
-        matches!(self.outcome(), Some(RunOutcome::RolledBack { .. }))
-            && !self.record.values_left_on_pods().is_empty()
-            && preflight::adoptable_values(&self.record, &self.workload).is_ok()
-            && self.pods.iter().any(PodStatus::is_lost_when_replaced)
-    }
 }
 
 /// The two sources of a new pod's resources.
@@ -213,10 +203,9 @@ pub fn status(
     ready_since: &BTreeMap<PodUid, Timestamp>,
 ) -> Status {
     let run = record.run.as_ref();
-    let final_check = match observation.workload {
-        ObservedWorkload::Present(view) => FinalCheck::of(&record, view, observation.pods.values(), observation.now),
-        ObservedWorkload::Gone(_) => FinalCheck::WorkloadGone,
-    };
+    let view = observation.workload.view();
+    let check = |view| FinalCheck::of(&record, view, observation.pods.values(), observation.now);
+    let final_check = view.map_or(FinalCheck::WorkloadGone, check);
     let inspection = run.map(|run| {
         let mut inspection = inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since);
         if let Some(result) = &mut inspection.result {
@@ -247,25 +236,22 @@ pub fn status(
     } else {
         ContainerResources::new()
     };
-    let (managed_by, is_unpaused, parent) = match observation.workload {
-        ObservedWorkload::Present(view) => {
-            let parent = view.related.first().filter(|_| workload.kind.may_have_parent());
-            let is_unpaused = workload.kind.has_replica_sets() && !view.is_paused;
-            (view.managed_by, is_unpaused, parent.map(|parent| parent.reference.clone()))
-        }
-        ObservedWorkload::Gone(_) => (None, true, None),
-    };
+    let parent = view.and_then(|view| view.related.first()).filter(|_| workload.kind.may_have_parent());
+    let standing = Standing::of(&record, view, observation.pods.values());
+    let subcommands = view.zip(run).map(|(view, run)| next_subcommands(view, run, &holder, &standing, &final_check));
     Status {
-        adoption_blocker: adoption::pods_blocker(&record, observation, server_minor),
+        adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
+        standing,
+        subcommands: subcommands.unwrap_or_else(|| vec!["history"]),
         required_collision_count: argo::required_collision_count(observation, &record),
         unhealthy: final_check.crashed().to_vec(),
         final_check,
+        is_unpaused: view.is_none_or(|view| workload.kind.has_replica_sets() && !view.is_paused),
         workload,
         gone,
-        parent,
-        managed_by,
+        parent: parent.map(|parent| parent.reference.clone()),
+        managed_by: observation.workload.managed_by(),
         owner: observation.workload.owner(),
-        is_unpaused,
         holder,
         foreign_record: false,
         record,

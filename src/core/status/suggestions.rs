@@ -1,10 +1,14 @@
 //! Which subcommand (verb) to run next on a workload.
 
 use super::LeaseHolder;
+use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Run, Stage};
 use crate::core::model::managed_by::ManagedBy;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
+use crate::core::standing::{LapseReason, Standing, Todo};
+use crate::core::suggestion::{Suggestion, command};
 
 /// The subcommand that persists values which exist only on the running pods.
 pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
@@ -27,8 +31,64 @@ pub(crate) fn owner_advice(owner: &str) -> String {
     format!("to keep the values, set them in {owner}, which controls the template")
 }
 
-/// The subcommands to suggest, most likely first. `managed_by` is the tool that manages the manifest, if known.
+/// The subcommands that take rolled-back values out of the template and the manifest.
+pub(crate) fn restore_subcommands(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> Vec<&'static str> {
+    let first = persist_subcommand(workload, managed_by);
+    let second = workload.kind.rolls_out_template().then_some(if managed_by.is_some() { "adopt" } else { "commit" });
+    std::iter::once(first).chain(second).collect()
+}
+
+/// A subcommand for the workload. Where a tool manages the manifest, `adopt` needs that tool's deploy command.
+pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> Suggestion {
+    command(subcommand, workload).deploying_with(managed_by.filter(|_| subcommand == "adopt"))
+}
+
+/// The subcommands to suggest, most likely first. `rollout` is for the values to accept, or else those that stand.
 pub(crate) fn next_subcommands(
+    workload: &WorkloadView,
+    run: &Run,
+    holder: &LeaseHolder,
+    standing: &Standing,
+    check: &FinalCheck,
+) -> Vec<&'static str> {
+    let (reference, managed_by) = (&workload.reference, workload.managed_by);
+    let undo = can_roll_back(run).then_some("rollback");
+    let is_rolled_back = matches!(run.outcome(), Some(RunOutcome::RolledBack { .. }));
+    let mut subcommands = match (run.outcome(), &standing.todo) {
+        (None, _) => recorded_subcommands(reference, managed_by, run, holder),
+        _ if check.has_unhealthy_pods() => undo.into_iter().chain(["history"]).collect(),
+        _ if check.keeps_values() && is_rolled_back => vec!["rollback", "history"],
+        _ if !run.is_validated() && !is_rolled_back => recorded_subcommands(reference, managed_by, run, holder),
+        (_, Todo::Restore) => [restore_subcommands(reference, managed_by), vec!["history"]].concat(),
+        // A stale manifest reverts values by accident.
+        (Some(RunOutcome::Persisted), Todo::Accept(_))
+            if standing.last_lapse().is_some_and(|lapse| lapse.reason == LapseReason::Reverted) =>
+        {
+            vec!["rollout", persist_subcommand(reference, managed_by), "history"]
+        }
+        (_, Todo::Accept(_)) => vec!["rollout", "history"],
+        (Some(RunOutcome::ValidatedAwaitingPersistence), _) => recorded_subcommands(reference, managed_by, run, holder),
+        (_, Todo::Keep) => {
+            let deploy = (managed_by.is_some() && reference.kind.rolls_out_template()).then_some("adopt");
+            [persist_subcommand(reference, managed_by)]
+                .into_iter()
+                .chain(deploy)
+                .chain([undo.unwrap_or("history")])
+                .collect()
+        }
+        (_, Todo::Nothing) if check.has_other_values() => vec!["rollout", "history"],
+        // The tool has deployed the values, so there is nothing to commit.
+        (Some(RunOutcome::ValidatedWithoutPersistence), Todo::Nothing) if managed_by.is_some() => {
+            vec!["history", "rollback"]
+        }
+        (_, Todo::Nothing) => recorded_subcommands(reference, managed_by, run, holder),
+    };
+    subcommands.retain(|subcommand| workload.owner().is_none() || !bypasses_operator(subcommand, ""));
+    subcommands
+}
+
+/// The subcommands that the record alone suggests.
+pub(crate) fn recorded_subcommands(
     workload: &WorkloadRef,
     managed_by: Option<ManagedBy>,
     run: &Run,

@@ -9,30 +9,81 @@ use crate::core::adopt::Adoptable;
 use crate::core::adopt::helm;
 use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight as adoption;
+use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::PreflightError;
+use crate::core::standing::Standing;
 use crate::core::startup::StartupMode;
 use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
+/// How a workload of `adopt` was selected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Selected {
+    /// By a label or a file.
+    Implicitly,
+    /// By its name, in a file or in several clusters.
+    ByNameIfRun,
+    ByName,
+}
+
+pub enum AdoptionCheck {
+    Ready(Box<Adoptable>),
+    /// It is not held, and need not be. `lacks_values` is set if its template lacks values that stand.
+    LeftOut {
+        reason: Option<String>,
+        lacks_values: bool,
+    },
+}
+
 impl PreflightRunner<'_> {
-    /// Runs the preflight checks of the `adopt` command.
+    /// Runs the preflight checks of the `adopt` command. A refusal ends that command, so only a workload that needs a hold
+    /// is refused, or a named one with nothing to keep or without a deploy.
     pub async fn check_adoption(
         &self,
         reference: &WorkloadRef,
         options: AdoptOptions,
-    ) -> Result<Adoptable, PreflightFailure> {
+        selected: Selected,
+    ) -> Result<AdoptionCheck, PreflightFailure> {
         self.require_adopt_permissions(reference).await?;
         self.require_startup_permissions(&reference.namespace, options.verify_startup).await?;
         let workload = self.workload(reference).await?;
-        let record = self.open(&workload).await?.record;
-        let validated = adoption::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
-        let pods = self.cluster.pods(&workload).await?.pods;
-        let mut adoptable =
-            Adoptable::check(workload, &record, validated, &pods, options, self.version.minor, self.clock.now())
-                .map_err(PreflightFailure::Refused)?;
-        let target = &adoptable.values;
+        let (record, pods) = (self.open(&workload).await?.record, self.cluster.pods(&workload).await?.pods);
+        let standing = Standing::of(&record, Some(&workload), pods.iter());
+        let standing = if selected == Selected::Implicitly { standing } else { standing.revived(&record) };
+        let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
+        if !has_values && !is_named {
+            return Ok(AdoptionCheck::LeftOut {
+                reason: standing.last_lapse().map(ToString::to_string),
+                lacks_values: false,
+            });
+        }
+        let lacks_values = !standing.missing_from(&workload.template).is_empty();
+        let is_deploy = options.manifest_deadline.is_some() && options.verify_startup.is_none();
+        let is_optional =
+            !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values && !lacks_values));
+        let checked =
+            Adoptable::check(workload, &record, &standing, &pods, options, self.version.minor, self.clock.now());
+        match async { self.check_template(checked.map_err(PreflightFailure::Refused)?, &pods, options).await }.await {
+            Err(PreflightFailure::Refused(error)) if is_optional => {
+                let is_unchecked = options.verify_startup.is_some();
+                Ok(AdoptionCheck::LeftOut {
+                    reason: Some(error.to_string()),
+                    lacks_values: lacks_values || is_unchecked,
+                })
+            }
+            result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
+        }
+    }
+
+    async fn check_template(
+        &self,
+        mut adoptable: Adoptable,
+        pods: &[PodView],
+        options: AdoptOptions,
+    ) -> Result<Adoptable, PreflightFailure> {
+        let (reference, target) = (&adoptable.workload.reference.clone(), &adoptable.validated.values);
         let refusal = self.adoption_refusal(reference, target, options.manifest_deadline).await?;
         if let Some(error) =
             refusal.or(self.startup_refusal(&adoptable.workload, target, options.verify_startup).await?)
@@ -40,7 +91,7 @@ impl PreflightRunner<'_> {
             return Err(PreflightFailure::Refused(error));
         }
         if options.verify_startup == Some(StartupMode::Pod) {
-            let (doubt, standby) = self.trial_caveats(&adoptable.workload, &pods).await?;
+            let (doubt, standby) = self.trial_caveats(&adoptable.workload, pods).await?;
             adoptable.warnings.extend(doubt.into_iter().chain(standby.as_ref().map(ToString::to_string)));
             adoptable.startup_gap = standby;
         }

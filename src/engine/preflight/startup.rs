@@ -14,11 +14,12 @@ use crate::core::evidence::scope::Gap;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, contains_values};
 use crate::core::model::workload::{HoldMethod, WorkloadView};
 use crate::core::persist::{Persist, PolicyType};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
+use crate::core::standing::Standing;
 use crate::core::startup::{StartupMode, preflight};
 
 impl PreflightRunner<'_> {
@@ -32,10 +33,12 @@ impl PreflightRunner<'_> {
         let (values, mode, now) = (spec.recommendation.containers(), spec.policy.verify_startup, self.clock.now());
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         let is_last_run = record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision());
-        let check =
-            (is_last_run && !spec.policy.allow_unhealthy).then(|| FinalCheck::of(record, workload, pods.iter(), now));
+        let check = FinalCheck::of(record, workload, pods.iter(), now);
+        let do_stand = || contains_values(&Standing::of(record, Some(workload), pods.iter()).values(), values);
         Ok(SafetyChecks {
-            unready: check.and_then(|check| check.unready().cloned()),
+            unready: check.unready().filter(|_| is_last_run && !spec.policy.allow_unhealthy).cloned(),
+            accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand(),
+            is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),
             lacks_policy: self.lacks_policy(record, spec).await?,
             startup_refusal: self.startup_refusal(workload, values, mode).await?,
             startup_warning: preflight::warning(mode, workload, values, pods).and_then(|warning| {

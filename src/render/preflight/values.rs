@@ -1,30 +1,38 @@
-//! Messages and hints for validated values that may not be made permanent.
+//! Messages and hints for a workload that has no values to keep.
 
-use crate::core::model::resources::{format_set_flags, format_values};
+use crate::core::model::resources::format_set_flags;
 use crate::core::preflight::error::ValuesError;
+use crate::core::standing::LapseReason;
 use crate::core::suggestion::{Hint, command, hint};
 
 pub(super) fn message(error: &ValuesError) -> String {
     match error {
-        ValuesError::Denied { workload, run, denial } => {
-            format!("run {run} of {workload} was validated, but run {} denied its values: {}", denial.run, denial.cause)
+        ValuesError::NoneStand { workload, lapse: None } => format!("{workload} has no validated run"),
+        ValuesError::NoneStand { workload, lapse: Some(lapse) } if lapse.was_validated() => {
+            format!("{workload}: {lapse}")
         }
-        ValuesError::Overtaken { workload, run, template, .. } => {
-            format!("the template of {workload} has changed since run {run}, and now sets {}", format_values(template))
-        }
+        ValuesError::NoneStand { workload, lapse: Some(lapse) } => format!("{workload} has no validated run: {lapse}"),
         ValuesError::OnlyInjected { message } => message.clone(),
     }
 }
 
 pub(super) fn hints(error: &ValuesError) -> Vec<Hint> {
-    vec![match error {
-        ValuesError::Denied { workload, .. } => command("denied", workload).into(),
-        ValuesError::Overtaken { workload, target, .. } => {
-            hint![
-                "to validate the run's values again: ",
-                command("rollout", workload).with_flags(&format_set_flags(target))
-            ]
+    let (workload, lapse) = match error {
+        ValuesError::NoneStand { workload, lapse: Some(lapse) } => (workload, lapse),
+        ValuesError::NoneStand { workload, lapse: None } => {
+            return vec![command("rollout --set requests.cpu=VALUE", workload).into()];
         }
-        ValuesError::OnlyInjected { .. } => "set their resources in the injector's configuration".into(),
+        ValuesError::OnlyInjected { .. } => return vec!["set their resources in the injector's configuration".into()],
+    };
+    vec![match lapse.reason {
+        LapseReason::Denied(_) => command("denied", workload).into(),
+        LapseReason::Unfinished => command("status", workload).into(),
+        LapseReason::NeverValidated | LapseReason::RolledBack | LapseReason::Lost => {
+            command("history", workload).into()
+        }
+        LapseReason::Overtaken(_) | LapseReason::Reverted => {
+            let rollout = command("rollout", workload).with_flags(&format_set_flags(&lapse.values));
+            hint!["to validate the run's values again: ", rollout]
+        }
     }]
 }

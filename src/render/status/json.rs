@@ -2,13 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::workload::{StatusView, is_paused_for_adoption, last_finished, verbs};
+use super::workload::{StatusView, is_paused_for_adoption, last_finished};
 use crate::core::evidence::scope::CheckScope;
 use crate::core::journal::{Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::preflight::argo::repair_command;
 use crate::core::status::{LeaseHolder, PodStatus, Status, state_name, state_since, step_of};
-use crate::core::suggestion::command;
 use crate::render::format::document::Document;
 
 /// The full status, including every pod.
@@ -85,7 +84,7 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "stopped": run.stopped,
         "ended": run.is_ended(),
         "result": inspection.and_then(|inspection| inspection.result.as_ref()).map(|result| &result.conclusion),
-        "next": verbs(status, run).iter().map(|verb| command(verb, &status.workload)).collect::<Vec<_>>(),
+        "next": status.next_commands(),
     });
     if is_paused_for_adoption(status, run) {
         out["holdsWorkload"] = json!(true);

@@ -6,10 +6,9 @@ use serde_json::{Value, json};
 use crate::core::final_check::{FinalCheck, Problem};
 use crate::core::journal::{PodDisposition, Record, Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::run::outcome::RunOutcome;
-use crate::core::status::{LeaseHolder, bypasses_operator, next_subcommands, state_name, state_since, step_of};
+use crate::core::status::{LeaseHolder, recorded_subcommands, state_name, state_since, step_of};
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
@@ -24,10 +23,8 @@ pub(crate) struct StatusRow {
     pub holder: LeaseHolder,
     /// The UID of the workload that the record belongs to.
     pub uid: String,
-    /// The tool that manages the manifest, once the workload has been read.
-    pub managed_by: Option<ManagedBy>,
-    /// A custom resource controls the workload.
-    pub has_owner: bool,
+    /// The subcommands to suggest, once the workload has been read.
+    pub subcommands: Option<Vec<&'static str>>,
     /// `None` until the workload and its pods have been read.
     pub final_check: Option<FinalCheck>,
 }
@@ -40,11 +37,10 @@ impl StatusRow {
             Some(FinalCheck::WorkloadGone) => Vec::new(),
             Some(check) if run.is_ended() && check.keeps_values() => vec!["rollback"],
             Some(check) if run.is_ended() && check.alarm().is_some() => vec!["status"],
-            _ => {
-                // `status` names the owner.
-                let verbs = next_subcommands(&self.workload, self.managed_by, run, &self.holder).into_iter();
-                verbs.map(|verb| if self.has_owner && bypasses_operator(verb, "") { "status" } else { verb }).collect()
-            }
+            _ => self
+                .subcommands
+                .clone()
+                .unwrap_or_else(|| recorded_subcommands(&self.workload, None, run, &self.holder)),
         }
     }
 }
@@ -158,12 +154,9 @@ fn present_state(check: &FinalCheck) -> Option<&'static str> {
         Problem::TemplateLacksValues => "Overwritten",
         Problem::LacksValues { .. } if !matches!(check, FinalCheck::Read { with_values: 0, .. }) => "PartlyLost",
         Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. } => "Lost",
-        Problem::KeepsValues { .. } => "NotRestored",
+        Problem::KeepsValues { .. } | Problem::TemplateKeepsValues { .. } => "NotRestored",
         Problem::ResizePending { .. } => "ResizePending",
-        Problem::Held
-        | Problem::HadValuesBefore { .. }
-        | Problem::TemplateKeepsValues { .. }
-        | Problem::UpdateBringsValues => return None,
+        Problem::Held | Problem::HadValuesBefore { .. } | Problem::UpdateBringsValues => return None,
     })
 }
 

@@ -11,18 +11,15 @@ use crate::core::final_check::Problem;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::resize_errors::shorten_capacity_error;
-use crate::core::model::resources::{ResourceKey, Resources, format_set_flags};
+use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::preflight::argo::repair_command;
-use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::event::PodState;
 use crate::core::run::outcome::{RunOutcome, StopReason};
+use crate::core::standing::Todo;
 use crate::core::status::adoption::AdoptionBlocker;
-use crate::core::status::{
-    Drift, LeaseHolder, PodStatus, Status, bypasses_operator, next_subcommands, owner_advice, persist_subcommand,
-    state_name, state_since, step_of,
-};
-use crate::core::suggestion::{command, hint};
+use crate::core::status::{Drift, LeaseHolder, PodStatus, Status, owner_advice, state_name, state_since, step_of};
+use crate::core::suggestion::{Suggestion, command, hint};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
@@ -189,48 +186,20 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     if run.outcome().is_some_and(RunOutcome::is_validated) {
         page.messages("note", status.owner.as_deref().map(owner_advice));
     }
-    let next = verbs(status, run).into_iter().map(|verb| command(&verb, &status.workload));
-    page.hints("next", next.map(|command| hint![wording::command_label(&command), ": ", command]));
+    let accepts = matches!(status.standing.todo, Todo::Accept(_));
+    let label = |command: &Suggestion| {
+        if accepts && command.verb == "rollout" {
+            "to accept the template's values"
+        } else {
+            wording::command_label(command)
+        }
+    };
+    page.hints("next", status.next_commands().into_iter().map(|command| hint![label(&command), ": ", command]));
 }
 
 /// Whether the workload is still paused for an adoption.
 pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
     !status.is_unpaused && run.may_hold_workload()
-}
-
-/// The suggested next verbs with their flags. An `adopt` that would be refused is replaced by a command that works.
-pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<String> {
-    let resolve = |verb: &str| match status.adoption_blocker.as_ref().filter(|_| verb == "adopt") {
-        Some(AdoptionBlocker::Pods(values)) => format!("rollout{} --persist=adopt", format_set_flags(values)),
-        Some(AdoptionBlocker::Workload(_) | AdoptionBlocker::NoEligiblePods) => "export".to_owned(),
-        None => verb.to_owned(),
-    };
-    candidate_verbs(status, run)
-        .into_iter()
-        .filter(|verb| status.owner.is_none() || !bypasses_operator(verb, ""))
-        .map(resolve)
-        .collect()
-}
-
-/// The next verbs for the run's state, before adoption blockers are considered. A deleted workload gets only `history`.
-fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
-    if status.gone.is_some() {
-        vec!["history"]
-    } else if run.is_ended() && status.final_check.has_unhealthy_pods() {
-        can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
-    } else if status.final_check.keeps_values() {
-        vec!["rollback", "history"]
-    } else if status.is_overtaken() {
-        vec!["history"]
-    } else if status.is_overwritten() {
-        vec!["export", "history"]
-    } else if status.has_earlier_values() {
-        vec![persist_subcommand(&status.workload, status.managed_by), "history"]
-    } else if status.is_delivered() {
-        vec!["history", "rollback"]
-    } else {
-        next_subcommands(&status.workload, status.managed_by, run, &status.holder)
-    }
 }
 
 /// The state line: the state and its age, the current step, and why the run stopped if no process is running it.

@@ -124,7 +124,7 @@ async fn no_command_keeps_the_values_of_an_overtaken_run() {
     assert!(workdir.dir.path().join("deployed").exists());
     let warnings = output.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(warnings.contains("(no validated run): deployment.apps/api"), "{warnings}");
-    assert!(warnings.contains("(the template has changed since the run): deployment.apps/web"), "{warnings}");
+    assert!(warnings.contains("since run 1, and now sets app: requests.cpu 300m): deployment.apps/web"), "{warnings}");
 }
 
 /// The new pod of `web` becomes unready with the values, so `api` is not held and the command is not run.

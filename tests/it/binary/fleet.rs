@@ -388,7 +388,7 @@ async fn adopt_takes_the_same_files_and_contexts() {
         let args = ["adopt", "-n", "shop", "-f", "all.yaml", "--contexts=one,two", "--parallel=1", "--yes"];
         run_with_both_kubeconfigs(&workdir, &[&args, more].concat())
     };
-    assert_eq!(adopt(&[]).code, Some(7), "no workload has a run");
+    assert_eq!(adopt(&[]).code, Some(0), "no workload has a run, which is no failure");
     assert_eq!(rollout_in_both(&workdir, &["--contexts=one,two"]).code, Some(0));
     // The command runs only once all four are held, although they start one at a time.
     let failed = adopt(&["--", "false"]);

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kapr::core::adopt::options::AdoptOptions;
-use kapr::core::adopt::preflight;
 use kapr::core::persist::Persist;
 use kapr::core::run::outcome::StopReason;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
@@ -16,7 +15,7 @@ use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, is_from_kapr, policy, recommendation, web};
+use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, is_from_kapr, policy, recommendation};
 use super::rollout::crashes::{ExpectedEnd, crash_at_every_write};
 
 const PERSISTED: Conclusion = Conclusion::Ended(RunOutcome::Persisted);
@@ -95,8 +94,8 @@ async fn a_rollback_keeps_earlier_values_validated() {
         harness.process("ann").execute(TestCommand::Rollout(values, single_step())).await.unwrap();
     }
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    let adoptable = preflight::adoptable_values(&harness.record().await, &web()).unwrap();
-    assert_eq!(adoptable.target, *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
+    let standing = kapr::core::standing::Standing::of(&harness.record().await, None, [].iter());
+    assert_eq!(standing.values(), *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
 }
 
 #[tokio::test(start_paused = true)]

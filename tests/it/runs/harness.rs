@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::client::connection::Connection;
 use kapr::cluster::{KubeCluster, KubeLifecycle};
+use kapr::core::adopt::AdoptableValues;
 use kapr::core::adopt::options::AdoptOptions;
-use kapr::core::adopt::preflight;
 use kapr::core::analysis::gate::ServerTiming;
 use kapr::core::control::ControlAction;
 use kapr::core::intent::{Declined, RunIntent};
@@ -20,6 +20,7 @@ use kapr::core::preflight::consent::{ConsentDecision, SupersedeScope};
 use kapr::core::run::event::Event;
 use kapr::core::run::outcome::RunResult;
 use kapr::core::run::policy::Policy;
+use kapr::core::standing::Standing;
 use kapr::core::status::Status;
 use kapr::engine::eviction::EvictionTasks;
 use kapr::engine::{DeployGate, ProcessIdentity, RunError, RunRequest, Runner, Shutdown, StatusReader};
@@ -316,10 +317,15 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
 fn intent(command: &TestCommand<'_>, record: &Record, workload: &WorkloadView) -> Result<RunIntent, Declined> {
     let action = match *command {
         TestCommand::Adopt(options) => {
-            let confirmed = Box::new(preflight::adoptable_values(record, &web())?);
+            let confirmed = Box::new(AdoptableValues::of(
+                record,
+                &Standing::of(record, Some(workload), [].iter()).revived(record),
+                workload,
+                [].iter(),
+            )?);
             return Ok(RunIntent::Adopt {
                 options,
-                is_in_template: workload.new_pods_have(&confirmed.target),
+                is_in_template: workload.new_pods_have(&confirmed.values),
                 confirmed,
                 startup_gap: None,
             });

@@ -1,11 +1,7 @@
 //! Tests of the persistence state in the record.
 
-use std::collections::BTreeMap;
-
 use super::*;
-use crate::core::journal::{Append, CompactedHistory, SCHEMA, SelectedPod};
-use crate::core::model::pod::PodUid;
-use crate::core::run::cause::Cause;
+use crate::core::journal::{Append, CompactedHistory, SCHEMA};
 use crate::core::run::policy::Policy;
 use crate::core::testing::{self, containers, run_started};
 
@@ -91,32 +87,4 @@ fn only_persist_pods_overrides_new_pods() {
     assert_eq!(record(awaiting()).new_pod_overrides(), None);
     let pods = vec![started(1, 'a', Persist::Pods), Entry::Persisting, ended(RunOutcome::ValidatedAwaitingPersistence)];
     assert_eq!(record(pods).new_pod_overrides(), Some(&containers(&[("app", "requests.cpu=250m")])));
-}
-
-#[test]
-fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
-    let values = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
-    let run = |number: u32, baseline_cpu: &str, ending: RunOutcome| {
-        let pod = SelectedPod {
-            uid: PodUid::new("a"),
-            name: "web-0".into(),
-            baseline: 0,
-            restarts: BTreeMap::new(),
-            is_late: false,
-        };
-        let baselines = vec![values(baseline_cpu)];
-        let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![pod] };
-        vec![started(number, 'a', Persist::None), selected, ended(ending)]
-    };
-    let aborted = |baseline_cpu: &str| run(1, baseline_cpu, RunOutcome::Aborted { by: "ana@laptop".into() });
-    // Appended to every record, so that the runs before it are compacted.
-    let rolled_back = run(3, "250m", RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
-    let unvalidated_run = |runs: &[Vec<Entry>], cpu: &str| {
-        record([&runs.concat()[..], &rolled_back].concat()).aborted_run_that_set(&values(cpu))
-    };
-    assert_eq!(unvalidated_run(&[aborted("100m")], "250m"), Some(1));
-    assert_eq!(unvalidated_run(&[aborted("100m")], "100m"), None);
-    assert_eq!(unvalidated_run(&[aborted("250m")], "250m"), None, "the pods had the value before the aborted run");
-    let validated = run(2, "250m", RunOutcome::ValidatedWithoutPersistence);
-    assert_eq!(unvalidated_run(&[aborted("100m"), validated], "250m"), None);
 }

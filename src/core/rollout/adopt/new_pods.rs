@@ -8,7 +8,7 @@ use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize;
-use crate::core::model::resources::{contains_values, format_values};
+use crate::core::model::resources::contains_values;
 use crate::core::persist::Persist;
 use crate::core::rollout::health::readiness;
 use crate::core::rollout::persist::restore_removed_policy;
@@ -18,6 +18,7 @@ use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
+use crate::core::standing::{Lapse, LapseReason};
 use crate::core::suggestion::command;
 use crate::core::time::ConnectedInstant;
 
@@ -111,10 +112,11 @@ impl Rollout {
 
     /// Repeats the check of the preflight, because a prompt or a `resume` may have let a release through.
     fn overtaken(&self, observation: &Observation<'_>) -> Option<String> {
-        let changes =
-            self.run.first_ended.map(|_| self.later_template_changes(&self.run.started.target, observation))?;
-        (!changes.is_empty())
-            .then(|| format!("the template has changed since the run, and now sets {}", format_values(&changes)))
+        let standing =
+            self.run.first_ended.map(|_| self.standing(&RunOutcome::ValidatedWithoutPersistence, observation))?;
+        let is_overtaken =
+            |lapse: &&Lapse| lapse.run == self.run.started.run && matches!(lapse.reason, LapseReason::Overtaken(_));
+        standing.lapsed.values().find(is_overtaken).map(ToString::to_string)
     }
 
     /// Why the step that began at `since` fails, if it does.

@@ -6,7 +6,6 @@ use super::{notice, values_mismatch};
 use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::{ContainerResources, contains_values};
-use crate::core::persist::with_earlier_values;
 use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::rollout::result::current_template;
@@ -118,25 +117,13 @@ impl Rollout {
         let (values, label) = if is_control {
             (self.control_values(observation), "old values, for comparison")
         } else {
-            (self.trial_values(observation), "new values")
+            (self.values_for_template(observation), "new values")
         };
         if !std::mem::replace(&mut self.startup.phase.has_acted, true) {
             out.events.push(notice(&format!("starting trial pod {} with the {label}", self.trial_pod_name())));
         }
         let deadline = max_duration(&self.run.started.policy).saturating_add(DEADLINE_MARGIN);
         self.request(Action::CreateTrial { values, deadline }, observation, out);
-    }
-
-    /// What a new pod would get after `adopt`: the recommendation, and what earlier runs left on the same containers.
-    fn trial_values(&self, observation: &Observation<'_>) -> ContainerResources {
-        let target = &self.run.started.target;
-        let pod_specs = observation
-            .pods
-            .values()
-            .filter(|pod| !pod.terminating)
-            .map(|pod| pod.desired_of(target.keys()))
-            .collect::<Vec<_>>();
-        self.values_for_template(with_earlier_values(target, &pod_specs, &self.earlier_values), observation)
     }
 
     /// The control pod's overrides: none, or the pods' baseline if the template already has the new values.

@@ -13,8 +13,7 @@ fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -
         record,
         holder,
         uid: String::new(),
-        managed_by: None,
-        has_owner: false,
+        subcommands: None,
         final_check: None,
     }
 }

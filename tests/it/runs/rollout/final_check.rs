@@ -54,7 +54,7 @@ async fn a_rollback_restores_pods_that_a_release_created_with_the_values() {
     let result = execute(&harness, TestCommand::RollBack).await;
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
     assert_eq!(result.outcome, Outcome::Done(Goal::Undone));
-    assert_eq!(result.final_check.unwrap().problems(), [Problem::TemplateKeepsValues { source: None }]);
+    assert_eq!(result.final_check.unwrap().problems(), [Problem::TemplateKeepsValues { run: 1, source: None }]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,150 @@
+//! What to write for one workload: the validated values that stand, and the restored ones where git has rejected values.
+//!
+//! The record does not see git, so the values are placed once to learn what git has, and again if that changes them.
+
+use super::CommitArgs;
+use super::output::CommitItem;
+use super::planner::{Planner, Refusal};
+use crate::commands::session::{Session, write_stderr};
+use crate::commands::ui::signals::Signals;
+use crate::commands::validated_values::{Present, recommendation_of};
+use crate::core::adopt::with_live_requests;
+use crate::core::model::resources::{
+    ContainerResources, contains_values, entries, format_values, from_entries, restrict_to_keys, value_of,
+};
+use crate::core::model::workload::WorkloadView;
+use crate::core::persist::drop_injected;
+use crate::core::preflight::recommender::injected;
+use crate::core::standing::{Restored, Standing, newer_values};
+use crate::error::CommandResult;
+use crate::render::commit_message::{CommitEvidence, run_marker};
+use crate::repository::Placement;
+use crate::repository::git::Git;
+
+pub(super) enum Choice {
+    Placed(Box<CommitItem>),
+    Refused(Box<CommitItem>, Box<Refusal>),
+    /// There is nothing to write, for this reason, if the workload has had a run.
+    Nothing(Option<String>),
+}
+
+pub(super) struct Chooser<'a> {
+    pub args: &'a CommitArgs,
+    pub session: &'a Session,
+    pub git: &'a Git,
+    pub planner: &'a Planner,
+    pub signals: &'a Signals,
+}
+
+impl Chooser<'_> {
+    pub(super) async fn choose(&self, present: &Present) -> CommandResult<Choice> {
+        let mut standing = present.standing.clone();
+        let mut values = standing.values_with(standing.restored_in(None).as_ref());
+        let (mut reason, mut restored) = (standing.last_lapse().map(ToString::to_string), standing.restored.clone());
+        if values.is_empty() {
+            return Ok(Choice::Nothing(reason));
+        }
+        if let Some(live) = &present.workload {
+            let note = drop_injected(&live.reference, &mut values, &injected(&live.template, present.pods.iter()))?;
+            write_stderr(&note.map_or_else(String::new, |note| note + "\n"));
+        }
+        let first = self.place(present, values.clone(), evidence(present, &standing, restored.as_ref())).await?;
+        let mut replaced = Vec::new();
+        if let Choice::Placed(item) = &first {
+            let in_git = git_values(item);
+            restored = standing.restored_in(Some(&in_git));
+            for run in present.standing.validated.keys().filter(|_| self.args.workloads.is_empty()) {
+                if let Some(how) = self.replaced_in_git(present, *run, item, restored.as_ref()).await {
+                    standing.validated.remove(run);
+                    replaced.push(format!("{how}; to commit them anyway, name the workload"));
+                }
+            }
+        }
+        let chosen = restrict_to_keys(&standing.values_with(restored.as_ref()), &values);
+        if chosen.is_empty() {
+            reason = replaced.pop().or(reason);
+        }
+        present.warn(replaced);
+        let evidence = evidence(present, &standing, restored.as_ref());
+        match first {
+            Choice::Refused(_, refusal) if chosen.is_empty() && !refusal.is_about_the_edit() => {
+                Ok(Choice::Nothing(reason))
+            }
+            Choice::Refused(..) if chosen.is_empty() || chosen == values => Ok(first),
+            // Git has the restored values, and the template does not yet.
+            Choice::Placed(item) if standing.restored.is_some() && item.placement.changes.is_empty() => {
+                Ok(Choice::Placed(item))
+            }
+            _ if chosen.is_empty() => Ok(Choice::Nothing(reason)),
+            Choice::Placed(item) if chosen == values => Ok(Choice::Placed(Box::new(CommitItem { evidence, ..*item }))),
+            _ => self.place(present, chosen, evidence).await,
+        }
+    }
+
+    async fn place(
+        &self,
+        present: &Present,
+        values: ContainerResources,
+        evidence: CommitEvidence,
+    ) -> CommandResult<Choice> {
+        let live = present.workload.as_ref();
+        // The API server would default a missing request to its limit.
+        let values = match live {
+            Some(live) => with_live_requests(values, &live.template, present.pods.iter()),
+            None => values,
+        };
+        let item = CommitItem {
+            is_adopted: live.is_some_and(|live| live.new_pods_have(&values)),
+            recommendation: recommendation_of(&present.reference, values)?,
+            evidence,
+            owner: live.and_then(WorkloadView::owner),
+            placement: Placement::default(),
+            commit: None,
+        };
+        Ok(match self.planner.place(self.session, &item.recommendation, self.signals).await? {
+            Ok(placement) => Choice::Placed(Box::new(CommitItem { placement, ..item })),
+            Err(refusal) => Choice::Refused(Box::new(item), refusal),
+        })
+    }
+
+    /// How the team has replaced the run's values in git, which the cluster may not show yet, or any more.
+    async fn replaced_in_git(
+        &self,
+        present: &Present,
+        run: u32,
+        item: &CommitItem,
+        restored: Option<&Restored>,
+    ) -> Option<String> {
+        let in_git = git_values(item);
+        let is_missing = |(name, key, value): &(&String, _, u64)| {
+            let is_rejected = restored.is_some_and(|restored| value_of(&restored.values, name, *key).is_some());
+            in_git.get(*name).is_some_and(|own| own.get(*key) != Some(*value)) && !is_rejected
+        };
+        let missing = from_entries(entries(&present.standing.validated[&run]).filter(is_missing));
+        let marker = run_marker(&present.record.summary_of(run).filter(|_| !missing.is_empty())?.started);
+        if self.git.has_commit(&marker, item.placement.files.keys().map(String::as_str)).await {
+            return Some(format!("the values of run {run} were committed, and git has replaced them since"));
+        }
+        let newer = newer_values(&present.record, &restrict_to_keys(&in_git, &missing));
+        let is_deployed = present.workload.as_ref().is_some_and(|live| contains_values(&live.template, &missing));
+        (is_deployed && !newer.is_empty())
+            .then(|| format!("git has replaced the values of run {run} with {}", format_values(&newer)))
+    }
+}
+
+/// What git has for the containers of a placement.
+fn git_values(item: &CommitItem) -> ContainerResources {
+    let mut values = item.recommendation.containers().clone();
+    values.extend(item.placement.changes.iter().map(|change| (change.container.clone(), change.before)));
+    values
+}
+
+fn evidence(present: &Present, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {
+    let summary = |number: &u32| present.record.summary_of(*number);
+    CommitEvidence {
+        workload: present.reference.clone(),
+        validated: standing.validated.keys().filter_map(summary).collect(),
+        undone: restored.and_then(|restored| summary(&restored.run)),
+        unhealthy: present.unhealthy.clone(),
+    }
+}

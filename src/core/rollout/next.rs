@@ -1,0 +1,133 @@
+//! The commands that a run's result suggests.
+
+use super::pods::selection;
+use super::reconciler::Rollout;
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
+use crate::core::run::cause::Cause;
+use crate::core::run::observation::Observation;
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::standing::Todo;
+use crate::core::status;
+use crate::core::suggestion::{Suggestion, command};
+
+pub(super) fn next_commands(
+    rollout: &Rollout,
+    conclusion: &Conclusion,
+    new_pod_values: &ContainerResources,
+    observation: &Observation<'_>,
+) -> Vec<Suggestion> {
+    let managed_by = observation.workload.managed_by();
+    let todo = if let Conclusion::Ended(outcome) = conclusion {
+        rollout.standing(outcome, observation).todo
+    } else {
+        Todo::Nothing
+    };
+    let command = |subcommand: &str| command(subcommand, &rollout.workload);
+    match conclusion {
+        // The record was deleted with the workload.
+        Conclusion::Ended(
+            RunOutcome::RolledBack { cause: Cause::WorkloadGone { .. } }
+            | RunOutcome::RollbackIncomplete { cause: Cause::WorkloadGone { .. } },
+        ) => Vec::new(),
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)
+            if todo == Todo::Nothing && rollout.run.adoption.is_none() =>
+        {
+            vec![command("status"), command("rollback")]
+        }
+        // Replacement pods lose the values, so suggest updating the template at its source.
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
+            vec![persist_command(rollout, managed_by), command("status"), command("rollback")]
+        }
+        Conclusion::Ended(RunOutcome::RollbackIncomplete { .. } | RunOutcome::Aborted { .. }) => {
+            vec![command("status"), command("rollback")]
+        }
+        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
+            vec![command("persist status"), command("rollback")]
+        }
+        // The manifest needs the values too, unless they came from it.
+        Conclusion::Ended(RunOutcome::Persisted) if rollout.run.adoption.is_some() => {
+            let commit = (managed_by.is_none() && !rollout.run.is_adopted_from_manifest()).then(|| command("commit"));
+            commit.into_iter().chain([command("status"), command("rollback")]).collect()
+        }
+        Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
+        Conclusion::Ended(RunOutcome::RolledBack { cause }) => {
+            after_rollback(rollout, cause, &todo, new_pod_values, managed_by)
+        }
+        Conclusion::Ended(RunOutcome::Superseded { .. }) => vec![history(rollout)],
+        Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
+            vec![command("resume"), command("status")]
+        }
+        Conclusion::Stopped(reason) => {
+            let suggest = |verb: &&str| Suggestion::kapr(verb).on(&rollout.workload);
+            subcommands_after_stop(reason).iter().map(suggest).collect()
+        }
+    }
+}
+
+const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] {
+    match reason {
+        StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. } => &["status"],
+        StopReason::Inconclusive { .. } => &["rollback", "resume", "resume --skip-analysis"],
+        StopReason::Interrupted { .. }
+        | StopReason::TimedOut
+        | StopReason::AwaitingApproval { .. }
+        | StopReason::Refused { .. } => &["resume", "rollback", "abort"],
+    }
+}
+
+/// The command that keeps validated values.
+fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggestion {
+    let (run, workload) = (&rollout.run, &rollout.workload);
+    let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
+    match status::persist_subcommand(workload, managed_by) {
+        // `adopt` refuses while the pods beyond the last step lack the values.
+        "adopt" if has_pods_beyond_steps => command("rollout", workload)
+            .with_flags(&format_set_flags(&run.started.target))
+            .with_flags(" --persist=adopt"),
+        subcommand => command(subcommand, workload),
+    }
+}
+
+fn history(rollout: &Rollout) -> Suggestion {
+    command("history", &rollout.workload).with_flags(&format!(" --run {}", rollout.run.started.run))
+}
+
+fn after_rollback(
+    rollout: &Rollout,
+    cause: &Cause,
+    todo: &Todo,
+    new_pod_values: &ContainerResources,
+    managed_by: Option<ManagedBy>,
+) -> Vec<Suggestion> {
+    let (workload, run, history) = (&rollout.workload, &rollout.run, history(rollout));
+    let with_values = |subcommand, values| command(subcommand, workload).with_flags(&format_set_flags(values));
+    if cause.is_static_policy() {
+        // In-place resize is impossible, so only new pods can get the values.
+        vec![with_values("export", &run.started.target), history]
+    } else if *todo == Todo::Restore && run.unrestored_template.is_empty() {
+        let subcommands = status::restore_subcommands(workload, managed_by).into_iter();
+        subcommands.map(|subcommand| status::suggestion(subcommand, workload, managed_by)).chain([history]).collect()
+    } else if cause.denies_revision() {
+        // The same values would fail again, so suggest planning others first.
+        let plan = command("plan", workload).with_flags(&placeholder_flags(rollout, cause));
+        vec![plan, history, command("allow", workload).operand(&run.started.revision)]
+    } else if !run.unrestored_template.is_empty() {
+        vec![history, with_values("rollout", &run.unrestored_template).with_flags(" --persist=adopt")]
+    } else if matches!(cause, Cause::Requested { .. }) && !new_pod_values.is_empty() {
+        // The restored values differ from the template's, so suggest rolling out the template's values.
+        vec![history, with_values("rollout", new_pod_values)]
+    } else {
+        vec![history]
+    }
+}
+
+/// The recommendation as `--set` flags, with a placeholder for each value.
+fn placeholder_flags(rollout: &Rollout, cause: &Cause) -> String {
+    let placeholder = if cause.is_insufficient_capacity() { "SMALLER" } else { "OTHER" };
+    let set_flag = |(name, resources): (&String, &Resources)| {
+        let keys = resources.present().map(|(key, _)| format!("{key}={placeholder}")).collect::<Vec<_>>();
+        format!(" --set {name}={}", keys.join(","))
+    };
+    rollout.run.started.target.iter().map(set_flag).collect()
+}

@@ -1,0 +1,54 @@
+//! The values that stand with the current run, and those that it writes to a template.
+
+use super::reconciler::Rollout;
+use super::result::current_template;
+use crate::core::adopt::with_live_requests;
+use crate::core::journal::RunSummary;
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, entries, from_entries};
+use crate::core::run::observation::Observation;
+use crate::core::run::outcome::RunOutcome;
+use crate::core::standing::{Facts, Standing};
+
+impl Rollout {
+    /// Which values stand if the run ends with this outcome.
+    pub(super) fn standing(&self, outcome: &RunOutcome, observation: &Observation<'_>) -> Standing {
+        let own = RunSummary { outcome: outcome.clone(), ..self.run.summary(self.run.started.run, observation.now) };
+        let (runs, template) = ([&self.history[..], &[own]].concat(), current_template(self, observation));
+        let pods = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).collect::<Vec<_>>();
+        Standing::of_facts(&Facts { runs: &runs, denied: &self.denied, template: &template, pods: &pods })
+    }
+
+    /// The run's target, and the other values that stand with it and that the pods have.
+    pub(super) fn kept_values(&self, observation: &Observation<'_>) -> ContainerResources {
+        let standing = self.standing(&RunOutcome::ValidatedWithoutPersistence, observation).values();
+        let on_pods = entries(&standing).filter(|(name, key, value)| {
+            let mut containers = observation.pods.values().filter_map(|pod| pod.containers.get(name.as_str()));
+            observation.pods.is_empty() || containers.any(|container| container.desired.get(*key) == Some(*value))
+        });
+        from_entries(on_pods.chain(entries(&self.run.started.target)))
+    }
+
+    /// What an adoption writes, and so what a new pod gets after it.
+    pub(super) fn values_for_template(&self, observation: &Observation<'_>) -> ContainerResources {
+        let values = self.without_injected(self.kept_values(observation), observation);
+        with_live_requests(values, &current_template(self, observation), observation.pods.values())
+    }
+
+    /// The run's target for the containers of the template.
+    pub(super) fn template_target(&self, observation: &Observation<'_>) -> ContainerResources {
+        self.without_injected(self.run.started.target.clone(), observation)
+    }
+
+    fn without_injected(&self, mut values: ContainerResources, observation: &Observation<'_>) -> ContainerResources {
+        let template = current_template(self, observation);
+        // A workload that is gone has no template to compare with.
+        if !template.is_empty() {
+            let is_injected = |name: &str| {
+                !template.contains_key(name) && observation.pods.values().any(|pod| pod.containers.get(name).is_some())
+            };
+            values.retain(|name, _| !is_injected(name));
+        }
+        values
+    }
+}

@@ -1,0 +1,128 @@
+//! What the runs of a record say about each request and limit, without regard to the cluster.
+
+use std::collections::BTreeMap;
+
+use crate::core::journal::RunSummary;
+use crate::core::model::resources::{ContainerResources, ResourceKey, entries, from_entries, value_of};
+use crate::core::run::outcome::RunOutcome;
+
+/// A container, and one of its requests or limits.
+pub(super) type Slot = (String, ResourceKey);
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Ledger {
+    /// Each slot's last validated value, and the number of the run that validated it.
+    pub validated: BTreeMap<Slot, (u64, u32)>,
+    /// Oldest first.
+    undone: Vec<Undone>,
+}
+
+/// A run whose values did not last, without the slots that a later run has validated.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Undone {
+    run: u32,
+    /// Its values were taken back. Otherwise they were only left unvalidated.
+    is_rejected: bool,
+    changes: BTreeMap<Slot, Change>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Change {
+    tried: u64,
+    /// The value before it, or before the undone runs that led to it.
+    old: u64,
+}
+
+/// The values that a rollback has restored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Restored {
+    /// The last run that was rolled back.
+    pub run: u32,
+    pub values: ContainerResources,
+}
+
+impl Ledger {
+    /// `runs` is oldest first.
+    pub(super) fn of(runs: &[RunSummary]) -> Self {
+        let mut ledger = Self::default();
+        for (index, run) in runs.iter().enumerate() {
+            if run.is_validated() { ledger.validate(run, &runs[..index]) } else { ledger.undo(run) }
+        }
+        ledger
+    }
+
+    /// A run validates its target together with the values that earlier runs had left on all of its pods.
+    fn validate(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
+        for (name, target) in &run.started.target {
+            for key in ResourceKey::ALL {
+                let (slot, mut baselines) = ((name.clone(), key), baselines(run, name, key));
+                let claim = match (target.get(key), baselines.next()) {
+                    (Some(value), _) => Some((value, run.started.run)),
+                    // It has selected no pod.
+                    (None, None) => continue,
+                    (None, Some(first)) => first.filter(|_| baselines.all(|other| other == first)).and_then(|value| {
+                        let source = earlier.iter().rfind(|source| {
+                            source.leaves_values() && value_of(&source.started.target, name, key) == Some(value)
+                        })?;
+                        Some((value, if source.is_validated() { source } else { run }.started.run))
+                    }),
+                };
+                self.validated.remove(&slot);
+                if let Some(claim) = claim {
+                    // A rejection outlasts the earlier value that its rollback has restored.
+                    for undone in self.undone.iter_mut().filter(|_| claim.1 == run.started.run) {
+                        undone.changes.remove(&slot);
+                    }
+                    self.validated.insert(slot, claim);
+                }
+            }
+        }
+    }
+
+    fn undo(&mut self, run: &RunSummary) {
+        let was_validated = run.validated_at().is_some();
+        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
+        let is_rejected = run.outcome.cause().is_some() || (is_superseded && was_validated);
+        let mut changes = BTreeMap::new();
+        for (name, key, tried) in entries(&run.started.target) {
+            let slot = (name.clone(), key);
+            let in_template = value_of(&run.started.template, name, key).filter(|_| run.baselines.is_empty());
+            let olds = baselines(run, name, key).flatten().chain(in_template);
+            let olds = olds.map(|old| self.trace_back(&slot, old)).filter(|old| *old != tried).collect::<Vec<_>>();
+            let Some(usual) = olds.first() else { continue };
+            let earlier = self.validated.get(&slot).map(|(value, _)| *value);
+            let kept = earlier.filter(|value| olds.contains(value));
+            if is_rejected && was_validated && kept.is_none() {
+                self.validated.remove(&slot);
+            } else if earlier == Some(tried) {
+                continue;
+            }
+            changes.insert(slot, Change { tried, old: kept.unwrap_or(*usual) });
+        }
+        self.undone.push(Undone { run: run.started.run, is_rejected, changes });
+    }
+
+    /// What `value` has replaced, if it is only that of an undone run.
+    fn trace_back(&self, slot: &Slot, value: u64) -> u64 {
+        let mut changes = self.undone.iter().rev().filter_map(|undone| undone.changes.get(slot));
+        changes.find(|change| change.tried == value).map_or(value, |change| change.old)
+    }
+
+    /// The old values for the rejected ones that a template or manifest has, or for all of them. A source that has some
+    /// of a run's values and the old ones for others was edited on purpose.
+    pub(super) fn restored(&self, source: Option<&ContainerResources>) -> Option<Restored> {
+        let current = |(name, key): &Slot| source?.get(name)?.with_implied_requests().get(*key);
+        let is_edited = |undone: &Undone| undone.changes.iter().any(|(slot, change)| current(slot) == Some(change.old));
+        let rejected = self.undone.iter().filter(|undone| undone.is_rejected && !is_edited(undone));
+        let changes =
+            rejected.flat_map(|undone| undone.changes.iter().map(|(slot, change)| (undone.run, slot, change)));
+        let changes = changes.filter(|(_, slot, change)| source.is_none() || current(slot) == Some(change.tried));
+        let run = changes.clone().map(|(run, ..)| run).max()?;
+        Some(Restored { run, values: from_entries(changes.map(|(_, (name, key), change)| (name, *key, change.old))) })
+    }
+}
+
+/// The values that the run's pods had before it, most frequent first.
+pub(super) fn baselines(run: &RunSummary, name: &str, key: ResourceKey) -> impl Iterator<Item = Option<u64>> {
+    run.baselines.iter().map(move |(baseline, _)| value_of(baseline, name, key))
+}

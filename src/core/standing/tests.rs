@@ -1,0 +1,158 @@
+//! Records of one pod, whose container `app` starts with 100m and a limit of 128Mi, and `proxy` with 100m.
+
+use jiff::Timestamp;
+use rstest::rstest;
+
+use super::*;
+use crate::core::journal::{Append, CompactedHistory, Entry, RunStarted, SCHEMA, SelectedPod};
+use crate::core::model::pod::PodUid;
+use crate::core::model::revision::Revision;
+use crate::core::run::cause::Cause;
+use crate::core::run::policy::Policy;
+use crate::core::testing::{self, parse_resources, run_started};
+
+/// `cpu=50m mem=96Mi proxy=20m`, over `base`.
+fn values(base: &str, text: &str) -> ContainerResources {
+    let mut values = ContainerResources::new();
+    for (slot, amount) in base.split_whitespace().chain(text.split_whitespace()).filter_map(|word| word.split_once('='))
+    {
+        let (name, key) = match slot {
+            "cpu" => ("app", "requests.cpu"),
+            "mem" => ("app", "limits.memory"),
+            _ => (slot, "requests.cpu"),
+        };
+        let known = values.entry(name.to_owned()).or_default();
+        *known = known.overlaid(&parse_resources(&format!("{key}={amount}")));
+    }
+    values
+}
+
+fn whole(text: &str) -> ContainerResources {
+    values("cpu=100m mem=128Mi proxy=100m", text)
+}
+
+/// Each run is `ENDING TARGET / BASELINE / TEMPLATE`. A template of `-` was not recorded.
+fn record(runs: &[&str]) -> Record {
+    let entries = runs.iter().zip(1..).flat_map(|(run, number)| {
+        let (ending, rest) = run.split_once(' ').unwrap();
+        let mut parts = rest.split('/').map(str::trim).chain(["", ""]);
+        let [target, baseline, template] = [(); 3].map(|()| parts.next().unwrap());
+        let target = values("", target);
+        let own = |text| {
+            whole(text).into_iter().filter(|(name, _)| target.contains_key(name)).collect::<ContainerResources>()
+        };
+        let (template, baselines) = (if template == "-" { [].into() } else { own(template) }, vec![own(baseline)]);
+        let revision = Revision::try_from(number.to_string().repeat(64)).unwrap();
+        let policy = Policy { steps: "100%".parse().unwrap(), ..Policy::default() };
+        let started = RunStarted { run: number, target, template, revision, policy, ..run_started() };
+        let pod = SelectedPod {
+            uid: PodUid::new("u"),
+            name: "web-0".into(),
+            baseline: 0,
+            restarts: [].into(),
+            is_late: false,
+        };
+        let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![pod] };
+        [vec![Entry::RunStarted(Box::new(started)), selected], ending_entries(ending)].concat()
+    });
+    let append =
+        Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries: entries.collect() };
+    Record::replay(CompactedHistory::default(), [append]).unwrap()
+}
+
+fn ending_entries(ending: &str) -> Vec<Entry> {
+    let end = |ending| Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() };
+    let (passed, cause) = (Entry::Passed { step: 0 }, Cause::Requested { by: "ana@laptop".into() });
+    let start = |is_abort| Entry::RollbackStarted { cause: cause.clone(), is_abort };
+    let (abort, undone) =
+        (end(RunOutcome::Aborted { by: "ana@laptop".into() }), end(RunOutcome::RolledBack { cause: cause.clone() }));
+    let adopt = Entry::Adopt { until: None, allow_unhealthy: false };
+    match ending {
+        "validated" => vec![passed, end(RunOutcome::ValidatedWithoutPersistence)],
+        "persisted" => vec![passed, end(RunOutcome::Persisted)],
+        "undone" => vec![passed, undone],
+        "failed" => vec![undone],
+        "aborted" => vec![abort],
+        "adoption-aborted" => vec![passed, adopt, start(true), abort],
+        "rollback-aborted" => vec![passed, adopt, start(false), start(true), abort],
+        "denied" => {
+            let revision = Revision::try_from("1".repeat(64)).unwrap();
+            vec![undone, Entry::Denied { revision, cause }]
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn standing(record: &Record, template: &str, on_pod: &str) -> Standing {
+    let workload =
+        WorkloadView { template: whole(template), pod_owners: ["owner".to_owned()].into(), ..testing::workload("") };
+    let on_pod = whole(on_pod).into_iter().map(|(name, values)| (name, values.to_string())).collect::<Vec<_>>();
+    let pod = testing::pod(&on_pod.iter().map(|(name, values)| (name.as_str(), values.as_str())).collect::<Vec<_>>());
+    Standing::of(record, Some(&workload), [PodView { owner_uid: Some("owner".into()), ..pod }].iter())
+}
+
+#[rstest]
+#[case::not_deployed_yet(&["validated cpu=50m"], "", "cpu=50m", "cpu=50m", Todo::Keep)]
+#[case::delivered(&["validated cpu=50m"], "cpu=50m", "cpu=50m", "cpu=50m", Todo::Nothing)]
+#[case::pods_replaced(&["validated cpu=50m"], "", "", "cpu=50m", Todo::Keep)]
+#[case::pods_were_mutated(&["validated cpu=50m / cpu=80m"], "", "cpu=50m", "cpu=50m", Todo::Keep)]
+#[case::release_during_the_run(&["validated cpu=50m / cpu=300m"], "cpu=300m", "cpu=50m", "cpu=50m", Todo::Keep)]
+#[case::older_record(&["validated cpu=70m // -", "validated cpu=50m / cpu=70m / -"], "", "cpu=50m", "cpu=50m", Todo::Keep)]
+#[case::keys_add_up(&["validated cpu=50m", "validated mem=96Mi / cpu=50m"], "", "cpu=50m mem=96Mi", "cpu=50m mem=96Mi", Todo::Keep)]
+#[case::containers_add_up(&["validated mem=512Mi", "validated proxy=20m"], "", "mem=512Mi proxy=20m", "mem=512Mi proxy=20m", Todo::Keep)]
+#[case::key_lost_before_the_next_run(&["validated cpu=50m", "validated mem=96Mi"], "", "mem=96Mi", "mem=96Mi", Todo::Keep)]
+#[case::container_lost_before_the_next_run(&["validated cpu=50m", "validated proxy=20m"], "", "proxy=20m", "proxy=20m", Todo::Keep)]
+#[case::earlier_key_overtaken(&["validated mem=96Mi", "validated cpu=50m / mem=96Mi"], "mem=1Gi", "cpu=50m mem=96Mi", "cpu=50m", Todo::Keep)]
+#[case::earlier_key_reverted(&["persisted mem=96Mi", "validated cpu=50m / mem=96Mi / mem=96Mi"], "", "", "cpu=50m", Todo::Keep)]
+#[case::one_container_overtaken(&["validated cpu=50m proxy=20m"], "cpu=300m", "cpu=300m", "proxy=20m", Todo::Accept(values("", "cpu=300m")))]
+#[case::aborted_values_validated_later(&["aborted cpu=50m", "validated mem=96Mi / cpu=50m"], "", "cpu=50m mem=96Mi", "cpu=50m mem=96Mi", Todo::Keep)]
+#[case::adoption_aborted(&["adoption-aborted cpu=50m"], "", "cpu=50m", "cpu=50m", Todo::Keep)]
+#[case::earlier_run_outlasts_a_failure(&["validated cpu=50m", "failed cpu=40m / cpu=50m"], "", "cpu=50m", "cpu=50m", Todo::Keep)]
+#[case::rollback_under_gitops(&["undone cpu=50m"], "cpu=50m", "", "cpu=100m", Todo::Restore)]
+#[case::rollback_to_an_earlier_run(&["persisted cpu=50m", "undone cpu=40m / cpu=50m / cpu=50m"], "cpu=40m", "cpu=50m", "cpu=50m", Todo::Restore)]
+#[case::rollback_to_lost_values(&["validated cpu=50m", "undone cpu=40m"], "cpu=40m", "", "cpu=100m", Todo::Restore)]
+#[case::rollback_to_aborted_values(&["aborted cpu=50m", "undone cpu=40m / cpu=50m"], "cpu=40m", "cpu=50m", "cpu=100m", Todo::Restore)]
+#[case::rollback_and_release(&["undone cpu=50m mem=96Mi"], "cpu=300m mem=96Mi", "cpu=300m", "mem=128Mi", Todo::Restore)]
+#[case::rollback_outlasts_a_run(&["undone cpu=50m", "validated proxy=20m"], "cpu=50m", "proxy=20m", "cpu=100m proxy=20m", Todo::Restore)]
+#[case::release_accepted(&["persisted cpu=50m", "validated cpu=300m / cpu=300m / cpu=300m"], "cpu=300m", "cpu=300m", "cpu=300m", Todo::Nothing)]
+fn these_values_stand(
+    #[case] runs: &[&str],
+    #[case] template: &str,
+    #[case] on_pod: &str,
+    #[case] expected: &str,
+    #[case] todo: Todo,
+) {
+    let standing = standing(&record(runs), template, on_pod);
+    assert_eq!((standing.values(), standing.todo), (values("", expected), todo));
+}
+
+#[rstest]
+#[case::aborted(&["aborted cpu=50m"], "", "run 1 did not validate its values", "")]
+#[case::rollback_aborted(&["rollback-aborted cpu=50m"], "", "run 1 did not validate its values", "")]
+#[case::unfinished(&["active cpu=50m"], "", "run 1 has not finished", "")]
+#[case::rolled_back(&["undone cpu=50m"], "", "run 1 was rolled back", "")]
+#[case::partly_kept_on_purpose(&["undone cpu=50m mem=96Mi"], "cpu=50m", "run 1 was rolled back", "")]
+#[case::denied(&["validated cpu=50m", "denied cpu=50m / cpu=50m"], "", "run 2 denied its values", "")]
+#[case::reverted(&["persisted cpu=50m"], "", "was reverted", "cpu=100m")]
+#[case::release(&["validated cpu=50m"], "cpu=300m", "now sets app: requests.cpu 300m", "cpu=300m")]
+#[case::release_in_an_older_record(&["persisted cpu=50m // -"], "cpu=300m", "has changed since run 1", "cpu=300m")]
+#[case::release_before_a_failure(&["validated cpu=50m", "failed cpu=60m / cpu=300m / cpu=300m"], "cpu=300m", "since run 1", "cpu=300m")]
+fn none_stand(#[case] runs: &[&str], #[case] template: &str, #[case] reason: &str, #[case] to_accept: &str) {
+    let standing = standing(&record(runs), template, template);
+    let todo = if to_accept.is_empty() { Todo::Nothing } else { Todo::Accept(values("", to_accept)) };
+    assert_eq!((standing.values(), &standing.todo), (ContainerResources::new(), &todo));
+    assert!(standing.last_lapse().unwrap().to_string().contains(reason), "{:?}", standing.lapsed);
+}
+
+#[test]
+fn only_the_reverted_values_of_the_last_run_are_revived() {
+    let revived = |runs: &[&str]| standing(&record(runs), "", "").revived(&record(runs)).values();
+    assert_eq!(revived(&["persisted cpu=50m"]), values("", "cpu=50m"));
+    assert_eq!(revived(&["persisted cpu=50m", "failed cpu=60m"]), ContainerResources::new());
+}
+
+#[test]
+fn a_manifest_is_newer_only_where_no_run_has_seen_its_values() {
+    let record = record(&["persisted cpu=50m", "validated cpu=40m / cpu=50m / cpu=50m"]);
+    assert_eq!(newer_values(&record, &values("", "cpu=100m mem=1Gi")), values("", "mem=1Gi"));
+}
