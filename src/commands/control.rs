@@ -8,17 +8,18 @@ use super::args::fleet::FleetArgs;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::prometheus::PrometheusFlags;
-use super::args::recommendation::SourceArgs;
+use super::args::recommendation::{SourceArgs, fit_to_workload};
 use super::args::workload::{parse, parse_all};
 use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
-use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
+use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
 use crate::core::final_check::rollback;
 use crate::core::intent::{Declined, RunIntent};
 use crate::core::journal::{Record, Run};
+use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::ConsentFlags;
@@ -131,6 +132,20 @@ pub struct ControlTarget {
     pub recommendation: Option<Box<LoadedRecommendation>>,
 }
 
+impl ControlTarget {
+    /// Whether the run is that of the file, if a file has selected the workload.
+    async fn has_values_of(&self, run: &Run, session: &Session) -> bool {
+        let Some(mut loaded) = self.recommendation.clone() else { return true };
+        if loaded.recommender_options.is_none() {
+            return *loaded.recommendation.containers() == run.started.target;
+        }
+        // A recommender's values are fitted to the workload, which the run has changed since.
+        let has_them =
+            |loaded: &LoadedRecommendation| contains_values(loaded.recommendation.containers(), &run.started.target);
+        has_them(&loaded) || (fit_to_workload(&mut loaded, session, |_| {}).await.is_ok() && has_them(&loaded))
+    }
+}
+
 impl From<WorkloadRef> for ControlTarget {
     fn from(workload: WorkloadRef) -> Self {
         Self { workload, recommendation: None }
@@ -188,13 +203,18 @@ impl<'a> ControlRequest<'a> {
     pub async fn select_run(
         self,
         session: &Session,
-        workload: &WorkloadView,
-        record: &Record,
+        target: &ControlTarget,
+        (workload, record): (&WorkloadView, &Record),
         warn: Warn<'_>,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
         let refuse =
             |error: ControlError| CommandError::declined(&workload.reference, Declined::Control(self.action, error));
         let to_roll_back = record.run.as_ref().filter(|_| self.action == ControlAction::RollBack);
+        if let Some(run) = to_roll_back.filter(|run| is_persisted(run, workload))
+            && !target.has_values_of(run, session).await
+        {
+            return Ok(Err(refuse(ControlError::OtherValues { run: run.started.run })));
+        }
         let pods = if to_roll_back.is_some() { session.cluster.cached_pods(workload).await? } else { Vec::new() };
         let has_pods_to_restore = to_roll_back.is_some_and(|run| rollback::has_pods_to_restore(run, workload, &pods));
         let (run, intent) = match self.action.select_given_pods(record, self.skip_analysis, has_pods_to_restore) {
@@ -225,12 +245,13 @@ impl<'a> ControlRequest<'a> {
     pub async fn preflight(
         self,
         session: &Session,
-        reference: &WorkloadRef,
+        target: &ControlTarget,
         warn: Warn<'_>,
     ) -> CommandResult<Preflight> {
+        let reference = &target.workload;
         require_permissions(session, reference).await?;
         let workload = session.workload(reference).await?;
-        let selected = self.select_run(session, &workload, &session.record(&workload).await?, warn).await?;
+        let selected = self.select_run(session, target, (&workload, &session.record(&workload).await?), warn).await?;
         let SelectedRun { run, intent, metrics, warnings } = match selected {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),

@@ -1,6 +1,8 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
 use super::journal::{Entry, PodDisposition, Record, Run, Stage};
+use super::model::resources::contains_values;
+use super::model::workload::WorkloadView;
 use super::preflight::capacity::preemption::RollbackCapacity;
 use super::preflight::start_decision::can_roll_back;
 use super::run::cause::Cause;
@@ -40,6 +42,10 @@ pub enum ControlError {
     },
     /// An admission policy put the values into the template, so new pods would get them again.
     Persisted {
+        run: u32,
+    },
+    /// The template has the values of the last run, and the file that selected the workload has others.
+    OtherValues {
         run: u32,
     },
     /// `--skip-analysis` was given, but no analysis is in progress.
@@ -169,13 +175,19 @@ impl ControlIntent {
 impl ControlError {
     /// Whether there is nothing to do, which counts as success in a fleet.
     pub(crate) const fn is_noop(&self) -> bool {
-        matches!(self, Self::NoRun | Self::Ended { .. } | Self::RolledBack { .. })
+        matches!(self, Self::NoRun | Self::Ended { .. } | Self::RolledBack { .. } | Self::OtherValues { .. })
     }
 }
 
 /// The number of pods that the run has patched and no other client has changed since.
 pub(crate) fn resized_pods(run: &Run) -> usize {
     run.pods.values().filter(|pod| pod.disposition != PodDisposition::Foreign).count()
+}
+
+/// Whether the run's values are validated and in the template, so that a file with other values must not undo them.
+pub(crate) fn is_persisted(run: &Run, workload: &WorkloadView) -> bool {
+    let is_delivered = run.is_validated() && contains_values(&workload.template, &run.started.template_target());
+    is_delivered || run.outcome() == Some(&RunOutcome::Persisted)
 }
 
 /// Refuses a rollback that would preempt other pods, unless the command or the run allows that.

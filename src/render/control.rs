@@ -60,7 +60,7 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
 pub(crate) fn template_note(workload: &WorkloadView) -> String {
     match workload.managed_by {
         Some(tool) => format!(
-            "the template is not restored because it comes from {}; revert the change there and deploy it with `kubectl kapr adopt` to avoid replacing the pods",
+            "the template is not restored because it comes from {}; afterwards, run `kubectl kapr commit`, and deploy that with `kubectl kapr adopt` to keep the pods",
             tool.source()
         ),
         None => {
@@ -99,6 +99,10 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         ControlError::Persisted { run } => (
             format!("the template of {workload} already has the values of run {run}"),
             vec![hint![command("persist clear", workload), ", then apply a manifest with other values"]],
+        ),
+        ControlError::OtherValues { run } => (
+            format!("left alone: run {run} is persisted, and has other values than the file"),
+            vec![hint!["to roll it back anyway: ", command("rollback", workload)]],
         ),
         ControlError::NotAnalyzing { run } => {
             (format!("run {run} of {workload} has no analysis in progress to skip"), Vec::new())

@@ -12,7 +12,7 @@ use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhea
 use super::{Options, planned_duration, schedule_slots};
 use crate::clock::Clock as _;
 use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
-use crate::commands::pipeline::{Preflight, Prepared};
+use crate::commands::pipeline::{Preflight, Prepared, recheck};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
 use crate::core::exit::Exit;
@@ -110,6 +110,7 @@ async fn schedule(
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
+    let mut last_ended = None;
     let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
     loop {
         if let Some(reason) = shutdown.reason() {
@@ -138,11 +139,20 @@ async fn schedule(
         let Some((member, outcome)) = running.next().await else { break };
         scheduler.ended(member, outcome.outcome.clone());
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
-        outcomes[member] = Some(outcome);
+        (outcomes[member], last_ended) = (Some(outcome), Some(member));
         if scheduler.is_budget_exceeded() && !is_budget_reported {
             is_budget_reported = true;
             screen.report_now(&FleetEvent::BudgetExceeded);
         }
+    }
+    // The last one has just had its own final check.
+    let earlier = outcomes.iter().enumerate().filter(|(member, _)| Some(*member) != last_ended);
+    let earlier =
+        earlier.filter_map(|(member, ended)| Some((member, (&workloads[member].target, &ended.as_ref()?.outcome))));
+    for (member, outcome, problem) in recheck::run(earlier).await {
+        let outcome = WorkloadOutcome::new(outcome, format!("since its run ended: {problem}"));
+        scheduler.stop(Exit::PartiallyDone);
+        outcomes[member] = Some(outcome);
     }
 }
 
@@ -176,6 +186,7 @@ async fn run_member(
         match preflight {
             Ok(Preflight::Ready(prepared)) => break prepared.into_planned(&member.checks)?,
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
+            Ok(Preflight::LeftOut(reason)) => return Ok(WorkloadOutcome::new(Outcome::NothingToDo, reason)),
             Ok(Preflight::Unhealthy(problem)) => return Ok(unhealthy(&problem)),
             Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
             Err(error) if error.is_lack_of_room() && Instant::now() < room_deadline => {

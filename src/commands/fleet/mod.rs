@@ -268,7 +268,9 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     let skipped = (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged_label));
     let more =
         (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
+    let changes = pending.iter().filter(|member| !options.has_plan && !member.changes.is_empty());
     Prompt::new(title)
+        .fields("change", changes.map(|member| format!("{}: {}", member.workload, member.changes.join("; "))))
         .field("parallel", fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget)
         .fields("skipped", skipped)
         .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))

@@ -4,16 +4,16 @@ use super::survey::{Surveyed, await_room, survey};
 use super::{planned_duration, prompt, show_plan};
 use crate::commands::pipeline::{Clusters, Target, run_confirmed_in_sequence};
 use crate::commands::plan::PlanSummary;
-use crate::commands::session::{print, shared_flags};
+use crate::commands::session::{print, shared_flags, warn};
 use crate::commands::ui::confirm::confirm;
 use crate::commands::ui::printer::stdout_columns;
 use crate::core::exit::Exit;
 use crate::core::fleet::Parallel;
 use crate::engine::preflight::PreflightDepth;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::render::fleet::PlanTable;
 
-/// Changes nothing if any workload would be refused.
+/// Changes nothing if any workload would be refused, except for values that an earlier run has denied: those are left out.
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: super::Options<'_>) -> CommandResult {
     let mut workloads = survey(targets, clusters, PreflightDepth::Run).await;
     await_room(&mut workloads, true);
@@ -21,7 +21,8 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     if has_work || workloads.iter().any(|surveyed| surveyed.error.is_some()) {
         show_plan(&workloads, options);
     }
-    if let Some(error) = workloads.iter_mut().find_map(|surveyed| surveyed.error.take()) {
+    let blocks = |error: &mut CommandError| !(has_work && error.is_denial());
+    if let Some(error) = workloads.iter_mut().find_map(|surveyed| surveyed.error.take_if(blocks)) {
         return Err(
             error.hint("no workload was changed; to roll out the others, name them after -f FILE, or add --parallel 1")
         );
@@ -29,9 +30,15 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     if has_work && !confirm(prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)), options.yes)? {
         return Ok(Exit::Done);
     }
+    let (denied, others): (Vec<_>, Vec<_>) = workloads.iter().partition(|surveyed| surveyed.error.is_some());
+    let left_out = denied
+        .iter()
+        .filter_map(|surveyed| Some(format!("{} is left out: {}", surveyed.member.workload, surveyed.refusal()?)));
+    warn(&left_out.collect::<Vec<_>>());
     let confirmed =
-        workloads.iter().map(|surveyed| (&surveyed.target, surveyed.is_pending().then_some(&surveyed.member.checks)));
-    run_confirmed_in_sequence(confirmed.collect()).await
+        others.iter().map(|surveyed| (&surveyed.target, surveyed.is_pending().then_some(&surveyed.member.checks)));
+    let exit = run_confirmed_in_sequence(confirmed.collect()).await?;
+    Ok(if denied.is_empty() { exit } else { exit.max(Exit::PartiallyDone) })
 }
 
 /// Prints the table that [`run`] would show.

@@ -3,7 +3,7 @@
 use futures::stream::{StreamExt as _, iter};
 
 use crate::commands::args::rollout::RolloutArgs;
-use crate::commands::control::{ControlRequest, require_permissions};
+use crate::commands::control::{ControlRequest, ControlTarget, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
 use crate::commands::session::{CONCURRENT_READS, Session, inform};
@@ -105,7 +105,7 @@ pub(super) async fn survey<'a>(
         let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
         let result = match &target.operation {
             Operation::Rollout(args, spec) => survey_rollout(session, (args, depth), spec, history, &mut member).await,
-            Operation::Control(request, _) => survey_control(session, *request, &mut member).await,
+            Operation::Control(request, selected) => survey_control(session, *request, selected, &mut member).await,
         };
         let lacks_room = result.as_ref().is_err_and(CommandError::is_lack_of_room);
         let frees_room = matches!(result, Ok(SurveyResult::Pending { frees_room: true }));
@@ -149,6 +149,13 @@ async fn survey_rollout(
         // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.
         args.credential_guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
+    if let Some(reason) = report.idle_reason(spec).filter(|_| args.selects_by_file()) {
+        member.doubt = Some("no pod could validate the values");
+        let unready = report.safety.unready.as_ref().filter(|_| !session.is_read_only);
+        return Ok(SurveyResult::NothingToDo(
+            unready.map_or_else(|| WorkloadOutcome::new(Outcome::NothingToDo, reason), unhealthy),
+        ));
+    }
     match report.errors(spec).into_iter().min_by_key(PreflightError::is_lack_of_room) {
         Some(first) => Err(first.into()),
         None if report.has_work(spec) => Ok(SurveyResult::Pending { frees_room: report.frees_room(spec) }),
@@ -162,6 +169,7 @@ async fn survey_rollout(
 async fn survey_control(
     session: &Session,
     request: ControlRequest<'_>,
+    selected: &ControlTarget,
     member: &mut FleetMember,
 ) -> CommandResult<SurveyResult> {
     require_permissions(session, &member.workload).await?;
@@ -173,7 +181,7 @@ async fn survey_control(
     let is_unvalidated = record.run.as_ref().and_then(Run::outcome).is_some_and(|outcome| !outcome.is_validated());
     member.doubt = is_unvalidated.then_some("its last run was not validated");
     // Preflight prints the warnings when the workload starts.
-    let run = match request.select_run(session, &workload, &record, &|_| {}).await? {
+    let run = match request.select_run(session, selected, (&workload, &record), &|_| {}).await? {
         Ok(selected) => selected.run,
         Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
     };

@@ -5,6 +5,7 @@
 
 pub(crate) mod credentials;
 pub(crate) mod execute;
+pub(crate) mod recheck;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -172,6 +173,8 @@ pub enum Preflight {
     Unchanged,
     /// Like `Unchanged`, but pods are not ready with them.
     Unhealthy(Problem),
+    /// A file has selected a workload that has nothing to resize, for this reason.
+    LeftOut(&'static str),
     /// There is no run to act on: an error for a single workload, a success in a fleet.
     NothingToDo(CommandError),
 }
@@ -234,7 +237,7 @@ impl Target<'_> {
     pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
         match &self.operation {
             Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
-            Operation::Control(request, target) => request.preflight(self.session, &target.workload, warn).await,
+            Operation::Control(request, target) => request.preflight(self.session, target, warn).await,
         }
     }
 
@@ -297,6 +300,10 @@ impl Target<'_> {
                 session.suggest(hint!["to inspect: ", status]);
                 return Ok(Some(Outcome::Unhealthy));
             }
+            Preflight::LeftOut(reason) => {
+                print_wrapped(&format!("{} is left out: {reason}\n", full_name(self.workload())))?;
+                return Ok(Some(Outcome::Unchanged));
+            }
             Preflight::Unchanged => {
                 let name = full_name(self.workload());
                 print_wrapped(&format!("{name} unchanged: every eligible pod has these values\n"))?;
@@ -322,7 +329,7 @@ pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
 
 /// Like [`run_in_sequence`]. A target with planned checks needs no further prompt.
 pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<&PlannedChecks>)>) -> CommandResult {
-    let (mut worst, mut has_changed) = (Exit::Done, false);
+    let (mut worst, mut has_changed, mut finished) = (Exit::Done, false, Vec::new());
     for (target, confirmed) in targets {
         let outcome = match Box::pin(target.run_planned(None, confirmed)).await {
             // Exit code 7 would say that nothing changed.
@@ -338,9 +345,18 @@ pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<
         let may_continue = outcome.is_success()
             || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy)
             || outcome.awaits_approval() && !target.prompts_for_approval();
+        finished.push((target, outcome));
         if !may_continue {
             break;
         }
+    }
+    // The last one has just had its own final check.
+    finished.pop();
+    for (index, outcome, problem) in
+        recheck::run(finished.iter().map(|(target, outcome)| (*target, outcome)).enumerate()).await
+    {
+        warn(&[format!("since its run ended, {} has changed: {problem}", finished[index].0.workload())]);
+        worst = worst.max(outcome.exit());
     }
     Ok(worst)
 }

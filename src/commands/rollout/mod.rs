@@ -87,6 +87,12 @@ impl RolloutArgs {
         }
     }
 
+    /// Whether a file chooses the workloads, and no argument names them.
+    pub(crate) fn selects_by_file(&self) -> bool {
+        let source = &self.recommendation.source;
+        source.workload.is_empty() && !source.filename.is_empty()
+    }
+
     pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
         Target { session, operation: Operation::Rollout(self, Box::new(spec)) }
     }
@@ -141,6 +147,9 @@ pub(crate) async fn preflight(
         inform(&report.notices);
     }
     warn(&report.check_warnings());
+    if let Some(reason) = report.idle_reason(spec).filter(|_| args.selects_by_file()) {
+        return Ok(report.safety.unready.map_or(Preflight::LeftOut(reason), Preflight::Unhealthy));
+    }
     if let Some(first) = report.errors(spec).into_iter().next() {
         return Err(first.into());
     }
