@@ -1,10 +1,11 @@
-//! What a seed stands for: one run with events aimed at its internals, or a sequence of commands.
+//! What a seed stands for: one run with events aimed at its internals, a sequence of commands, or a team's months.
 
 use std::fmt;
 
 use kapr::sandbox::SeededRng;
 use serde::Serialize;
 
+use crate::months::Months;
 use crate::scenario::Scenario;
 use crate::sequence::Sequence;
 
@@ -13,6 +14,7 @@ use crate::sequence::Sequence;
 pub enum Case {
     Run(Box<Scenario>),
     Sequence(Sequence),
+    Months(Months),
 }
 
 impl Case {
@@ -24,7 +26,9 @@ impl Case {
 
     /// A scenario borrows its strings.
     pub fn parse(json: &'static str) -> serde_json::Result<Self> {
-        if json.contains("\"workloads\"") {
+        if json.contains("\"months\"") {
+            serde_json::from_str(json).map(Self::Months)
+        } else if json.contains("\"workloads\"") {
             serde_json::from_str(json).map(Self::Sequence)
         } else {
             serde_json::from_str(json).map(Self::Run)
@@ -35,6 +39,7 @@ impl Case {
         match self {
             Self::Run(scenario) => scenario.seed,
             Self::Sequence(sequence) => sequence.seed,
+            Self::Months(months) => months.seed,
         }
     }
 
@@ -50,6 +55,9 @@ impl Case {
             Self::Sequence(sequence) => each_removed(&sequence.steps)
                 .map(|steps| Self::Sequence(Sequence { steps, ..sequence.clone() }))
                 .collect(),
+            Self::Months(all) => {
+                each_removed(&all.steps).map(|steps| Self::Months(Months { steps, ..all.clone() })).collect()
+            }
         }
     }
 }
@@ -59,6 +67,7 @@ impl fmt::Display for Case {
         match self {
             Self::Run(scenario) => scenario.fmt(f),
             Self::Sequence(sequence) => sequence.fmt(f),
+            Self::Months(months) => months.fmt(f),
         }
     }
 }

@@ -53,6 +53,10 @@ pub enum Invariant {
     StatusAgrees,
     StopsSoon,
     SuggestionWorks,
+    OtherFileStays,
+    StandingValuesCommitted,
+    SelectionProceeds,
+    SuggestionsSettle,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,6 +103,10 @@ impl Invariant {
             Self::RollbackStays => "a Job's retry does not undo a rollback",
             Self::StatusAgrees => "status and report agree with the pods",
             Self::SuggestionWorks => "a suggested command is neither a usage error nor refused",
+            Self::OtherFileStays => "a rollback by file undoes no persisted run of another file",
+            Self::StandingValuesCommitted => "after commit, git has the values that stand, and no rejected ones",
+            Self::SelectionProceeds => "a workload with nothing to do does not fail a selection",
+            Self::SuggestionsSettle => "five suggested commands bring status --exit-code back to 0",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }
     }

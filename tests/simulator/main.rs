@@ -27,6 +27,8 @@ mod harm;
 #[cfg(test)]
 mod invariants;
 #[cfg(test)]
+mod months;
+#[cfg(test)]
 mod persistence;
 #[cfg(test)]
 mod pod;
@@ -77,6 +79,7 @@ mod tests {
     use crate::case::Case;
     use crate::env_number;
     use crate::invariants::Invariant;
+    use crate::months::Months;
     use crate::shrink::{format_trace, shrink};
     use crate::verdict::{Verdict, evaluate};
 
@@ -133,14 +136,14 @@ mod tests {
         coverage: BTreeMap<String, usize>,
     }
 
-    fn evaluate_all(first: u64, count: u64) -> Summary {
+    fn evaluate_all(case_of: fn(u64) -> Case, first: u64, count: u64) -> Summary {
         let (next, summary) = (AtomicU64::new(first), Mutex::new(Summary::default()));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         std::thread::scope(|scope| {
             for _ in 0..cores {
                 scope.spawn(|| {
                     while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|s| *s < first + count) {
-                        let verdict = evaluate(&Case::of(seed));
+                        let verdict = evaluate(&case_of(seed));
                         let mut summary = summary.lock().unwrap();
                         for violation in verdict.violations {
                             println!("seed {seed}: {:?}: {}", violation.invariant, violation.message);
@@ -158,8 +161,25 @@ mod tests {
 
     #[test]
     fn invariants_hold_in_random_scenarios() {
+        explore(Case::of, DEFAULT_SEEDS, REQUIRED_COVERAGE);
+    }
+
+    #[test]
+    fn invariants_hold_over_months() {
+        let required = [
+            "months: adopt: Some(0)",
+            "months: rollout: None",
+            "months: revert",
+            "months: a rollback meets the run of another file",
+            "months: 1 suggestions followed",
+        ];
+        explore(|seed| Case::Months(Months::of(seed)), 40, &required);
+    }
+
+    /// Evaluates the cases that the environment selects, and prints a minimized trace for each violated invariant.
+    fn explore(case_of: fn(u64) -> Case, default_seeds: u64, required_coverage: &[&str]) {
         let saved = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));
-        if let Some(scenario) = saved.or_else(|| env_number("SEED").map(Case::of)) {
+        if let Some(scenario) = saved.or_else(|| env_number("SEED").map(case_of)) {
             let verdict = evaluate(&scenario);
             println!("{scenario}");
             for (at, line) in &verdict.trace {
@@ -168,9 +188,9 @@ mod tests {
             assert!(verdict.violations.is_empty(), "{:#?}", verdict.violations);
             return;
         }
-        let (first, count) = (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(DEFAULT_SEEDS));
+        let (first, count) = (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(default_seeds));
         let started = std::time::Instant::now();
-        let Summary { failing_seeds, coverage } = evaluate_all(first, count);
+        let Summary { failing_seeds, coverage } = evaluate_all(case_of, first, count);
         let elapsed = started.elapsed();
         for (situation, scenarios) in &coverage {
             println!("{scenarios:6}  {situation}");
@@ -182,7 +202,7 @@ mod tests {
         let traces = env_number("TRACES").and_then(|n| usize::try_from(n).ok()).unwrap_or(1);
         for (invariant, seeds) in &failing_seeds {
             for seed in seeds.iter().take(traces) {
-                let minimal = shrink(&Case::of(*seed), *invariant);
+                let minimal = shrink(&case_of(*seed), *invariant);
                 println!("\n{}", format_trace(&minimal, &evaluate(&minimal), *invariant));
                 println!("to keep it as a test, write this to tests/simulator/regressions/NAME.json:");
                 println!("{}", serde_json::to_string(&minimal).unwrap());
@@ -190,12 +210,12 @@ mod tests {
         }
         println!("{count} scenarios from seed {first} in {elapsed:.1?}, {failed} with violations");
         assert_eq!(failed, 0, "invariants were violated");
-        if first == 1 && count >= DEFAULT_SEEDS {
+        if first == 1 && count >= default_seeds {
             let is_reached = |situation: &str| {
                 coverage.contains_key(situation)
                     || REGRESSION_VERDICTS.iter().any(|(_, verdict)| verdict.coverage.contains(situation))
             };
-            let missing = REQUIRED_COVERAGE.iter().filter(|situation| !is_reached(situation)).collect::<Vec<_>>();
+            let missing = required_coverage.iter().filter(|situation| !is_reached(situation)).collect::<Vec<_>>();
             assert!(missing.is_empty(), "no scenario reached {missing:?}");
         }
     }

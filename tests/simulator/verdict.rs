@@ -24,6 +24,7 @@ pub fn evaluate(case: &Case) -> Verdict {
     let run = || match case {
         Case::Run(scenario) => evaluate_run(scenario),
         Case::Sequence(steps) => sequence::simulate(steps),
+        Case::Months(steps) => crate::months::simulate(steps),
     };
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| panicked(&*panic))
 }

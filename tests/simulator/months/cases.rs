@@ -1,0 +1,190 @@
+//! Single situations of the second month, with their exact results. `ash` is a Deployment, and `birch` a StatefulSet.
+
+use std::time::Duration;
+
+use super::steps::{Months, Step, Verb};
+use super::{HOLD, PACE, Ran, Simulation};
+
+const ASH: usize = 0;
+const BIRCH: usize = 1;
+
+impl Simulation {
+    /// Two workloads under GitOps, after these steps.
+    async fn after(steps: &[Step]) -> Self {
+        let mut simulation =
+            Self::start(&Months { seed: 1, is_gitops: true, replicas: vec![1, 1], steps: Vec::new() }).await;
+        simulation.then(steps).await;
+        simulation
+    }
+
+    async fn then(&mut self, steps: &[Step]) {
+        for step in steps {
+            Box::pin(self.take(step)).await;
+        }
+        assert_eq!(self.verdict.violations, [], "{:#?}", self.verdict.trace);
+    }
+
+    /// The output of a command with this exit code, without line breaks.
+    async fn expect(&mut self, line: &str, code: u8) -> String {
+        let Ran { exit_code, output, .. } = Box::pin(self.run(line, None)).await;
+        assert_eq!(exit_code, Some(code), "{line}: {output:?}");
+        format!("{} {}", output.stdout, output.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    /// The CPU request of `app` in git, the template and the pods.
+    fn cpu(&self, workload: usize) -> String {
+        let state = &self.world.states()[workload];
+        [&state.git, &state.template]
+            .into_iter()
+            .chain(&state.pods)
+            .map(|values| values[0].as_str())
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+}
+
+const fn kapr(verb: Verb) -> Step {
+    Step::Kapr(verb, None)
+}
+
+fn cpu_file(values: &[(usize, u32)]) -> Step {
+    Step::Recommend(values.iter().map(|(workload, millicores)| (*workload, vec![(0, *millicores)])).collect())
+}
+
+/// Both workloads have 50m in git, the template and the pods.
+async fn right_sized() -> Simulation {
+    Simulation::after(&[
+        cpu_file(&[(ASH, 50), (BIRCH, 50)]),
+        kapr(Verb::Rollout),
+        kapr(Verb::Commit),
+        kapr(Verb::Deploy),
+    ])
+    .await
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_undo_is_rollback_commit_and_adopt() {
+    let mut team = right_sized().await;
+    let text = team.expect("rollback deployment/ash --yes", 0).await;
+    assert!(
+        text.contains("kapr commit deployment/ash") && text.contains("kapr adopt deployment/ash -n shop --"),
+        "{text}"
+    );
+    team.expect("status --exit-code", 10).await;
+    assert!(team.expect("commit --yes", 0).await.contains("Restore resources of deployment/ash"));
+    team.expect(&format!("adopt -f - --yes {HOLD}"), 0).await;
+    team.expect("status --exit-code", 0).await;
+    assert_eq!([team.cpu(ASH), team.cpu(BIRCH)], ["100m 100m 100m", "50m 50m 50m"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_by_file_leaves_the_run_of_another_file_alone() {
+    let mut team = right_sized().await;
+    team.then(&[cpu_file(&[(ASH, 40)]), kapr(Verb::Rollout), cpu_file(&[(ASH, 40), (BIRCH, 40)])]).await;
+    let text = team.expect("rollback -f - --yes", 0).await;
+    assert!(text.contains("statefulset/birch") && text.contains("left alone"), "{text}");
+    assert_eq!([team.cpu(ASH), team.cpu(BIRCH)], ["50m 50m 50m"; 2]);
+}
+
+#[rstest::rstest]
+#[tokio::test(start_paused = true)]
+async fn a_revert_stands_unless_the_workload_is_named(
+    #[values(kapr(Verb::Deploy), Step::Sync)] deploy: Step,
+    #[values(false, true)] is_deployed: bool,
+) {
+    let steps = [
+        cpu_file(&[(ASH, 50)]),
+        kapr(Verb::Rollout),
+        kapr(Verb::Commit),
+        deploy,
+        Step::Revert { workload: ASH, is_deployed },
+    ];
+    let mut team = Simulation::after(&steps).await;
+    assert!(team.expect("commit --yes", 0).await.contains("deployment/ash in shop is left out"));
+    assert!(team.cpu(ASH).starts_with("100m"));
+    team.expect("commit deployment/ash --yes", 0).await;
+    assert!(team.cpu(ASH).starts_with("50m"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_of_the_templates_values_accepts_a_release() {
+    let mut team = right_sized().await;
+    team.then(&[Step::Release { workload: ASH, value: Some((0, 300)), is_broken: false }]).await;
+    let accept = "rollout deployment/ash -n shop --set app=requests.cpu=300m";
+    assert!(team.expect("status deployment/ash --exit-code", 10).await.contains(accept));
+    team.expect("commit deployment/ash --yes", 7).await;
+    team.expect(&format!("{accept} {PACE} --yes"), 0).await;
+    team.expect("status --exit-code", 0).await;
+    assert!(team.expect(&format!("{accept} {PACE} --yes"), 0).await.contains("unchanged"));
+}
+
+#[rstest::rstest]
+#[tokio::test(start_paused = true)]
+async fn inject_leaves_a_release_alone(#[values(false, true)] is_deployed: bool) {
+    let mut team = right_sized().await;
+    let file = team.world.repository.path().join("ash.json").display().to_string();
+    team.release(ASH, &[(0, "100m".to_owned())].into(), false);
+    assert!(team.expect(&format!("inject --proven -f {file}"), 0).await.contains("100m -> 50m"));
+    team.release(ASH, &[(0, "300m".to_owned())].into(), false);
+    team.then(is_deployed.then_some(Step::Sync).as_slice()).await;
+    let text = team.expect(&format!("inject --proven -f {file}"), 0).await;
+    assert!(text.contains("has changed since run 1") && !text.contains("\"50m\""), "{text}");
+}
+
+#[rstest::rstest]
+#[case::pending_pod(Step::Release { workload: ASH, value: None, is_broken: true }, 8)]
+#[case::zero_replicas(Step::Scale { workload: ASH, replicas: 0 }, 0)]
+#[tokio::test(start_paused = true)]
+async fn a_workload_with_nothing_to_do_stops_no_other(#[case] event: Step, #[case] exit_code: u8) {
+    let mut team = right_sized().await;
+    team.then(&[event, cpu_file(&[(ASH, 50), (BIRCH, 40)])]).await;
+    team.expect(&format!("rollout -f - {PACE} --yes"), exit_code).await;
+    team.expect("commit --yes", 0).await;
+    team.expect(&format!("adopt -f - --yes {HOLD}"), 0).await;
+    assert_eq!(team.cpu(BIRCH), "40m 40m 40m");
+    assert!(team.run(&format!("adopt deployment/ash --yes {HOLD}"), None).await.has_deployed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn denied_values_stop_no_other_workload_of_a_rerun() {
+    let mut team = Simulation::after(&[cpu_file(&[(ASH, 100_000), (BIRCH, 50)])]).await;
+    team.expect(&format!("rollout -f - {PACE} --yes"), 3).await;
+    assert!(team.expect(&format!("rollout -f - {PACE} --yes"), 8).await.contains("deployment/ash is left out"));
+    team.expect("commit --yes", 0).await;
+    team.expect(&format!("adopt -f - --yes {HOLD}"), 0).await;
+    assert_eq!([team.cpu(ASH), team.cpu(BIRCH)], ["100m 100m 100m", "50m 50m 50m"]);
+    for named in ["adopt", "commit", "export"] {
+        team.expect(&format!("{named} deployment/ash"), 7).await;
+    }
+}
+
+#[rstest::rstest]
+#[tokio::test(start_paused = true)]
+async fn finished_workloads_are_checked_again(#[values("", "--parallel 1")] flags: &str) {
+    let mut team = Simulation::after(&[cpu_file(&[(ASH, 50), (BIRCH, 50)])]).await;
+    let (world, line) =
+        (team.world.clone(), format!("rollout -f - --steps 100% --pause 0s --min-ready 60s --yes {flags}"));
+    // The runs take one minute each, and `birch` is the second in both orders.
+    team.release(ASH, &[].into(), false);
+    let release = async {
+        tokio::time::sleep(Duration::from_secs(90)).await;
+        world.sync().await;
+    };
+    let (text, ()) = tokio::join!(team.expect(&line, 8), release);
+    assert!(text.contains("since its run ended"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn runs_on_different_containers_add_up() {
+    let proxy = Step::Recommend(vec![(ASH, vec![(2, 20)])]);
+    let steps = [
+        cpu_file(&[(ASH, 50)]),
+        kapr(Verb::Rollout),
+        proxy,
+        kapr(Verb::Rollout),
+        kapr(Verb::Commit),
+        kapr(Verb::Deploy),
+    ];
+    let state = Simulation::after(&steps).await.world.states().remove(ASH);
+    assert_eq!([state.git.join(" "), state.template.join(" "), state.pods[0].join(" ")], ["50m 128Mi 20m"; 3]);
+}

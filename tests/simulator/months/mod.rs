@@ -1,0 +1,312 @@
+//! Months in the life of a namespace: recommendation files that change, a git repository with a sync, and releases,
+//! reverts, scaling and kills between the commands. `intent.rs` keeps the account by which they are judged.
+
+mod cases;
+mod intent;
+mod steps;
+mod world;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use kapr::sandbox::{Fault, Phase};
+use serde_json::Value;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use self::intent::{Intent, Values};
+pub use self::steps::Months;
+use self::steps::{NAMES, SLOTS, Step, Verb, quantity};
+use self::world::{HOSTNAME, NODE, State, World, kind, paused_runtime, reference, set};
+use crate::command_line::{items, recommendation, text};
+use crate::invariants::{Invariant, Violation};
+use crate::process::{ACTOR_PREFIX, Launch, Output, Program, WallClock};
+use crate::verdict::Verdict;
+
+const PACE: &str = "--steps 100% --pause 0s --min-ready 0s --resize-timeout 10s";
+const HOLD: &str = "--hold-timeout 10s -- sync";
+const LEASE_EXPIRY: Duration = Duration::from_secs(90);
+/// The most suggested commands that may be needed for one workload.
+const MAX_SUGGESTIONS: usize = 5;
+
+struct Simulation {
+    world: World,
+    clock: WallClock,
+    started: Instant,
+    processes: usize,
+    /// The values of the recommendation file, by workload.
+    file: Vec<(usize, Values)>,
+    intents: Vec<Intent>,
+    verdict: Verdict,
+}
+
+struct Ran {
+    /// `None` if the process was killed.
+    exit_code: Option<u8>,
+    output: Output,
+    has_deployed: bool,
+}
+
+/// Runs the steps until the first violation, and then follows kapr's suggestions.
+pub fn simulate(months: &Months) -> Verdict {
+    paused_runtime().block_on(async {
+        let mut simulation = Simulation::start(months).await;
+        for step in &months.steps {
+            Box::pin(simulation.take(step)).await;
+            if !simulation.verdict.violations.is_empty() {
+                return simulation.verdict;
+            }
+        }
+        simulation.heal().await;
+        for workload in 0..months.replicas.len() {
+            Box::pin(simulation.follow_suggestions(workload)).await;
+        }
+        simulation.verdict
+    })
+}
+
+impl Simulation {
+    async fn start(months: &Months) -> Self {
+        let (clock, intents) = (WallClock::new(), months.replicas.iter().map(|_| Intent::default()).collect());
+        let (world, verdict) = (World::start(months).await, Verdict::default());
+        Self { world, clock, started: Instant::now(), processes: 0, file: Vec::new(), intents, verdict }
+    }
+
+    fn log(&mut self, message: String) {
+        self.verdict.trace.push((self.started.elapsed(), message));
+    }
+
+    fn violate(&mut self, invariant: Invariant, workload: usize, message: &str) {
+        let message = format!("{}: {message}", NAMES[workload]);
+        self.log(format!("VIOLATED: {}: {message}", invariant.description()));
+        self.verdict.violations.push(Violation { invariant, message });
+    }
+
+    async fn take(&mut self, step: &Step) {
+        let before = self.world.states();
+        match *step {
+            Step::Recommend(ref file) => {
+                let values =
+                    |values: &Vec<_>| values.iter().map(|value: &steps::Value| (value.0, quantity(*value))).collect();
+                self.file = file.iter().map(|(workload, list)| (*workload, values(list))).collect();
+                return;
+            }
+            Step::Kapr(verb, kill) => self.kapr(verb, kill, &before).await,
+            Step::Sync => self.sync(&before).await,
+            Step::Release { workload, value, is_broken } => {
+                let values = value.map(|value| (value.0, quantity(value))).into_iter().collect::<Values>();
+                self.release(workload, &values, is_broken);
+                self.intents[workload].note_release(values);
+                self.sync(&before).await;
+            }
+            Step::Revert { workload, is_deployed } => {
+                let Some(old) = self.intents[workload].revert(&before[workload]) else { return };
+                self.world.edit(workload, |manifest| old.iter().for_each(|(slot, old)| set(manifest, *slot, old)));
+                self.verdict.coverage.insert("months: revert".to_owned());
+                if is_deployed {
+                    self.sync(&before).await;
+                }
+            }
+            Step::Scale { workload, replicas } => {
+                self.world.edit(workload, |manifest| manifest["spec"]["replicas"] = replicas.into());
+                self.sync(&before).await;
+            }
+        }
+        self.log(format!("after {step:?}:{}", self.describe()));
+    }
+
+    fn describe(&self) -> String {
+        let line = |(name, state): (&&str, State)| {
+            let pods = state.pods.iter().map(|pod| pod.join("/")).collect::<Vec<_>>().join(" ");
+            format!("\n{name:>18}: git {}, template {}, pods {pods}", state.git.join("/"), state.template.join("/"))
+        };
+        NAMES.iter().zip(self.world.states()).map(line).collect::<Vec<_>>().concat()
+    }
+
+    fn release(&self, workload: usize, values: &Values, is_broken: bool) {
+        self.world.edit(workload, |manifest| {
+            for (slot, quantity) in values {
+                set(manifest, *slot, quantity);
+            }
+            let pod = &mut manifest["spec"]["template"]["spec"];
+            pod["containers"][0]["image"] = format!("app:{}", self.started.elapsed().as_secs() + 1).into();
+            pod["nodeSelector"][HOSTNAME] = if is_broken { "none" } else { NODE }.into();
+        });
+    }
+
+    async fn sync(&mut self, before: &[State]) {
+        self.world.sync().await;
+        self.world.settle().await;
+        for ((intent, before), after) in self.intents.iter_mut().zip(before).zip(self.world.states()) {
+            intent.note_sync(before, &after);
+        }
+    }
+
+    fn launch(&mut self, program: Program) -> Launch {
+        let document = |(workload, values): &(usize, Values)| {
+            let assignments = |name| {
+                let own = values.iter().filter(|(slot, _)| SLOTS[**slot][0] == name);
+                let own = own.map(|(slot, quantity)| format!("{}={quantity}", SLOTS[*slot][1..].join(".")));
+                own.reduce(|all, next| format!("{all},{next}")).map(|all| format!("{name}={all}"))
+            };
+            let changes = ["app", "proxy"].into_iter().filter_map(assignments).collect::<Vec<_>>();
+            recommendation(kind(*workload), NAMES[*workload], &changes.iter().map(String::as_str).collect::<Vec<_>>())
+        };
+        self.processes += 1;
+        let launch = Launch::new(self.processes, &self.clock, std::slice::from_ref(&self.world.sandbox));
+        Launch { stdin: self.file.iter().map(document).collect(), program: Some(program), ..launch }
+    }
+
+    /// Runs a command line. Its deploy command is a sync.
+    async fn run(&mut self, line: &str, kill: Option<usize>) -> Ran {
+        let (has_deployed, killed, writes) =
+            (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()), AtomicUsize::new(0));
+        let (world, flag, kill_now) = (self.world.clone(), has_deployed.clone(), killed.clone());
+        let program = Arc::new(move || -> futures::future::BoxFuture<'static, bool> {
+            let world = world.clone();
+            flag.store(true, Ordering::Relaxed);
+            Box::pin(async move { (world.sync().await, true).1 })
+        });
+        self.world.sandbox.intercept(Some(Arc::new(move |phase, request| {
+            let counts = phase == Phase::Before && request.is_write() && request.user_agent.starts_with(ACTOR_PREFIX);
+            if counts && kill.is_some_and(|kill| writes.fetch_add(1, Ordering::Relaxed) + 1 >= kill) {
+                kill_now.notify_one();
+                return Fault::Hang;
+            }
+            Fault::None
+        })));
+        let line = line.replacen("commit", &format!("commit --repo {}", self.world.repository.path().display()), 1);
+        // While a blocking task runs, the paused clock does not advance, as it would whenever kapr waits for git.
+        let (git_is_done, waiting) = std::sync::mpsc::channel::<()>();
+        if line.starts_with("commit") {
+            tokio::task::spawn_blocking(move || waiting.recv());
+        }
+        let mut process = self.launch(program).start(&line);
+        let exit_code = tokio::select! { biased; () = killed.notified() => None, code = &mut process => Some(code) };
+        let output = process.handle.output();
+        drop((process, git_is_done));
+        self.world.sandbox.intercept(None);
+        if exit_code.is_none() {
+            sleep(LEASE_EXPIRY).await;
+        }
+        self.log(format!("$ {line}: {exit_code:?}\n{}", output.stderr.trim_end()));
+        Ran { exit_code, output, has_deployed: has_deployed.load(Ordering::Relaxed) }
+    }
+
+    async fn kapr(&mut self, verb: Verb, kill: Option<usize>, before: &[State]) {
+        let line = match verb {
+            Verb::Rollout => format!("rollout -f - {PACE} --yes -o json"),
+            Verb::Resume | Verb::Rollback | Verb::Abort | Verb::Adopt => {
+                format!("{verb:?} -f - --yes -o json").to_lowercase()
+            }
+            Verb::RollbackOne(workload) => format!("rollback {} --yes -o json", reference(workload)),
+            Verb::Commit => "commit --yes".to_owned(),
+            Verb::Deploy => format!("adopt -f - --yes -o json {HOLD}"),
+            Verb::DeployByLabel => format!("adopt -l team=shop --yes -o json {HOLD}"),
+        };
+        let is_other_run = |(workload, values): &&(usize, Values)| {
+            verb == Verb::Rollback && self.intents[*workload].is_persisted_with_other_than(values, &before[*workload])
+        };
+        let of_other_files = self.file.iter().filter(is_other_run).map(|(workload, _)| *workload).collect::<Vec<_>>();
+        let ran = Box::pin(self.run(&line, kill)).await;
+        self.world.settle().await;
+        let after = self.world.states();
+        self.note_events(verb, &ran, before, &after);
+        let name = line.split(' ').next().unwrap();
+        self.verdict.coverage.insert(format!("months: {name}: {:?}", ran.exit_code));
+        for workload in of_other_files {
+            self.verdict.coverage.insert("months: a rollback meets the run of another file".to_owned());
+            if before[workload] != after[workload] {
+                self.violate(Invariant::OtherFileStays, workload, "it was rolled back");
+            }
+        }
+        match verb {
+            Verb::Commit => self.judge_commit(&ran, before, &after),
+            Verb::Deploy | Verb::DeployByLabel => self.judge_deploy(&ran, before),
+            _ => {}
+        }
+        let is_at_zero = self.file.iter().find(|(workload, _)| before[*workload].pods.is_empty());
+        let blames_it = ran.exit_code == Some(7) && ran.output.stderr.contains("has no pods");
+        if let Some((workload, _)) = is_at_zero.filter(|_| verb == Verb::Rollout && blames_it) {
+            self.violate(Invariant::SelectionProceeds, *workload, "the rollout is refused for its zero replicas");
+        }
+    }
+
+    fn note_events(&mut self, verb: Verb, ran: &Ran, before: &[State], after: &[State]) {
+        for event in ran.output.stdout.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+            if let Some(workload) = NAMES.iter().position(|name| event["workload"]["name"] == *name) {
+                self.intents[workload].note_event(verb, &event, &before[workload], &after[workload]);
+            }
+        }
+        for (workload, intent) in self.intents.iter_mut().enumerate() {
+            if ran.exit_code.is_none() {
+                intent.note_kill();
+            }
+            if ran.has_deployed {
+                intent.note_sync(&before[workload], &after[workload]);
+            }
+        }
+    }
+
+    fn judge_commit(&mut self, ran: &Ran, before: &[State], after: &[State]) {
+        if ran.exit_code != Some(0) {
+            return self.violate(Invariant::SelectionProceeds, 0, &format!("commit exits with {:?}", ran.exit_code));
+        }
+        for (workload, (before, after)) in before.iter().zip(after).enumerate() {
+            self.intents[workload].note_commit(before, after);
+            if let Some(problem) = self.intents[workload].check_git(&after.git) {
+                self.violate(Invariant::StandingValuesCommitted, workload, &problem);
+            }
+        }
+    }
+
+    /// A workload needs no hold if all of its pods have the values of its template and of git.
+    fn judge_deploy(&mut self, ran: &Ran, before: &[State]) {
+        let needs_no_hold =
+            |state: &State| state.pods.iter().all(|pod| *pod == state.template) && state.git == state.template;
+        if ran.exit_code == Some(7) && !ran.has_deployed && before.iter().all(needs_no_hold) {
+            self.violate(Invariant::SelectionProceeds, 0, "no workload needs a hold, and the deploy is refused");
+        }
+    }
+
+    /// Every workload gets a pod that can run.
+    async fn heal(&mut self) {
+        for workload in 0..self.world.workloads {
+            self.world.edit(workload, |manifest| {
+                manifest["spec"]["replicas"] = manifest["spec"]["replicas"].as_u64().max(Some(1)).into();
+                manifest["spec"]["template"]["spec"]["nodeSelector"][HOSTNAME] = NODE.into();
+            });
+        }
+        self.take(&Step::Sync).await;
+    }
+
+    /// Runs the first suggestion of `status` that changes something, or the next one if that was just run.
+    async fn follow_suggestions(&mut self, workload: usize) {
+        let mut followed = Vec::<String>::new();
+        loop {
+            let status = self.run(&format!("status {} --exit-code -o json", reference(workload)), None).await;
+            if status.exit_code == Some(0) {
+                self.verdict.coverage.insert(format!("months: {} suggestions followed", followed.len()));
+                return;
+            }
+            let document = status.output.document();
+            let lines =
+                items(&document["run"]["next"]).iter().filter_map(|line| text(line).strip_prefix("kubectl kapr "));
+            let is_read_only = |line: &str| ["history", "status", "export"].iter().any(|verb| line.starts_with(verb));
+            let mut lines = lines.filter(|line| !is_read_only(line) && followed.last().is_none_or(|last| last != line));
+            let Some(line) = lines.next().filter(|_| followed.len() < MAX_SUGGESTIONS) else {
+                let message = format!("after {followed:?}, it suggests {}", document["run"]["next"]);
+                return self.violate(Invariant::SuggestionsSettle, workload, &message);
+            };
+            followed.push(line.to_owned());
+            let line = match line.split_once(" -- ") {
+                Some((adopt, _)) => format!("{adopt} --yes {HOLD}"),
+                None => format!("{line} --yes {}", if line.starts_with("rollout") { PACE } else { "" }),
+            };
+            Box::pin(self.run(&line, None)).await;
+            self.world.settle().await;
+            self.log(self.describe());
+        }
+    }
+}

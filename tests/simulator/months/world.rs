@@ -1,0 +1,165 @@
+//! The cluster and the git repository of a team. A sync applies the manifests of the work tree.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kapr::sandbox::{NodeConfig, Sandbox};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use super::steps::{Months, NAMES, SLOTS};
+use crate::command_line::{items, text};
+use crate::environment::{NAMESPACE, sandbox_config};
+
+/// Longer than a rolling update of two pods.
+const SETTLE_TIME: Duration = Duration::from_secs(20);
+
+/// Every pod selects the only node by this label.
+pub const HOSTNAME: &str = "kubernetes.io/hostname";
+pub const NODE: &str = "node-1";
+
+/// The quantities of [`SLOTS`].
+pub type Quantities = [String; SLOTS.len()];
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct State {
+    pub git: Quantities,
+    pub template: Quantities,
+    pub pods: Vec<Quantities>,
+}
+
+#[derive(Clone)]
+pub struct World {
+    pub sandbox: Sandbox,
+    pub repository: Arc<TempDir>,
+    pub workloads: usize,
+}
+
+/// `commit` runs git, which needs the I/O driver.
+pub fn paused_runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap()
+}
+
+pub const fn kind(workload: usize) -> &'static str {
+    if workload == 1 { "StatefulSet" } else { "Deployment" }
+}
+
+pub fn reference(workload: usize) -> String {
+    format!("{}/{}", kind(workload).to_lowercase(), NAMES[workload])
+}
+
+fn quantities(pod: &Value) -> Quantities {
+    SLOTS.map(|[name, section, resource]| {
+        let container = items(&pod["spec"]["containers"]).iter().find(|container| container["name"] == name);
+        text(&container.unwrap()["resources"][section][resource]).to_owned()
+    })
+}
+
+pub fn set(manifest: &mut Value, slot: usize, quantity: &str) {
+    let [name, section, resource] = SLOTS[slot];
+    let index = usize::from(name == "proxy");
+    manifest["spec"]["template"]["spec"]["containers"][index]["resources"][section][resource] = quantity.into();
+}
+
+fn manifest(workload: usize, months: &Months) -> Value {
+    let resources = json!({"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}});
+    let containers = ["app", "proxy"].map(|name| json!({"name": name, "image": "app:0", "resources": resources}));
+    let (name, pod) = (
+        NAMES[workload],
+        json!({"terminationGracePeriodSeconds": 1, "containers": containers, "nodeSelector": {HOSTNAME: NODE}}),
+    );
+    let template = json!({"metadata": {"labels": {"app": name}}, "spec": pod});
+    let mut metadata = json!({"name": name, "namespace": NAMESPACE, "labels": {"team": "shop"}});
+    if months.is_gitops {
+        metadata["annotations"]["argocd.argoproj.io/tracking-id"] = name.into();
+    }
+    let selector = json!({"matchLabels": {"app": name}});
+    let spec = json!({"replicas": months.replicas[workload], "selector": selector, "template": template});
+    json!({"apiVersion": "apps/v1", "kind": kind(workload), "metadata": metadata, "spec": spec})
+}
+
+impl World {
+    pub async fn start(months: &Months) -> Self {
+        let sandbox = Sandbox::start(sandbox_config(months.seed, 37, vec![NodeConfig::new(NODE, "16", "64Gi")])).await;
+        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
+        let world =
+            Self { sandbox, repository: Arc::new(tempfile::tempdir().unwrap()), workloads: months.replicas.len() };
+        world.git(&["init", "--quiet", "--template="]);
+        let settings =
+            "[user]\nname = test\nemail = test@kapr.test\n[commit]\ngpgsign = false\n[maintenance]\nauto = false\n";
+        std::fs::write(world.repository.path().join(".git/config"), settings).unwrap();
+        for workload in 0..world.workloads {
+            std::fs::write(world.path(workload), format!("{:#}\n", manifest(workload, months))).unwrap();
+        }
+        world.git(&["add", "."]);
+        world.git(&["commit", "--quiet", "--message=Start"]);
+        world.sync().await;
+        world.settle().await;
+        world
+    }
+
+    fn git(&self, arguments: &[&str]) {
+        let output = Command::new("git").arg("-C").arg(self.repository.path()).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    fn path(&self, workload: usize) -> PathBuf {
+        self.repository.path().join(format!("{}.json", NAMES[workload]))
+    }
+
+    fn read(&self, workload: usize) -> Value {
+        serde_json::from_slice(&std::fs::read(self.path(workload)).unwrap()).unwrap()
+    }
+
+    /// The team changes a manifest and commits it.
+    pub fn edit(&self, workload: usize, change: impl FnOnce(&mut Value)) {
+        let (old, mut new) = (self.read(workload), self.read(workload));
+        change(&mut new);
+        if new != old {
+            std::fs::write(self.path(workload), format!("{new:#}\n")).unwrap();
+            self.git(&["commit", "--quiet", "--all", "--message=Change a manifest"]);
+        }
+    }
+
+    pub async fn sync(&self) {
+        for workload in 0..self.workloads {
+            self.sandbox.apply(self.read(workload)).await.unwrap();
+        }
+    }
+
+    /// Waits for the controllers. A StatefulSet does not replace a Pending pod, so the team deletes it.
+    pub async fn settle(&self) {
+        sleep(SETTLE_TIME).await;
+        let view = self.sandbox.view();
+        let is_mended = self.read(1)["spec"]["template"]["spec"]["nodeSelector"][HOSTNAME] == NODE;
+        for pod in self.pods(&view, 1).filter(|pod| is_mended && pod["spec"]["nodeName"].is_null()) {
+            let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", text(&pod["metadata"]["name"]));
+            self.sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
+            sleep(SETTLE_TIME).await;
+        }
+    }
+
+    fn pods<'a>(&self, view: &'a kapr::sandbox::ClusterSnapshot, workload: usize) -> impl Iterator<Item = &'a Value> {
+        let name = NAMES[..self.workloads][workload];
+        let pods = view.list("pods", NAMESPACE).into_iter();
+        pods.filter(move |pod| {
+            pod["metadata"]["labels"]["app"] == name && pod["metadata"]["deletionTimestamp"].is_null()
+        })
+    }
+
+    pub fn states(&self) -> Vec<State> {
+        let view = self.sandbox.view();
+        let state = |workload| {
+            let live = view.get(&format!("{}s", kind(workload).to_lowercase()), NAMESPACE, NAMES[workload]).unwrap();
+            State {
+                git: quantities(&self.read(workload)["spec"]["template"]),
+                template: quantities(&live["spec"]["template"]),
+                pods: self.pods(&view, workload).map(quantities).collect(),
+            }
+        };
+        (0..self.workloads).map(state).collect()
+    }
+}
