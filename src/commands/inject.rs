@@ -13,10 +13,11 @@ use super::session::{Session, print, write_stderr};
 use super::ui::progress;
 use super::validated_values::{Present, recommendation_of};
 use crate::core::exit::Exit;
-use crate::core::model::resources::{format_values, restrict_to_keys};
+use crate::core::model::resources::{ContainerResources, entries, format_values, from_entries, value_of};
+use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::run::policy::PolicyPatch;
-use crate::core::standing::newer_values;
+use crate::core::standing::{Standing, unseen_raises};
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
@@ -139,7 +140,10 @@ async fn validated_recommendations(manifests: &[&str], session: &Session) -> Com
                 continue;
             }
             let present = Present::read(session, &owner.workload, stored?.record, false).await?;
-            recommendations.extend(standing_values(&present, manifests)?);
+            let live = session.cluster.manifest(&owner.workload).await?.unwrap_or_default();
+            let live = serde_json::from_str::<serde_json::Value>(&live).unwrap_or_default();
+            let applied = live["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].as_str();
+            recommendations.extend(standing_values(present, manifests, applied));
         }
     }
     if recommendations.is_empty() {
@@ -148,38 +152,37 @@ async fn validated_recommendations(manifests: &[&str], session: &Session) -> Com
     Ok(recommendations)
 }
 
-/// The values that stand, except for containers to which the manifests are about to release other values.
-fn standing_values(present: &Present, manifests: &[&str]) -> CommandResult<Option<LoadedRecommendation>> {
-    let Ok((recommendation, run)) = present.recommendation() else {
-        present.warn(present.standing.notes());
-        return Ok(None);
-    };
-    present.warn_if_unhealthy();
+/// The values that would stand once the manifests are released. `applied`: the manifest that was last applied.
+fn standing_values(mut present: Present, manifests: &[&str], applied: Option<&str>) -> Option<LoadedRecommendation> {
     // As for a recommender's output, a sidecar that the manifest lacks is only a warning.
     let options = RecommenderOptions::default();
-    let injection =
-        [Injection { recommendation: &recommendation, any_namespace: false, recommender_options: Some(&options) }];
-    let mut values = recommendation.containers().clone();
-    for change in
-        manifests.iter().filter_map(|text| inject(text, &injection).ok()).flat_map(|injected| injected.changes)
+    if let (Ok(own), Some(live)) = (recommendation_of(&present.reference, present.standing.values()), &present.workload)
     {
-        let [before, changed] =
-            [change.before, change.changed].map(|values| [(change.container.clone(), values)].into());
-        let newer = newer_values(&present.record, &restrict_to_keys(&before, &changed));
-        if !newer.is_empty() {
-            values.remove(&change.container);
-            present.warn([format!(
-                "the manifest has changed since run {}, and keeps {}",
-                run.started.run,
-                format_values(&newer)
-            )]);
+        let injection = [Injection { recommendation: &own, any_namespace: false, recommender_options: Some(&options) }];
+        let replaced_in = |texts: &[&str]| {
+            let changes = texts.iter().filter_map(|text| inject(text, &injection).ok()).flat_map(|done| done.changes);
+            changes.map(|change| (change.container, change.before)).collect::<ContainerResources>()
+        };
+        let (raises, old) = (
+            unseen_raises(&present.record, &replaced_in(manifests), own.containers()),
+            replaced_in(applied.as_slice()),
+        );
+        let raises = entries(&raises).filter(|(name, key, value)| value_of(&old, name, *key) != Some(*value));
+        let raises = from_entries(raises);
+        if !raises.is_empty() {
+            present.warn([format!("the manifest keeps {}, which no run has seen", format_values(&raises))]);
+            let template = from_entries(entries(&live.template).chain(entries(&raises)));
+            let released = WorkloadView { template, ..live.clone() };
+            present.standing = Standing::of(&present.record, Some(&released), present.pods.iter());
         }
     }
-    if values.is_empty() {
-        return Ok(None);
-    }
-    Ok(Some(LoadedRecommendation {
-        recommendation: recommendation_of(&present.reference, values)?,
+    let Ok((recommendation, run)) = present.recommendation() else {
+        present.warn(present.standing.notes());
+        return None;
+    };
+    present.warn_if_unhealthy();
+    Some(LoadedRecommendation {
+        recommendation,
         policy: PolicyPatch::default(),
         origin: Origin {
             source: format!("run {} of {}", run.started.run, present.reference),
@@ -188,7 +191,7 @@ fn standing_values(present: &Present, manifests: &[&str]) -> CommandResult<Optio
         },
         has_namespace: true,
         recommender_options: Some(options),
-    }))
+    })
 }
 
 /// Appends a YAML or JSON stream to `out`, with the separator that `kubectl apply` needs.

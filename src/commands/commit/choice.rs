@@ -10,12 +10,12 @@ use crate::commands::ui::signals::Signals;
 use crate::commands::validated_values::{Present, recommendation_of};
 use crate::core::adopt::with_live_requests;
 use crate::core::model::resources::{
-    ContainerResources, contains_values, entries, format_values, from_entries, restrict_to_keys, value_of,
+    ContainerResources, entries, format_values, from_entries, restrict_to_keys, value_of,
 };
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::drop_injected;
 use crate::core::preflight::recommender::injected;
-use crate::core::standing::{Restored, Standing, newer_values};
+use crate::core::standing::{Restored, Standing, foreign_values};
 use crate::error::CommandResult;
 use crate::render::commit_message::{CommitEvidence, run_marker};
 use crate::repository::Placement;
@@ -96,6 +96,8 @@ impl Chooser<'_> {
         let item = CommitItem {
             is_adopted: live.is_some_and(|live| live.new_pods_have(&values)),
             recommendation: recommendation_of(&present.reference, values)?,
+            is_partial: present.standing.notes().next().is_some()
+                || evidence.validated.len() < present.standing.validated.len(),
             evidence,
             owner: live.and_then(WorkloadView::owner),
             placement: Placement::default(),
@@ -121,14 +123,18 @@ impl Chooser<'_> {
             in_git.get(*name).is_some_and(|own| own.get(*key) != Some(*value)) && !is_rejected
         };
         let missing = from_entries(entries(&present.standing.validated[&run]).filter(is_missing));
-        let marker = run_marker(&present.record.summary_of(run).filter(|_| !missing.is_empty())?.started);
-        if self.git.has_commit(&marker, item.placement.files.keys().map(String::as_str)).await {
+        let summary = present.record.summary_of(run).filter(|_| !missing.is_empty())?;
+        if self.git.has_commit(&run_marker(&summary.started), item.placement.files.keys().map(String::as_str)).await {
             return Some(format!("the values of run {run} were committed, and git has replaced them since"));
         }
-        let newer = newer_values(&present.record, &restrict_to_keys(&in_git, &missing));
-        let is_deployed = present.workload.as_ref().is_some_and(|live| contains_values(&live.template, &missing));
-        (is_deployed && !newer.is_empty())
-            .then(|| format!("git has replaced the values of run {run} with {}", format_values(&newer)))
+        let foreign = foreign_values(&present.record, &summary, &restrict_to_keys(&in_git, &missing));
+        for (file, before) in item.placement.original_files.iter().filter(|_| !foreign.is_empty()) {
+            let changed = self.git.last_change(file, before, &item.placement.files[file]).await;
+            if changed.is_some_and(|second| second > summary.at.as_second()) {
+                return Some(format!("git has changed since run {run}, and now sets {}", format_values(&foreign)));
+            }
+        }
+        None
     }
 }
 

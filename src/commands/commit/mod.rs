@@ -261,7 +261,8 @@ async fn plan_edits(chooser: &Chooser<'_>, selected: &[Present]) -> CommandResul
                 present.warn(present.standing.notes());
                 if placement.changes.is_empty() {
                     let kind = if item.evidence.validated.is_empty() { "restored" } else { "validated" };
-                    write_stderr(&format!("{name}: git already has the {kind} values\n"));
+                    let other = if item.is_partial { " other" } else { "" };
+                    write_stderr(&format!("{name}: git already has the{other} {kind} values\n"));
                 }
                 let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
                 let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));

@@ -22,6 +22,8 @@ pub(crate) struct CommitItem {
     pub evidence: CommitEvidence,
     /// The live template already has the values, so deploying them replaces no pod.
     pub is_adopted: bool,
+    /// Some validated values no longer stand, and are left out.
+    pub is_partial: bool,
     /// The custom resource that controls the workload, as `Kind name`.
     pub owner: Option<String>,
     /// The edit that writes the values to the repository. Empty until it is planned.

@@ -117,6 +117,9 @@ fn after_rollback(
     } else if matches!(cause, Cause::Requested { .. }) && !new_pod_values.is_empty() {
         // The restored values differ from the template's, so suggest rolling out the template's values.
         vec![history, with_values("rollout", new_pod_values)]
+    } else if run.is_adopted_from_manifest() {
+        // The manifest still has the rejected values.
+        vec![command("commit", workload), history]
     } else {
         vec![history]
     }

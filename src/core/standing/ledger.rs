@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::core::journal::RunSummary;
-use crate::core::model::resources::{ContainerResources, ResourceKey, entries, from_entries, value_of};
+use crate::core::model::resources::{
+    ContainerResources, ResourceKey, contains_values, entries, from_entries, value_of,
+};
 use crate::core::run::outcome::RunOutcome;
 
 /// A container, and one of its requests or limits.
@@ -51,21 +53,25 @@ impl Ledger {
         ledger
     }
 
-    /// A run validates its target together with the values that earlier runs had left on all of its pods.
+    /// A run validates its target together with the values that earlier runs had left on all of its pods. Validated values
+    /// that some of its pods have stay.
     fn validate(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
         for (name, target) in &run.started.target {
             for key in ResourceKey::ALL {
-                let (slot, mut baselines) = ((name.clone(), key), baselines(run, name, key));
-                let claim = match (target.get(key), baselines.next()) {
-                    (Some(value), _) => Some((value, run.started.run)),
+                let (slot, olds) = ((name.clone(), key), baselines(run, name, key).collect::<Vec<_>>());
+                let inherited = |value: u64| {
+                    let source = earlier.iter().rfind(|source| {
+                        source.leaves_values() && value_of(&source.started.target, name, key) == Some(value)
+                    })?;
+                    let is_on_all = olds.iter().all(|old| *old == Some(value));
+                    let run = if source.is_validated() { Some(source) } else { is_on_all.then_some(run) };
+                    Some((value, run?.started.run))
+                };
+                let claim = match target.get(key) {
+                    Some(value) => Some((value, run.started.run)),
                     // It has selected no pod.
-                    (None, None) => continue,
-                    (None, Some(first)) => first.filter(|_| baselines.all(|other| other == first)).and_then(|value| {
-                        let source = earlier.iter().rfind(|source| {
-                            source.leaves_values() && value_of(&source.started.target, name, key) == Some(value)
-                        })?;
-                        Some((value, if source.is_validated() { source } else { run }.started.run))
-                    }),
+                    None if olds.is_empty() => continue,
+                    None => olds.iter().flatten().copied().filter_map(inherited).max_by_key(|(_, run)| *run),
                 };
                 self.validated.remove(&slot);
                 if let Some(claim) = claim {
@@ -83,11 +89,19 @@ impl Ledger {
         let was_validated = run.validated_at().is_some();
         let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
         let is_rejected = run.outcome.cause().is_some() || (is_superseded && was_validated);
+        // Such a run only takes values into the template.
+        let changes_no_pod = run.baselines.iter().all(|(old, _)| contains_values(old, &run.started.target));
         let mut changes = BTreeMap::new();
         for (name, key, tried) in entries(&run.started.target) {
-            let slot = (name.clone(), key);
-            let in_template = value_of(&run.started.template, name, key).filter(|_| run.baselines.is_empty());
-            let olds = baselines(run, name, key).flatten().chain(in_template);
+            let (slot, in_template) = ((name.clone(), key), value_of(&run.started.template, name, key));
+            // What the template and all pods had before a validated run is what its rollback restores.
+            if was_validated && baselines(run, name, key).all(|old| old == in_template) {
+                for undone in &mut self.undone {
+                    undone.changes.retain(|other, change| *other != slot || Some(change.tried) != in_template);
+                }
+            }
+            let is_template_old = run.baselines.is_empty() || (changes_no_pod && was_validated);
+            let olds = baselines(run, name, key).flatten().chain(in_template.filter(|_| is_template_old));
             let olds = olds.map(|old| self.trace_back(&slot, old)).filter(|old| *old != tried).collect::<Vec<_>>();
             let Some(usual) = olds.first() else { continue };
             let earlier = self.validated.get(&slot).map(|(value, _)| *value);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::LapseReason;
 use super::ledger::baselines;
+use super::{LapseReason, had_before};
 use crate::core::journal::{Denial, RunSummary};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, entries, from_entries, value_of};
@@ -76,8 +76,7 @@ impl Facts<'_> {
         let had_it = |run: &RunSummary| baselines(run, name, key).any(|old| old == Some(value));
         let was_rejected =
             |run: &RunSummary| run.outcome.cause().is_some() && value_of(&run.started.target, name, key) == Some(value);
-        value_of(&run.started.template, name, key) == Some(value)
-            || had_it(run)
+        had_before(run, (name, key, value))
             // An older version did not record the template, which the pods had before one of the earlier runs.
             || (run.started.template.is_empty() && earlier.iter().any(had_it))
             // Up to 0.3.0, the run that adopts restored values repeats the template of the rolled-back one.

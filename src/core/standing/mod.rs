@@ -61,21 +61,38 @@ fn settled(run: &Run) -> Option<RunSummary> {
     Some(RunSummary { outcome, ..run.summary(run.started.run, run.last_entry_at) })
 }
 
-/// The values of a manifest that no run has seen, which are therefore newer than all runs. There are none once the record
-/// has dropped its oldest run, which may have seen them.
-pub(crate) fn newer_values(record: &Record, manifest: &ContainerResources) -> ContainerResources {
+/// The values of a manifest that no run has seen, and that are above those that would replace them. They may be a release
+/// or an old difference from the cluster; in doubt, the higher value is the safe one. There are none once the record has
+/// dropped its oldest run, which may have seen them.
+pub(crate) fn unseen_raises(
+    record: &Record,
+    manifest: &ContainerResources,
+    values: &ContainerResources,
+) -> ContainerResources {
     let runs = record.all_runs();
-    let seen = runs.iter().flat_map(|run| {
-        [&run.started.template, &run.started.target]
-            .into_iter()
-            .chain(run.baselines.iter().map(|(baseline, _)| baseline))
-    });
     let is_whole = runs.first().is_some_and(|run| run.started.run == 1);
-    from_entries(
-        entries(manifest).filter(|(name, key, value)| {
-            is_whole && seen.clone().all(|seen| value_of(seen, name, *key) != Some(*value))
-        }),
-    )
+    from_entries(entries(manifest).filter(|value @ (name, key, amount)| {
+        is_whole
+            && value_of(values, name, *key).is_some_and(|own| own < *amount)
+            && !runs.iter().any(|run| had_before(run, *value) || is_target_of(run, *value))
+    }))
+}
+
+/// The values of a manifest that the run did not start from, and that no run has tried.
+pub(crate) fn foreign_values(record: &Record, run: &RunSummary, manifest: &ContainerResources) -> ContainerResources {
+    let runs = record.all_runs();
+    let is_known = |value| had_before(run, value) || runs.iter().any(|run| is_target_of(run, value));
+    from_entries(entries(manifest).filter(|value| !is_known(*value)))
+}
+
+fn is_target_of(run: &RunSummary, (name, key, value): live::Value<'_>) -> bool {
+    value_of(&run.started.target, name, key) == Some(value)
+}
+
+/// Whether the template or a pod had the value when the run started.
+fn had_before(run: &RunSummary, (name, key, value): live::Value<'_>) -> bool {
+    value_of(&run.started.template, name, key) == Some(value)
+        || ledger::baselines(run, name, key).any(|old| old == Some(value))
 }
 
 impl Standing {

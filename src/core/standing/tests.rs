@@ -114,6 +114,7 @@ fn standing(record: &Record, template: &str, on_pod: &str) -> Standing {
 #[case::rollback_to_aborted_values(&["aborted cpu=50m", "undone cpu=40m / cpu=50m"], "cpu=40m", "cpu=50m", "cpu=100m", Todo::Restore)]
 #[case::rollback_and_release(&["undone cpu=50m mem=96Mi"], "cpu=300m mem=96Mi", "cpu=300m", "mem=128Mi", Todo::Restore)]
 #[case::rollback_outlasts_a_run(&["undone cpu=50m", "validated proxy=20m"], "cpu=50m", "proxy=20m", "cpu=100m proxy=20m", Todo::Restore)]
+#[case::rejected_value_released_later(&["undone cpu=300m", "undone cpu=200m / cpu=300m / cpu=300m"], "cpu=200m", "cpu=300m", "cpu=300m", Todo::Restore)]
 #[case::release_accepted(&["persisted cpu=50m", "validated cpu=300m / cpu=300m / cpu=300m"], "cpu=300m", "cpu=300m", "cpu=300m", Todo::Nothing)]
 fn these_values_stand(
     #[case] runs: &[&str],
@@ -131,6 +132,7 @@ fn these_values_stand(
 #[case::rollback_aborted(&["rollback-aborted cpu=50m"], "", "run 1 did not validate its values", "")]
 #[case::unfinished(&["active cpu=50m"], "", "run 1 has not finished", "")]
 #[case::rolled_back(&["undone cpu=50m"], "", "run 1 was rolled back", "")]
+#[case::adoption_rolled_back(&["validated cpu=50m", "undone cpu=50m / cpu=50m"], "", "run 2 was rolled back", "")]
 #[case::partly_kept_on_purpose(&["undone cpu=50m mem=96Mi"], "cpu=50m", "run 1 was rolled back", "")]
 #[case::denied(&["validated cpu=50m", "denied cpu=50m / cpu=50m"], "", "run 2 denied its values", "")]
 #[case::reverted(&["persisted cpu=50m"], "", "was reverted", "cpu=100m")]
@@ -152,7 +154,16 @@ fn only_the_reverted_values_of_the_last_run_are_revived() {
 }
 
 #[test]
-fn a_manifest_is_newer_only_where_no_run_has_seen_its_values() {
+fn a_manifest_raises_only_where_no_run_has_seen_its_higher_values() {
     let record = record(&["persisted cpu=50m", "validated cpu=40m / cpu=50m / cpu=50m"]);
-    assert_eq!(newer_values(&record, &values("", "cpu=100m mem=1Gi")), values("", "mem=1Gi"));
+    let raises = |manifest| unseen_raises(&record, &values("", manifest), &values("", "cpu=40m mem=512Mi"));
+    assert_eq!(raises("cpu=100m mem=1Gi"), values("", "mem=1Gi"));
+    assert_eq!(raises("cpu=30m mem=256Mi"), ContainerResources::new());
+}
+
+#[test]
+fn a_pod_that_was_added_between_two_runs_costs_no_value() {
+    let mut runs = record(&["validated cpu=50m", "validated mem=96Mi / cpu=50m"]).all_runs();
+    runs[1].baselines.insert(0, (whole(""), 2));
+    assert_eq!(Ledger::of(&runs).validated[&("app".to_owned(), ResourceKey::RequestsCpu)], (50, 1));
 }

@@ -61,8 +61,7 @@ impl PreflightRunner<'_> {
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
         let is_deploy = options.manifest_deadline.is_some() && options.verify_startup.is_none();
-        let is_optional =
-            !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values && !lacks_values));
+        let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values));
         let checked =
             Adoptable::check(workload, &record, &standing, &pods, options, self.version.minor, self.clock.now());
         match async { self.check_template(checked.map_err(PreflightFailure::Refused)?, &pods, options).await }.await {

@@ -119,6 +119,20 @@ async fn a_rollout_of_the_templates_values_accepts_a_release() {
 }
 
 #[rstest::rstest]
+#[case::after_the_run(false, "300m")]
+#[case::before_the_run(true, "50m")]
+#[tokio::test(start_paused = true)]
+async fn commit_leaves_a_change_in_git_alone_if_it_is_newer(#[case] is_first: bool, #[case] expected: &str) {
+    let mut team = Simulation::after(&[cpu_file(&[(ASH, 50)])]).await;
+    let change = |team: &mut Simulation| team.release(ASH, &[(0, "300m".to_owned())].into(), false);
+    is_first.then(|| change(&mut team));
+    team.then(&[kapr(Verb::Rollout)]).await;
+    (!is_first).then(|| change(&mut team));
+    team.expect("commit --yes", 0).await;
+    assert!(team.cpu(ASH).starts_with(expected), "{}", team.cpu(ASH));
+}
+
+#[rstest::rstest]
 #[tokio::test(start_paused = true)]
 async fn inject_leaves_a_release_alone(#[values(false, true)] is_deployed: bool) {
     let mut team = right_sized().await;

@@ -69,7 +69,7 @@ pub fn simulate(months: &Months) -> Verdict {
 impl Simulation {
     async fn start(months: &Months) -> Self {
         let (clock, intents) = (WallClock::new(), months.replicas.iter().map(|_| Intent::default()).collect());
-        let (world, verdict) = (World::start(months).await, Verdict::default());
+        let (world, verdict) = (World::start(months, clock.clone()).await, Verdict::default());
         Self { world, clock, started: Instant::now(), processes: 0, file: Vec::new(), intents, verdict }
     }
 

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::steps::{Months, NAMES, SLOTS};
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, sandbox_config};
+use crate::process::WallClock;
 
 /// Longer than a rolling update of two pods.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
@@ -36,6 +37,7 @@ pub struct World {
     pub sandbox: Sandbox,
     pub repository: Arc<TempDir>,
     pub workloads: usize,
+    clock: WallClock,
 }
 
 /// `commit` runs git, which needs the I/O driver.
@@ -82,11 +84,15 @@ fn manifest(workload: usize, months: &Months) -> Value {
 }
 
 impl World {
-    pub async fn start(months: &Months) -> Self {
+    pub async fn start(months: &Months, clock: WallClock) -> Self {
         let sandbox = Sandbox::start(sandbox_config(months.seed, 37, vec![NodeConfig::new(NODE, "16", "64Gi")])).await;
         sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
-        let world =
-            Self { sandbox, repository: Arc::new(tempfile::tempdir().unwrap()), workloads: months.replicas.len() };
+        let world = Self {
+            sandbox,
+            repository: Arc::new(tempfile::tempdir().unwrap()),
+            workloads: months.replicas.len(),
+            clock,
+        };
         world.git(&["init", "--quiet", "--template="]);
         let settings =
             "[user]\nname = test\nemail = test@kapr.test\n[commit]\ngpgsign = false\n[maintenance]\nauto = false\n";
@@ -102,7 +108,14 @@ impl World {
     }
 
     fn git(&self, arguments: &[&str]) {
-        let output = Command::new("git").arg("-C").arg(self.repository.path()).args(arguments).output().unwrap();
+        let now = format!("{} +0000", self.clock.now().as_second());
+        let output = Command::new("git")
+            .env("GIT_COMMITTER_DATE", now)
+            .arg("-C")
+            .arg(self.repository.path())
+            .args(arguments)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
