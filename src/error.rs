@@ -343,9 +343,6 @@ impl From<SourceError> for CommandError {
     }
 }
 
-const SIDE_EFFECT_HINT: &str = "add a patch or Helm value that sets only this container's resources; \
-     or, if only other requests and limits would change, pass --allow-shared";
-
 impl From<PlacementError> for CommandError {
     fn from(error: PlacementError) -> Self {
         let hint = match &error {
@@ -357,7 +354,7 @@ impl From<PlacementError> for CommandError {
             }
             PlacementError::Overridden { .. } => "set the values in that file by hand, or remove the override",
             PlacementError::Unrenderable { .. } => {
-                "set the values by hand, name the source with --file or --values-file, or correct any invalid file"
+                "name the source with --file or --values-file, or set the values by hand"
             }
             PlacementError::NotRead { .. } => {
                 "check the kubeconfig context, or omit --file and --values-file to edit the detected source"
@@ -374,18 +371,20 @@ impl From<PlacementError> for CommandError {
             }
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
             PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",
-            PlacementError::NoEffect { is_hard_coded: true, .. } => "set the values by hand",
+            PlacementError::NoEffect { is_hard_coded: true, .. } | PlacementError::Consumed { .. } => {
+                "set the values by hand"
+            }
             PlacementError::NoEffect { .. } => "check --values-file and --values-path, or set the values by hand",
             PlacementError::IncompleteSearch { .. } => {
                 "retry, with a longer --render-timeout if it timed out; if it fails again, set the values by hand"
             }
-            PlacementError::Shared { .. } => {
-                "give this environment its own patch or values file, or pass --allow-shared"
-            }
-            PlacementError::Consumed { .. } => "set the values by hand, or pass --allow-shared to accept the risk",
-            PlacementError::SideEffect { .. } => SIDE_EFFECT_HINT,
+            PlacementError::Shared { .. } => "give this environment its own patch or values file",
+            PlacementError::SideEffect { .. } => "add a patch or Helm value that sets only this container's resources",
             PlacementError::Generated { .. } => "set the values in its source and regenerate it",
             PlacementError::Unverified { .. } => "without --strict, the commit is made and marked as not verified",
+            PlacementError::InTemplate(_) => {
+                "set the values by hand, or move them to a values file without template actions"
+            }
             PlacementError::Uneditable(_) => "correct the file and commit it, or set the values by hand",
         };
         Self::refused(error.to_string()).hint(hint)

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::edit::{Edit, Writer, apply, quote_if_json, uses_json_style};
-use super::tree::{Entry, Node, Value, parse};
+use serde_json::json;
+
+use super::path::{Segment, append};
+use super::tree::{Entry, Node, parse};
 use crate::source::diagnostic::InputError;
 
 /// The file names that kustomize looks for in a directory.
@@ -100,31 +102,11 @@ fn read_patch(node: &Node) -> Option<PatchEntry> {
     Some(PatchEntry { target, source })
 }
 
-/// Appends a file to `patches`.
-pub(crate) fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
-    let documents = parse(text)?;
-    let Some(document) = documents.first() else { return Ok(format!("{text}patches:\n- path: {file}\n")) };
-    let (writer, root, block_item) = (Writer { text, document }, &document.root, format!("- path: {file}"));
-    let json = uses_json_style(root);
-    let flow_item = format!("{{{}: {}}}", quote_if_json("path", json), quote_if_json(file, json));
-    let edit = match root.entry("patches") {
-        None if root.is_flow_map() => {
-            writer.append(root, &format!("{}: [{flow_item}]", quote_if_json("patches", json)))
-        }
-        None => writer.append(root, &format!("patches:{}{block_item}", writer.newline())),
-        Some(entry) => match (entry.value.items(), &entry.value.value) {
-            ([.., last], Value::List { flow: true, .. }) => {
-                let end = last.end().unwrap_or(last.bytes.end);
-                Edit { bytes: end..end, text: format!(", {flow_item}") }
-            }
-            ([first, ..], _) => {
-                let line_prefix = text[..first.bytes.start].rsplit('\n').next().unwrap_or_default();
-                let indent = line_prefix.len() - line_prefix.trim_start().len();
-                writer.insert_line_after(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &block_item)
-            }
-            ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{flow_item}]")),
-            ([], _) => return Err(InputError::at(entry.value.span, "expected a list of patches")),
-        },
-    };
-    Ok(apply(text, vec![edit]))
+/// Appends a file to `patches`, with the kind and name of its target if it is a JSON patch.
+pub(crate) fn with_patch(text: &str, file: &str, target: Option<(&str, &str)>) -> Result<String, InputError> {
+    let mut entry = json!({"path": file});
+    if let Some((kind, name)) = target {
+        entry["target"] = json!({"kind": kind, "name": name});
+    }
+    append(text, &[Segment::Document(0), Segment::Key("patches".to_owned())], &[entry])
 }

@@ -1,11 +1,14 @@
 //! Edits at a path in a YAML file. A path can lead through lists and into YAML embedded in a block scalar, such as an
 //! inline patch or the `helm.values` of an Argo CD Application.
 
+mod append;
+
 use std::fmt::Write as _;
 
 use serde_json::Value as Json;
 use serde_saphyr::DuplicateKeyPolicy;
 
+pub(crate) use self::append::append;
 use super::edit::{
     Edit, Writer, apply, block_style_resources, flow_entry, in_flow_maps, key_indent, nested_keys, newline,
     reject_alias, uses_json_style,

@@ -34,6 +34,11 @@ impl CommitEvidence {
         self.validated.last().or(self.undone.as_ref()).map(|run| &run.started)
     }
 
+    /// What the values are, as an adjective.
+    pub(crate) const fn kind(&self) -> &'static str {
+        if self.validated.is_empty() { "restored" } else { "validated" }
+    }
+
     pub(crate) fn subject(&self) -> String {
         let short = format!("{} resources of {}", if self.undone.is_some() { "Restore" } else { "Set" }, self.workload);
         let with_namespace = format!("{short} in {}", self.workload.namespace);

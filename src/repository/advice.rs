@@ -1,4 +1,4 @@
-//! The next step after a refusal. Flags are advised only after a search with them has succeeded.
+//! The next step after a refusal: the sources to choose from, or what `--allow-shared` would change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,15 +14,12 @@ use super::{PlacementOptions, Repository};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 
-/// The most files that are tried.
-const MAX_CHOICES: usize = 16;
-
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Advice {
-    /// The options with which the edit is made; `None` for a refusal that kapr has no flags to try for.
-    pub choices: Option<Vec<PlacementOptions>>,
-    /// More files may work than were tried.
-    pub has_more: bool,
+    /// The options that name each possible source, the closest to the cluster first.
+    pub sources: Vec<PlacementOptions>,
+    /// What else the narrowest edit changes, if `--allow-shared` permits one.
+    pub shared_with: Option<BTreeSet<String>>,
     /// The values files of the workload's Helmfile release.
     pub release_files: Vec<String>,
 }
@@ -37,38 +34,27 @@ impl Repository {
         options: &PlacementOptions,
         error: &PlacementError,
     ) -> Advice {
-        let works = |options: &PlacementOptions| self.place(workload, live, desired, options).is_ok();
-        let or_shared = |options: PlacementOptions| {
-            [options.clone(), PlacementOptions { allow_shared: true, ..options }].into_iter().find(works)
-        };
         let lookup = self.lookup(workload, live, desired, options);
         let releases = lookup.helmfile_releases();
         let own_files = || releases.iter().filter_map(|release| lookup.distinguishing_file(release)).collect();
         let is_unowned = live.owner().is_none() && live.release_name().is_none();
-        let files: Option<Vec<String>> = match error {
-            PlacementError::Ambiguous { files, .. } if is_unowned => Some(closest_first(&lookup, files)),
-            PlacementError::Ambiguous { files, .. } | PlacementError::SplitValues { files, .. } => Some(files.clone()),
+        let files = match error {
+            PlacementError::Ambiguous { files, .. } if is_unowned => closest_first(&lookup, files),
+            PlacementError::Ambiguous { files, .. } | PlacementError::SplitValues { files, .. } => files.clone(),
             PlacementError::Unconfirmed { .. } if !releases.is_empty() => {
-                let last = releases.iter().find_map(|release| release.values_files().next_back());
-                Some(
-                    Some(own_files())
-                        .filter(|files: &Vec<_>| !files.is_empty())
-                        .unwrap_or_else(|| last.into_iter().map(str::to_owned).collect()),
-                )
+                let (own, last): (Vec<_>, _) =
+                    (own_files(), releases.iter().find_map(|one| one.values_files().next_back()));
+                if own.is_empty() { last.into_iter().map(str::to_owned).collect() } else { own }
             }
-            PlacementError::Unconfirmed { .. } if is_unowned => Some(closest_first(&lookup, &[])),
-            PlacementError::Shared { .. }
-            | PlacementError::SideEffect { .. }
-            | PlacementError::Consumed { .. }
-            | PlacementError::Generated { .. } => Some(Vec::new()),
-            _ => None,
+            PlacementError::Unconfirmed { .. } if is_unowned => closest_first(&lookup, &[]),
+            _ => Vec::new(),
         };
-        let choices = files.as_ref().map(|files| {
-            let named = files.iter().take(MAX_CHOICES).filter_map(|file| or_shared(self.naming(file, options)));
-            let choices = named.collect::<Vec<_>>();
-            let shared = PlacementOptions { allow_shared: true, ..options.clone() };
-            if choices.is_empty() && !options.allow_shared && works(&shared) { vec![shared] } else { choices }
-        });
+        let sources = files.iter().map(|file| self.naming(file, options)).collect::<Vec<_>>();
+        let may_be_shared = error.is_about_the_edit() || matches!(error, PlacementError::Ambiguous { .. });
+        let shared = PlacementOptions { allow_shared: true, ..options.clone() };
+        let shared_with = (may_be_shared && sources.is_empty() && !options.allow_shared)
+            .then(|| self.place(workload, live, desired, &shared).ok().map(|placement| placement.shared_with))
+            .flatten();
         let selected = lookup.select_in_helmfiles().and_then(Result::ok);
         let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());
         let mut own = releases.clone();
@@ -82,7 +68,7 @@ impl Repository {
             let files = release.values_files().map(str::to_owned).chain([release.environment.root.clone()]);
             release_files.extend(files.filter(|file| !release_files.contains(file)).collect::<Vec<_>>());
         }
-        Advice { choices, has_more: files.is_some_and(|files| files.len() > MAX_CHOICES), release_files }
+        Advice { sources, shared_with, release_files }
     }
 
     /// The options with `file` as `--values-file` if it holds Helm values, and otherwise as `--file`.

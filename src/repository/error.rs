@@ -52,6 +52,9 @@ pub enum PlacementError {
     Unverified { workload: WorkloadRef, reason: String },
     #[error(transparent)]
     Uneditable(Box<Diagnostic>),
+    /// The file is valid, but is a template that cannot take the edit.
+    #[error(transparent)]
+    InTemplate(Box<Diagnostic>),
 }
 
 impl PlacementError {
@@ -60,13 +63,22 @@ impl PlacementError {
         Self::Uneditable(Box::new(error.in_source(file, "")))
     }
 
+    pub(crate) fn in_template(error: InputError, file: &str) -> Self {
+        Self::InTemplate(Box::new(error.in_source(file, "")))
+    }
+
+    /// Whether the source was found, has other values, and cannot be edited safely.
+    pub(crate) const fn is_about_the_edit(&self) -> bool {
+        matches!(self, Self::Shared { .. } | Self::Consumed { .. } | Self::SideEffect { .. } | Self::Generated { .. })
+    }
+
     /// Of several rejected edits, the one with the highest rank is reported.
     pub(super) const fn rank(&self) -> u8 {
         match self {
             Self::Generated { .. } => 4,
             Self::Uneditable(_) => 3,
             Self::Shared { .. } | Self::Consumed { .. } | Self::Unconfirmed { .. } => 2,
-            Self::SideEffect { .. } => 1,
+            Self::SideEffect { .. } | Self::InTemplate(_) => 1,
             _ => 0,
         }
     }

@@ -55,6 +55,8 @@ pub struct PlacementOptions {
     pub allow_shared: bool,
     /// Refuse an edit that is not verified by rendering.
     pub strict: bool,
+    /// Only find out what the source has.
+    pub only_reads: bool,
 }
 
 impl PlacementOptions {

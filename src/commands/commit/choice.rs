@@ -67,7 +67,7 @@ impl Chooser<'_> {
         present.warn(replaced);
         let evidence = evidence(present, &standing, restored.as_ref());
         match first {
-            Choice::Refused(_, refusal) if chosen.is_empty() && !refusal.is_about_the_edit() => {
+            Choice::Refused(_, refusal) if chosen.is_empty() && !refusal.error.is_about_the_edit() => {
                 Ok(Choice::Nothing(reason))
             }
             Choice::Refused(..) if chosen.is_empty() || chosen == values => Ok(first),

@@ -161,6 +161,7 @@ fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOpt
         values_paths: parse_values_paths(&args.values_path)?,
         allow_shared: args.allow_shared,
         strict: args.strict,
+        only_reads: false,
     })
 }
 

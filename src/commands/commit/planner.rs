@@ -3,20 +3,24 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::cluster::gitops;
-use crate::commands::session::Session;
+use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::signals::Signals;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::term::text::plural;
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::{Advice, Placement, PlacementOptions, Renderer, Repository, Tools};
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
@@ -29,14 +33,6 @@ pub(crate) struct Planner {
 pub(crate) struct Refusal {
     pub error: PlacementError,
     pub advice: Advice,
-}
-
-impl Refusal {
-    /// Whether the source was found, has other values, and cannot be edited safely.
-    pub(super) const fn is_about_the_edit(&self) -> bool {
-        use PlacementError as E;
-        matches!(self.error, E::Shared { .. } | E::Consumed { .. } | E::SideEffect { .. } | E::Generated { .. })
-    }
 }
 
 pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
@@ -101,7 +97,19 @@ impl Planner {
                 Box::new(Refusal { advice: repository.advise(workload, &live, values, &options, &error), error })
             })
         };
-        blocking(&self.tools, signals, work).await
+        self.reporting(&recommendation.workload, blocking(&self.tools, signals, work)).await
+    }
+
+    /// Says now and then that a long search goes on.
+    async fn reporting<T>(&self, workload: &WorkloadRef, work: impl Future<Output = T>) -> T {
+        let (mut work, before) = (std::pin::pin!(work), self.tools.runs.load(Ordering::Relaxed));
+        loop {
+            if let Ok(result) = tokio::time::timeout(REPORT_INTERVAL, &mut work).await {
+                return result;
+            }
+            let renders = plural(self.tools.runs.load(Ordering::Relaxed) - before, "render");
+            write_stderr(&format!("{workload}: still looking for the edit, after {renders}\n"));
+        }
     }
 
     /// Reads the workload, its GitOps owner, and the installed Helm release. For a Flux `HelmRelease`, also reads the

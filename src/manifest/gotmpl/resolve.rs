@@ -37,8 +37,8 @@ pub(crate) struct Resolved {
     pub text: String,
     /// Some action has an unknown result.
     pub has_unknowns: bool,
-    /// Some block has an unknown condition.
-    pub has_unknown_blocks: bool,
+    /// The literal text that was omitted because its condition is unknown.
+    pub omitted: String,
     /// The paths in `Values` that the template refers to.
     pub references: BTreeSet<Vec<Segment>>,
     /// Those whose effect on the text is unknown.
@@ -158,7 +158,7 @@ impl<'a> Resolver<'a> {
                 return;
             }
             match node {
-                Node::Text(_) if self.is_muted => {}
+                Node::Text(range) if self.is_muted => self.out.omitted.push_str(&self.source[range.clone()]),
                 Node::Text(range) => {
                     self.out.literals.push((self.out.text.len(), range.clone()));
                     self.out.text.push_str(&self.source[range.clone()]);
@@ -215,7 +215,7 @@ impl<'a> Resolver<'a> {
             self.body(block, None, None);
             self.nodes(&block.otherwise);
             self.is_muted = was_muted;
-            (self.out.has_unknowns, self.out.has_unknown_blocks) = (true, true);
+            self.out.has_unknowns = true;
             if !self.scope.keeps_unknown_blocks {
                 self.omit(block.end);
             }

@@ -80,7 +80,7 @@ fn only_plain_lines_of_a_template_are_edited(#[case] text: &str, #[case] is_edit
     "patches:\n- patch: |-\n    a: 1\n- path: new.yaml\n\nb: 1\n"
 )]
 fn a_patch_is_appended_to_a_kustomization(#[case] text: &str, #[case] want: &str) {
-    assert_eq!(kustomization::with_patch(text, "new.yaml").unwrap(), want);
+    assert_eq!(kustomization::with_patch(text, "new.yaml", None).unwrap(), want);
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod kind;
 mod listing;
 mod paths;
 mod shell;
-mod stages;
+pub(super) mod stages;
 mod statement;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +53,15 @@ impl fmt::Display for Consumer {
     }
 }
 
+/// What an edit does to the output of a build.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Reach {
+    Changed,
+    Unchanged,
+    /// The build cannot be rendered, or is not another environment's.
+    Unknown,
+}
+
 /// The files that may be consumers.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
@@ -76,14 +85,13 @@ impl Consumers {
         scripts.flat_map(|text| helmfile::commands(text, root)).any(|command| command.environment.is_none())
     }
 
-    /// The consumers of `file`, each with its most serious use. `differs` tells whether the edit changes the output of
-    /// a build; `None` if that cannot be rendered.
+    /// The consumers of `file`, each with its most serious use. `differs` tells what the edit does to a build.
     pub(crate) fn of(
         &self,
         lookup: &Lookup<'_>,
         selected: &CandidateSource,
         file: &str,
-        differs: &dyn Fn(&Build) -> Option<bool>,
+        differs: &dyn Fn(&Build) -> Reach,
     ) -> Vec<Consumer> {
         let edited = EditedFile::new(lookup, selected, file, differs);
         let names = edited.names();
@@ -134,7 +142,7 @@ enum Route {
 struct EditedFile<'a> {
     lookup: &'a Lookup<'a>,
     selected: &'a CandidateSource,
-    differs: &'a dyn Fn(&Build) -> Option<bool>,
+    differs: &'a dyn Fn(&Build) -> Reach,
     routes: Vec<(String, Route)>,
     /// The files that this workload is rendered from.
     own_inputs: BTreeSet<String>,
@@ -146,7 +154,7 @@ impl<'a> EditedFile<'a> {
         lookup: &'a Lookup<'a>,
         selected: &'a CandidateSource,
         file: &str,
-        differs: &'a dyn Fn(&Build) -> Option<bool>,
+        differs: &'a dyn Fn(&Build) -> Reach,
     ) -> Self {
         let (catalog, files) = (lookup.catalog, lookup.snapshot.files);
         let mut routes = vec![(file.to_owned(), Route::File)];
@@ -201,7 +209,7 @@ impl<'a> EditedFile<'a> {
                     }
                     Action::Downloads if certainty == Match::Certain => Usage::Downloads,
                     // A script that renders another overlay is accounted for if the overlay does not change.
-                    _ if matches!(route, Route::Kustomization(file) if self.other_overlay(file) == Some(false)) => {
+                    _ if matches!(route, Route::Kustomization(file) if self.other_overlay(file) == Reach::Unchanged) => {
                         continue;
                     }
                     Action::Reads if text.mentions_deploying => Usage::MayDeploy,
@@ -253,10 +261,14 @@ impl<'a> EditedFile<'a> {
         helmfile::commands(text, &own.root).into_iter().filter_map(deployment).collect()
     }
 
-    /// Whether the output of a kustomization changes; `None` if it is this workload's, or cannot be rendered.
-    fn other_overlay(&self, kustomization: &str) -> Option<bool> {
+    /// What the edit does to a kustomization, unless it is this workload's.
+    fn other_overlay(&self, kustomization: &str) -> Reach {
         let is_own = |build: &Build| matches!(build, Build::Manifests(own) if own.entries.iter().any(|entry| entry == kustomization));
-        if self.selected.resolved.builds().any(is_own) { None } else { (self.differs)(&Build::of_file(kustomization)) }
+        if self.selected.resolved.builds().any(is_own) {
+            Reach::Unknown
+        } else {
+            (self.differs)(&Build::of_file(kustomization))
+        }
     }
 
     fn deployment(
@@ -271,9 +283,9 @@ impl<'a> EditedFile<'a> {
         let other_build = match route {
             Route::Kustomization(file) => self.other_overlay(file),
             Route::File | Route::Chart => self.other_release(text, statement, reference, route),
-            Route::Directory | Route::Ancestor => None,
+            Route::Directory | Route::Ancestor => Reach::Unknown,
         };
-        if other_build == Some(false) {
+        if other_build == Reach::Unchanged {
             return None;
         }
         // `.` is the root only if the command does not run in another directory.
@@ -284,18 +296,19 @@ impl<'a> EditedFile<'a> {
             return Some((Usage::MayDeploy, None));
         }
         let is_elsewhere =
-            other_build == Some(true) && reference.is_fixed || destination.is_other_than(&self.own_destination);
+            other_build == Reach::Changed && reference.is_fixed || destination.is_other_than(&self.own_destination);
         Some((if is_elsewhere { Usage::DeploysElsewhere } else { Usage::MayDeploy }, Some(destination)))
     }
 
     /// For a helm command with values files that this release does not have: whether its output changes.
-    fn other_release(&self, text: &Text, statement: &Statement, reference: &Reference, route: &Route) -> Option<bool> {
-        let Build::Helm(own) = &self.selected.resolved.leaf else { return None };
+    fn other_release(&self, text: &Text, statement: &Statement, reference: &Reference, route: &Route) -> Reach {
+        let Build::Helm(own) = &self.selected.resolved.leaf else { return Reach::Unknown };
         let (snapshot, file) = (self.lookup.snapshot, &self.routes[0].0);
         // One list of values files for each file that a variable in a path may stand for.
         let mut variants = vec![Vec::<String>::new()];
         for index in helm_values(statement) {
-            let mut found = Reference::at(text, statement, index)?.files(snapshot.files);
+            let Some(values) = Reference::at(text, statement, index) else { return Reach::Unknown };
+            let mut found = values.files(snapshot.files);
             if index == reference.index {
                 found = vec![file.clone()];
             }
@@ -328,11 +341,16 @@ impl<'a> EditedFile<'a> {
         };
         let others = variants.into_iter().map(build).filter(is_other).collect::<Vec<_>>();
         let changes = |other: &HelmBuild| {
-            let is_rendered = matches!(other.chart, ChartSource::Local(_));
-            let rendered = is_rendered.then(|| (self.differs)(&Build::Helm(other.clone()))).flatten();
-            rendered.unwrap_or(true)
+            !matches!(other.chart, ChartSource::Local(_))
+                || (self.differs)(&Build::Helm(other.clone())) != Reach::Unchanged
         };
-        if others.iter().any(changes) { Some(true) } else { (others.len() == count).then_some(false) }
+        if others.iter().any(changes) {
+            Reach::Changed
+        } else if others.len() == count {
+            Reach::Unchanged
+        } else {
+            Reach::Unknown
+        }
     }
 }
 

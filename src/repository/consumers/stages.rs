@@ -40,7 +40,7 @@ fn stage(word: &str) -> Option<&'static str> {
 }
 
 /// The environments in the name of a namespace, cluster or environment, each by its first name in `ENVIRONMENTS`.
-pub(super) fn stages(name: &str) -> impl Iterator<Item = &'static str> + use<> {
+pub(crate) fn stages(name: &str) -> impl Iterator<Item = &'static str> + use<> {
     words(name).into_iter().filter_map(|word| stage(&word))
 }
 

@@ -128,6 +128,20 @@ impl Lookup<'_> {
                 _ => false,
             });
         }
+        let live = &self.live.workload["spec"];
+        sources.sort_by_cached_key(|source| {
+            let distance = source.rendered.as_ref().map(|rendered| json::differences(&rendered["spec"], live).len());
+            (distance.unwrap_or(usize::MAX), self.catalog.is_parked(&source.pipeline))
+        });
+        let copies = sources.split_off(1).into_iter();
+        let (copies, others) = copies.partition::<Vec<_>, _>(|other| {
+            self.catalog.is_parked_copy(&other.pipeline, &sources[0].pipeline, self.snapshot)
+        });
+        // If all are parked, any of them may be the one in use.
+        if self.catalog.is_parked(&sources[0].pipeline) {
+            sources[0].twins.extend(copies.into_iter().map(|copy| copy.pipeline));
+        }
+        sources.extend(others);
         // If the user named a file that all candidates read, the edit is the same for each of them.
         let is_one_edit =
             self.options.named_file().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
@@ -172,7 +186,9 @@ impl Lookup<'_> {
         let mut others = failures.iter().filter(|failure| failure.pipeline != *selected);
         others.find(|failure| {
             let is_alternative = failure.pipeline.source_index() == selected.source_index();
-            is_alternative && (is_selected_complete || !failure.is_approximated)
+            is_alternative
+                && (is_selected_complete || !failure.is_approximated)
+                && !self.catalog.is_parked_copy(&failure.pipeline, selected, self.snapshot)
         })
     }
 

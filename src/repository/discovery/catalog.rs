@@ -11,6 +11,7 @@ use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
 use super::release::is_manifest;
 use crate::manifest::path::json_documents;
+use crate::repository::consumers::stages::stages;
 use crate::repository::files::{Edits, Files, Snapshot, base_name, child, folder, is_kustomization};
 use crate::repository::json::{self, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
@@ -172,6 +173,29 @@ impl Catalog {
             declared.pipeline.hops.last().map(|hop| parent.then(hop.owner.clone(), hop.source_index))
         });
         alternatives.chain([declared.pipeline.clone()]).collect()
+    }
+
+    /// Whether an owner is declared in a plain file that nothing deploys, and whose directory names no cluster or stage.
+    pub(crate) fn is_parked(&self, pipeline: &Pipeline) -> bool {
+        let (file, [_]) = (pipeline.root.label(), &pipeline.hops[..]) else { return false };
+        let is_place = |name: &str| {
+            ["cluster", "env", "region", "site"].iter().any(|word| name.contains(word)) || stages(name).next().is_some()
+        };
+        matches!(pipeline.root, Build::Manifests(_))
+            && !is_kustomization(&file)
+            && !is_place(folder(&file))
+            && !self.owners.iter().any(|owner| owner.leaf_reads(&file))
+    }
+
+    /// Whether `other` is parked, and declares the source and the destination of `ours` once more.
+    pub(crate) fn is_parked_copy(&self, other: &Pipeline, ours: &Pipeline, snapshot: Snapshot<'_>) -> bool {
+        let target = |pipeline: &Pipeline| {
+            let resolved = pipeline.resolve(self, snapshot).ok()?;
+            let owner = &resolved.parents.last()?.owner;
+            let fields = ["destination", "targetNamespace", "kubeConfig"].map(|field| owner["spec"][field].clone());
+            Some((resolved.leaf.label(), json::name(owner).to_owned(), fields))
+        };
+        other.root != ours.root && self.is_parked(other) && target(other).is_some_and(|same| Some(same) == target(ours))
     }
 
     /// Whether a file declares Applications or Flux Kustomizations, and all of them are in `owners`.

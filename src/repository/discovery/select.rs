@@ -42,7 +42,7 @@ pub(crate) struct CandidateSource {
     pub rendered: Option<Value>,
     /// Why the pipeline may not be the one that deploys the workload.
     pub unverified_reason: Option<String>,
-    /// The other Helmfile environments that the cluster may be. An edit must change all of them.
+    /// The other Helmfile environments or declarations that the cluster may have. An edit must change all of them.
     pub twins: Vec<Pipeline>,
 }
 

@@ -18,7 +18,7 @@ static VARIABLE: LazyLock<Regex> =
 pub(crate) struct ScriptOutputs {
     /// Files and directories. `*/NAME` is a file in a computed directory.
     paths: BTreeMap<String, String>,
-    /// Files with a computed name.
+    /// Paths with a computed part.
     patterns: Vec<(Regex, String)>,
 }
 
@@ -35,10 +35,13 @@ impl ScriptOutputs {
                 // The script may run in the root or in its own directory.
                 let written =
                     output_paths(line).into_iter().flat_map(|path| [join("", &path), join(folder(script), &path)]);
-                let written = written.chain([name_in_computed_directory(line, text).map(|name| child("*", name))]);
+                let (computed, fixed) = written.flatten().partition::<Vec<_>, _>(|path| path.contains('*'));
+                let written =
+                    fixed.into_iter().chain(name_in_computed_directory(line, text).map(|name| child("*", name)));
                 let location = || format!("line {} of {script}", number + 1);
-                paths.extend(written.flatten().map(|path| (path, location())));
-                patterns.extend(computed_name_pattern(line).map(|pattern| (pattern, location())));
+                paths.extend(written.map(|path| (path, location())));
+                let computed = computed.iter().filter_map(|path| computed_path_pattern(path));
+                patterns.extend(computed.chain(computed_name_pattern(line)).map(|pattern| (pattern, location())));
             }
         }
         // Output to the root directory says nothing about any one file.
@@ -127,7 +130,14 @@ fn computed_name_pattern(line: &str) -> Option<Regex> {
     Regex::new(&format!("(?:^|/){}$", regex::escape(path).replace(r"\*", "[^/]+"))).ok()
 }
 
-/// The files and directories that a command line writes: after `>`, or after an output flag of a generator.
+/// A pattern for the files at or below a path in which `*` is a variable. As a whole segment, that may be several.
+fn computed_path_pattern(path: &str) -> Option<Regex> {
+    let segment = |name| if name == "*" { ".+".to_owned() } else { regex::escape(name).replace(r"\*", "[^/]*") };
+    Regex::new(&format!("^{}(?:/|$)", path.split('/').map(segment).collect::<Vec<_>>().join("/"))).ok()
+}
+
+/// The files and directories that a command line writes: after `>`, or after an output flag of a generator. A variable
+/// becomes `*`.
 fn output_paths(line: &str) -> Vec<String> {
     let is_generator = runs_generator(line);
     // `>>` only appends, so its target is not a generated file.
@@ -136,10 +146,12 @@ fn output_paths(line: &str) -> Vec<String> {
     let precedes_output = |token: &str| {
         token == ">" || is_generator && ["-o", "-m", "--output", "--output-dir", "--output-files"].contains(&token)
     };
-    let target = |pair: &[&str]| match pair[1].split_once(['$', '{', '%']) {
-        // A path with a variable stands for any file in the directory that precedes the variable.
-        Some((start, _)) => is_generator.then(|| folder(start).to_owned()),
-        None => Some(pair[1].to_owned()),
+    let target = |pair: &[&str]| {
+        let Some((start, _)) = pair[1].split_once(['$', '{', '%']) else { return Some(pair[1].to_owned()) };
+        let path = VARIABLE.replace_all(pair[1], "*").replace(['"', '\''], "");
+        let path = path.split_once(['$', '{', '%']).map_or_else(|| path.clone(), |(known, _)| format!("{known}*"));
+        // Without a fixed directory, the path says nothing about any one file.
+        (is_generator && !["", "."].contains(&folder(start))).then_some(path)
     };
     let targets = tokens.windows(2).filter(|pair| precedes_output(pair[0])).filter_map(target);
     targets.filter(|path| !path.is_empty()).collect()
@@ -154,7 +166,7 @@ mod tests {
     #[rstest]
     #[case("\tkustomize build src >out/all.yaml", &["out/all.yaml"])]
     #[case("helm template web . --output-dir=rendered", &["rendered"])]
-    #[case("kustomize build \"$env\" > \"out/$env.yaml\"", &["out"])]
+    #[case("kustomize build \"$env\" > \"out/$env.yaml\"", &["out/*.yaml"])]
     #[case("kubectl get pods -o yaml", &[])]
     #[case("echo done >> apps/web.yaml", &[])]
     fn output_paths_of_a_command(#[case] line: &str, #[case] want: &[&str]) {

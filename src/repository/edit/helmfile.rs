@@ -154,12 +154,11 @@ pub(super) fn affected_releases<'a>(
             return Some(Effect::Unknown("a template function gives the path of its chart".to_owned()));
         }
         // In a template, the edited lines may be behind a condition that is unknown in this environment.
-        let is_hidden = |layer: &Layer| {
-            layer.file == file
-                && layer.path.len() == 1
-                && layer.resolved.as_ref().is_some_and(|resolved| resolved.has_unknown_blocks)
+        let omitted = |layers: &[Layer]| {
+            let templates = layers.iter().filter_map(|layer| layer.resolved.as_ref());
+            templates.map(|resolved| resolved.omitted.clone()).collect::<Vec<_>>()
         };
-        if old.may_change_with(old_tree, new) || old_values.layers.iter().any(is_hidden) {
+        if old.may_change_with(old_tree, new) || omitted(&old_values.layers) != omitted(&new_values.layers) {
             return old_values.unknown_reason.map(Effect::Unknown);
         }
         let build = || old.build(old_tree, lookup.release_name(), &lookup.workload.namespace);

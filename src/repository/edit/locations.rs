@@ -3,14 +3,13 @@
 use serde_json::{Value, json};
 
 use super::helmfile::in_release;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::manifest::export::yaml;
-use crate::manifest::kustomization;
+use super::patches::{self, Addition};
+use crate::core::model::resources::ResourceKey;
 use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
 use crate::repository::discovery::select::Lookup;
-use crate::repository::files::{Edits, child, default_values, folder, is_kustomization, is_yaml};
+use crate::repository::files::{Edits, default_values, is_kustomization, is_yaml};
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -30,7 +29,7 @@ pub(crate) enum Preference {
     Nearby,
     /// A new section or patch.
     New,
-    /// A lower layer of values or an unrelated patch, which other environments are likely to read or copy.
+    /// A lower layer of values, which other environments are likely to read.
     LastResort,
 }
 
@@ -42,23 +41,25 @@ pub(crate) struct EditLocation {
     pub preference: Preference,
     /// The files to write first: a new patch, and the kustomization that lists it.
     pub setup: Edits,
+    /// Set if `path` leads to a patch that does not have the container yet.
+    pub addition: Option<Addition>,
 }
 
 impl EditLocation {
     pub(crate) fn new(file: &str, path: JsonPath, shape: Shape, preference: Preference) -> Self {
-        Self { file: file.to_owned(), path, shape, preference, setup: Edits::new() }
+        Self { file: file.to_owned(), path, shape, preference, setup: Edits::new(), addition: None }
     }
 }
 
 /// A YAML document in a file or in one of its block scalars.
-struct SourceDocument {
-    file: String,
-    path: JsonPath,
-    value: Value,
+pub(super) struct SourceDocument {
+    pub file: String,
+    pub path: JsonPath,
+    pub value: Value,
 }
 
 impl SourceDocument {
-    fn location(&self, path: &[Segment], shape: Shape, preference: Preference) -> EditLocation {
+    pub(super) fn location(&self, path: &[Segment], shape: Shape, preference: Preference) -> EditLocation {
         EditLocation::new(&self.file, [&self.path, path].concat(), shape, preference)
     }
 
@@ -89,7 +90,7 @@ fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) ->
 }
 
 /// Adds the documents of `text`, and those of the inline patches in them.
-fn collect_documents(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
+pub(super) fn collect_documents(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
     for (index, value) in json_documents(text).into_iter().enumerate() {
         let mut path = [prefix, &[Segment::Document(index)]].concat();
         json::walk(&value, &mut path, &mut |path, node| {
@@ -132,7 +133,6 @@ pub(crate) fn in_manifests(
     resolved: &ResolvedPipeline,
     workload: &Value,
     container: &str,
-    desired: &ContainerResources,
 ) -> Vec<EditLocation> {
     let leaf = narrow(lookup.catalog, &resolved.leaf, &lookup.definitions());
     let builds = resolved.parents.last().map(|stage| &stage.build).into_iter().chain([&leaf]).collect::<Vec<_>>();
@@ -151,82 +151,12 @@ pub(crate) fn in_manifests(
             appended.map(|(index, operation)| (vec![Segment::Index(index), key("value")], &operation["value"]));
         let listed = json::containers(&document.value).filter(|_| document.may_define(workload));
         for (path, node) in listed.chain(appended).filter(is_container) {
-            // A patch for something else, such as the image, may be copied between environments on promotion.
-            let is_patch = document.value["spec"]["selector"].is_null();
-            let is_unrelated = is_patch && node.as_object().is_some_and(|fields| fields.len() > 1);
-            let preference = match (node["resources"].is_null(), is_unrelated) {
-                (false, _) => Preference::Existing,
-                (true, false) => Preference::Nearby,
-                (true, true) => Preference::LastResort,
-            };
+            let preference = if node["resources"].is_null() { Preference::Nearby } else { Preference::Existing };
             locations.push(document.location(&path, Shape::Container, preference));
         }
     }
     if lookup.workload.kind.merges_containers() {
-        // Kustomize moves patched containers to the front. To keep the order, the patch also lists the earlier ones.
-        let mut spec = json!({});
-        for list in ["containers", "initContainers"] {
-            let containers = items(&workload["spec"]["template"]["spec"][list]);
-            let Some(last) = containers.iter().rposition(|entry| desired.contains_key(string(&entry["name"]))) else {
-                continue;
-            };
-            spec["template"]["spec"][list] =
-                containers[..=last].iter().map(|entry| json!({"name": entry["name"]})).collect();
-        }
-        let container_path = target.as_ref().map(|path| &path[..path.len() - 1]).unwrap_or_default();
-        locations.extend(new_patches(lookup, &leaf, &documents, workload, &spec, container_path, Shape::Container));
-    }
-    locations
-}
-
-/// Locations in a new strategic merge patch of the deployed kustomization, one for each name and namespace that the
-/// object may have there. `spec`: the initial `spec` of the patch, or `null` for none.
-fn new_patches(
-    lookup: &Lookup<'_>,
-    build: &Build,
-    documents: &[SourceDocument],
-    object: &Value,
-    spec: &Value,
-    path: &[Segment],
-    shape: Shape,
-) -> Vec<EditLocation> {
-    let Build::Manifests(manifests) = build else { return Vec::new() };
-    let definitions = lookup.catalog.definitions(string(&object["kind"]), json::name(object));
-    let mut locations = Vec::new();
-    for file in manifests.entries.iter().filter(|entry| is_kustomization(entry)) {
-        let (inputs, text) = (lookup.catalog.inputs(&Build::of_file(file)), lookup.snapshot.masked_text(file));
-        let Ok(parsed) = kustomization::read(&text) else { continue };
-        if !inputs.has_remote && !definitions.iter().any(|definition| inputs.files.contains(*definition)) {
-            continue;
-        }
-        let rendered_name = json::name(object);
-        let unaffixed = rendered_name.strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
-        let unaffixed = unaffixed.unwrap_or(rendered_name);
-        let original = documents
-            .iter()
-            .rev()
-            .map(|document| &document.value)
-            .find(|manifest| manifest["kind"] == object["kind"] && may_become(json::name(manifest), unaffixed))
-            .map(|manifest| (json::name(manifest), json::namespace(manifest)));
-        for (name, namespace) in original.into_iter().chain([(unaffixed, None), (unaffixed, json::namespace(object))]) {
-            let mut file_names = (1..=100)
-                .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
-            let patch_name =
-                file_names.find(|candidate| !lookup.snapshot.has(&child(folder(file), candidate))).unwrap_or_default();
-            let Ok(updated_kustomization) = kustomization::with_patch(&text, &patch_name) else { continue };
-            let mut skeleton =
-                json!({"apiVersion": object["apiVersion"], "kind": object["kind"], "metadata": {"name": name}});
-            if let Some(namespace) = namespace {
-                skeleton["metadata"]["namespace"] = json!(namespace);
-            }
-            if !spec.is_null() {
-                skeleton["spec"] = spec.clone();
-            }
-            let patch = child(folder(file), &patch_name);
-            let location = EditLocation::new(&patch, [&[Segment::Document(0)], path].concat(), shape, Preference::New);
-            let setup = [(file.clone(), updated_kustomization), (patch, yaml(&skeleton))].into();
-            locations.push(EditLocation { setup, ..location });
-        }
+        locations.extend(patches::for_container(lookup, &leaf, &documents, workload, container));
     }
     locations
 }
@@ -372,8 +302,7 @@ impl Layers<'_> {
         }
         if OwnerKind::of(owner) == Some(OwnerKind::HelmRelease) {
             let path = [&segments("spec.values"), self.path].concat();
-            let patches = new_patches(lookup, &parent.build, &documents, owner, &Value::Null, &path, self.shape);
-            self.locations.extend(patches);
+            self.locations.extend(patches::for_values(lookup, &parent.build, &documents, owner, &path, self.shape));
         }
     }
 

@@ -4,6 +4,7 @@ mod flat_keys;
 pub(crate) mod generated;
 mod helmfile;
 mod locations;
+mod patches;
 mod probe;
 mod risks;
 pub(crate) mod search;

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::generated::{ScriptOutputs, has_generated_header, marked_generator};
 use super::locations::EditLocation;
-use super::verify::{Affected, Verifier};
+use super::verify::{Affected, InUse, Verifier};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::Shape;
-use crate::repository::consumers::{Consumer, Consumers, Usage};
+use crate::repository::consumers::{Consumer, Consumers, Reach, Usage};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot};
@@ -118,8 +118,13 @@ impl Risks {
         }
         let mut affected = verifier.affected_environments(edits, edited);
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
-        for Affected { file, label, unrendered_reason, unused_default_of } in affected {
-            if unused_default_of.is_some_and(|root| !consumers.deploys_default_environment(&root)) {
+        for Affected { file, label, unrendered_reason, usage } in affected {
+            let may_be_unused = match &usage {
+                InUse::Yes => false,
+                InUse::IfDefaultIsDeployed(root) => !consumers.deploys_default_environment(root),
+                InUse::Unlikely => true,
+            };
+            if may_be_unused {
                 self.unverified.get_or_insert_with(|| format!("{label} may change too, if that environment is in use"));
                 continue;
             }
@@ -150,8 +155,12 @@ impl Risks {
         edited: &BTreeSet<&str>,
     ) -> Result<(), PlacementError> {
         let Verifier { lookup, selected, .. } = verifier;
-        let differs =
-            |build: &Build| verifier.build_differs(build, build, Snapshot { edits, ..lookup.snapshot }, edited).ok();
+        let new_tree = Snapshot { edits, ..lookup.snapshot };
+        let differs = |build: &Build| match verifier.build_differs(build, build, new_tree, edited) {
+            Ok(true) => Reach::Changed,
+            Ok(false) => Reach::Unchanged,
+            Err(_) => Reach::Unknown,
+        };
         for file in edited {
             let mut found = consumers.of(lookup, selected, file, &differs);
             found.sort_by_key(|consumer| std::cmp::Reverse(consumer.usage));

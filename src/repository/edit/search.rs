@@ -16,7 +16,7 @@ use crate::manifest::path::{self, Shape, dotted};
 use crate::manifest::{chart_template, gotmpl};
 use crate::repository::consumers::{Consumer, Consumers, Usage};
 use crate::repository::deploy::DeployMethod;
-use crate::repository::discovery::pipeline::narrow;
+use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, is_gotmpl, is_kustomization};
@@ -35,6 +35,8 @@ pub struct Placement {
     pub original_files: Edits,
     /// The files that the source was rendered from. The verification is valid only if they have no uncommitted changes.
     pub inputs: BTreeSet<String>,
+    /// What the source gives the desired containers without the edit.
+    pub current: ContainerResources,
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
     pub unverified: Option<String>,
@@ -45,8 +47,9 @@ pub struct Placement {
     pub deploy: DeployMethod,
 }
 
+#[derive(Clone)]
 struct Search<'a> {
-    verifier: Verifier<'a>,
+    verifier: &'a Verifier<'a>,
     script_outputs: &'a ScriptOutputs,
     consumers: &'a Consumers,
     desired: &'a ContainerResources,
@@ -93,9 +96,13 @@ pub(crate) fn place(
         }
     }
     let edits = lookup.snapshot.edits.clone();
-    let risks = Risks { unverified, ..Risks::default() };
-    let mut search = Search { verifier, script_outputs, consumers, desired, edits, current, risks };
-    desired.keys().try_for_each(|container| search.place_container(container))?;
+    // Without a way to tell them apart, each of these Helmfile environments gets the edit.
+    let twins = selected.twins.iter().filter(|twin| twin.root.helmfile().is_some() && !changes.is_empty());
+    let risks = Risks { unverified, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
+    let mut search =
+        Search { verifier: &verifier, script_outputs, consumers, desired, edits, current: current.clone(), risks };
+    let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
+    containers.try_for_each(|container| search.place_container(container))?;
     let Search { edits: mut files, risks: Risks { shared_with, unverified, unknown_consumers }, .. } = search;
     files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
     let original_files =
@@ -104,7 +111,17 @@ pub(crate) fn place(
     let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone());
     let inputs = inputs.chain(lookup.override_files(&selected.resolved)).collect();
     let deploy = DeployMethod::of(&lookup, &selected, &leaf);
-    Ok(Placement { files, original_files, inputs, changes, unverified, shared_with, unknown_consumers, deploy })
+    Ok(Placement {
+        files,
+        original_files,
+        inputs,
+        current,
+        changes,
+        unverified,
+        shared_with,
+        unknown_consumers,
+        deploy,
+    })
 }
 
 /// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,
@@ -135,36 +152,53 @@ impl Search<'_> {
         self.desired[container].changes_from(&self.current[container])
     }
 
+    /// Of the edits that `--allow-shared` permits, takes the one that changes the fewest other environments.
     fn place_container(&mut self, container: &str) -> Result<(), PlacementError> {
         if self.remaining(container).is_empty() {
             return Ok(());
         }
-        let (renderer, mut refusal) = (&self.verifier.lookup.catalog.renderer, self.no_effect(container));
+        let renderer = &self.verifier.lookup.catalog.renderer;
         // Discard failures from before this search.
         renderer.take_transient_failure();
-        let locations = self.locations(container);
+        let (locations, start) = (self.locations(container), self.clone());
+        let probe_failure = renderer.take_transient_failure();
+        let mut first = self.place_at(&locations, container, probe_failure)?;
+        while self.risks.shared_with.len() > start.risks.shared_with.len() {
+            let mut other = start.clone();
+            let Ok(next) = other.place_at(&locations[first + 1..], container, None) else { break };
+            first += next + 1;
+            if other.risks.shared_with.len() < self.risks.shared_with.len() {
+                *self = other;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries the locations in order until the container has its values. Returns the index of the first that was edited.
+    fn place_at(
+        &mut self,
+        locations: &[EditLocation],
+        container: &str,
+        probe_failure: Option<String>,
+    ) -> Result<usize, PlacementError> {
+        let (renderer, mut refusal) = (&self.verifier.lookup.catalog.renderer, self.no_effect(container));
         let incomplete = |search: &Self, reason| {
             let (container, origin) = (container.to_owned(), search.verifier.selected.pipeline.label());
             PlacementError::IncompleteSearch { container, origin, reason }
         };
         // A failed probe may have hidden the values key.
-        let probe_failure = renderer.take_transient_failure();
         if let Some(reason) =
             probe_failure.clone().filter(|_| locations.iter().all(|one| self.is_chart_template(&one.file)))
         {
             return Err(incomplete(self, reason));
         }
-        // In a helmfile, a template action only leads to the state value behind it.
-        let is_helmfile = self.verifier.selected.resolved.leaf.helmfile().is_some();
-        let rank = |error: &PlacementError| {
-            if is_helmfile && matches!(error, PlacementError::Uneditable(_)) { 1 } else { error.rank() }
-        };
-        for location in locations {
+        let mut first = None;
+        for (index, location) in locations.iter().enumerate() {
             let before = self.remaining(container);
-            let (result, failure) = (self.attempt(&location, container), renderer.take_transient_failure());
+            let (result, failure) = (self.attempt(location, container), renderer.take_transient_failure());
             match (result, failure) {
-                (Ok(()), _) if self.remaining(container).is_empty() => return Ok(()),
-                (Ok(()), _) if self.remaining(container) != before => {}
+                (Ok(()), _) if self.remaining(container).is_empty() => return Ok(first.unwrap_or(index)),
+                (Ok(()), _) if self.remaining(container) != before => first = first.or(Some(index)),
                 // A patch on top of generated output would hide later changes to its source.
                 (Err(error @ PlacementError::Generated { generator: Some(_), .. }), _) => return Err(error),
                 (Err(PlacementError::Consumed { file, consumer }), _) if consumer.usage == Usage::Writes => {
@@ -177,7 +211,7 @@ impl Search<'_> {
                 (Ok(()) | Err(PlacementError::Shared { .. } | PlacementError::Consumed { .. }), Some(reason)) => {
                     return Err(incomplete(self, reason));
                 }
-                (Err(error), _) if rank(&error) > rank(&refusal) => refusal = error,
+                (Err(error), _) if error.rank() > refusal.rank() => refusal = error,
                 _ => {}
             }
         }
@@ -189,7 +223,12 @@ impl Search<'_> {
 
     /// The refusal if no location changes the container.
     fn no_effect(&self, name: &str) -> PlacementError {
-        let (Verifier { lookup, selected, .. }, container) = (&self.verifier, name.to_owned());
+        let (Verifier { lookup, selected, .. }, container) = (self.verifier, name.to_owned());
+        if selected.resolved.leaf.helmfile().is_none() && !selected.twins.is_empty() {
+            let all = [&selected.pipeline].into_iter().chain(&selected.twins);
+            let (origins, files) = all.map(|pipeline| (pipeline.label(), pipeline.root.label())).unzip();
+            return PlacementError::Ambiguous { workload: lookup.workload.clone(), origins, files };
+        }
         let sets_resources = |file: &String| {
             let text = lookup.snapshot.masked_text(file).to_lowercase();
             ["cpu", "memory", "resources"].iter().any(|keyword| text.contains(keyword))
@@ -243,7 +282,7 @@ impl Search<'_> {
                     keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
                 }
             }
-            (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container, self.desired),
+            (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container),
         };
         // `--file` may also just select the environment, by naming a file that holds no resources.
         if let Some(file) = options.named_file().filter(|file| !is_kustomization(file))
@@ -274,7 +313,7 @@ impl Search<'_> {
         }
         let mut can_write_whole_block = location.shape == Shape::Resources;
         while !values.is_empty() {
-            let edits = self.edits_with(location, &values)?;
+            let edits = self.edits_with(location, container, &values)?;
             let base = self.verifier.lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
             let (rendered, allowed_side_effect) = match self.verifier.check(&edits, &edited) {
@@ -301,9 +340,9 @@ impl Search<'_> {
                 }
                 let mut risks = self.risks.clone();
                 risks.check_generated(&self.verifier.lookup, self.script_outputs, location)?;
-                risks.check_against_release(&self.verifier, &edits, location, &values)?;
-                risks.check_other_environments(&self.verifier, self.consumers, &edits, &edited)?;
-                risks.check_consumers(&self.verifier, self.consumers, &edits, &edited)?;
+                risks.check_against_release(self.verifier, &edits, location, &values)?;
+                risks.check_other_environments(self.verifier, self.consumers, &edits, &edited)?;
+                risks.check_consumers(self.verifier, self.consumers, &edits, &edited)?;
                 risks.shared_with.extend(allowed_side_effect);
                 self.risks = risks;
                 (self.edits, self.current) = (edits, rendered);
@@ -321,12 +360,17 @@ impl Search<'_> {
     }
 
     fn is_chart_template(&self, file: &str) -> bool {
-        let Verifier { lookup, selected, .. } = &self.verifier;
+        let Verifier { lookup, selected, .. } = self.verifier;
         matches!(selected.resolved.leaf, Build::Helm(_)) && lookup.snapshot.files.is_chart_template(file)
     }
 
     /// The edits so far, plus `values` at `location`.
-    fn edits_with(&self, location: &EditLocation, values: &Resources) -> Result<Edits, PlacementError> {
+    fn edits_with(
+        &self,
+        location: &EditLocation,
+        container: &str,
+        values: &Resources,
+    ) -> Result<Edits, PlacementError> {
         let (mut edits, file) = (self.edits.clone(), &location.file);
         edits.extend(location.setup.clone());
         let snapshot = Snapshot { edits: &edits, ..self.verifier.lookup.snapshot };
@@ -339,10 +383,22 @@ impl Search<'_> {
             path::set
         };
         let helmfile = self.verifier.selected.resolved.leaf.helmfile();
-        let new = helmfile
-            .and_then(|id| set_in_template(snapshot, id, location, values))
-            .unwrap_or_else(|| set(&text, &location.path, location.shape, values))
-            .map_err(|error| PlacementError::uneditable(error, file))?;
+        let in_template = helmfile.and_then(|id| set_in_template(snapshot, id, location, values));
+        let new = match (in_template, &self.verifier.selected.rendered, location.addition) {
+            // A template action only leads to the state value behind it.
+            (Some(result), ..) => result.map_err(|error| PlacementError::in_template(error, file))?,
+            (None, Some(workload), Some(addition)) => addition
+                .write(&text, &location.path, (workload, container), &self.current[container], values)
+                .map_err(|error| PlacementError::uneditable(error, file))?,
+            (None, ..) => set(&text, &location.path, location.shape, values).map_err(|error| {
+                let is_template = is_gotmpl(file) || self.verifier.lookup.catalog.helmfiles.state_files.contains(file);
+                if is_template {
+                    PlacementError::in_template(error, file)
+                } else {
+                    PlacementError::uneditable(error, file)
+                }
+            })?,
+        };
         edits.insert(file.clone(), new);
         Ok(edits)
     }

@@ -12,11 +12,11 @@ use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
-use crate::repository::files::{Edits, Snapshot, child, default_values, is_kustomization};
+use crate::repository::files::{Edits, Snapshot, base_name, child, default_values, folder, is_kustomization, join};
 use crate::repository::json::{self, differences, string};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
-use crate::repository::render::helm::effective_values;
+use crate::repository::render::helm::{effective_values, user_values};
 
 pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
@@ -42,8 +42,17 @@ pub(crate) struct Affected {
     pub label: String,
     /// Set if it cannot be rendered, and so is only assumed to change.
     pub unrendered_reason: Option<String>,
-    /// The helmfile, if this is its default environment and nothing in the helmfile is meant for that.
-    pub unused_default_of: Option<String>,
+    pub usage: InUse,
+}
+
+/// Whether an environment is deployed.
+#[derive(PartialEq, Eq)]
+pub(crate) enum InUse {
+    Yes,
+    /// The default environment of this helmfile, in which nothing is meant for it.
+    IfDefaultIsDeployed(String),
+    /// A parked copy of this workload's own declaration.
+    Unlikely,
 }
 
 impl Verifier<'_> {
@@ -138,9 +147,11 @@ impl Verifier<'_> {
         let (new_tree, mut affected) = (Snapshot { edits, ..self.lookup.snapshot }, Vec::new());
         let compare = |build: &Build| self.build_differs(build, build, new_tree, edited);
         for file in edited {
-            let declared = self.declared_readers(file).into_iter();
-            let declared =
-                declared.map(|owner| (owner.pipeline.label(), self.owner_differs(owner, new_tree, edited), None));
+            let declared = self.declared_readers(file).into_iter().map(|owner| {
+                let is_copy = self.lookup.catalog.is_parked_copy(&owner.pipeline, &self.selected.pipeline, new_tree);
+                let usage = if is_copy { InUse::Unlikely } else { InUse::Yes };
+                (owner.pipeline.label(), self.owner_differs(owner, new_tree, edited), usage)
+            });
             let releases = affected_releases(&self.lookup, &self.selected.resolved.leaf, new_tree, file).into_iter();
             let releases = releases.map(|(release, effect)| {
                 let comparison = match effect {
@@ -148,15 +159,20 @@ impl Verifier<'_> {
                     Effect::Render(build) => compare(&build),
                     Effect::Unknown(reason) => Err(reason),
                 };
-                (release.label(), comparison, release.may_be_unused.then(|| release.environment.root.clone()))
+                let root = release.environment.root.clone();
+                (
+                    release.label(),
+                    comparison,
+                    if release.may_be_unused { InUse::IfDefaultIsDeployed(root) } else { InUse::Yes },
+                )
             });
             let undeclared =
-                self.undeclared_readers(file).into_iter().map(|build| (build.label(), compare(&build), None));
-            for (label, comparison, unused_default_of) in declared.chain(releases).chain(undeclared) {
-                let is_certain = comparison == Ok(true) && unused_default_of.is_none();
+                self.undeclared_readers(file).into_iter().map(|build| (build.label(), compare(&build), InUse::Yes));
+            for (label, comparison, usage) in declared.chain(releases).chain(undeclared) {
+                let is_certain = comparison == Ok(true) && usage == InUse::Yes;
                 if comparison != Ok(false) {
                     let (file, unrendered_reason) = ((*file).to_owned(), comparison.err());
-                    affected.push(Affected { file, label, unrendered_reason, unused_default_of });
+                    affected.push(Affected { file, label, unrendered_reason, usage });
                 }
                 if is_certain && !self.lookup.options.allow_shared {
                     return affected;
@@ -226,13 +242,30 @@ impl Verifier<'_> {
         if !edited.iter().any(|file| inputs.files.contains(*file)) {
             return Ok(false);
         }
-        let build = narrow(catalog, old_build, edited);
-        let [old, new] = [old_tree, new_tree].map(|snapshot| catalog.renderer.render(snapshot, &build, None));
-        let rerender = || catalog.renderer.render_again(old_tree, &build, None, &old).objects;
-        match old.incomplete_reason.as_ref().or(new.incomplete_reason.as_ref()) {
-            Some(reason) => Err(reason.clone()),
-            None => Ok(first_change(&old.objects, &new.objects, |_, _| false, rerender).is_some()),
+        if let Build::Helm(helm) = old_build {
+            let chart = catalog.inputs(&Build::Helm(HelmBuild { chart: helm.chart.clone(), ..HelmBuild::default() }));
+            let is_layer = |file: &&str| helm.files.iter().any(|layer| layer == file) && !chart.files.contains(*file);
+            // A later layer overrides the edit.
+            if edited.iter().filter(|file| inputs.files.contains(**file)).all(is_layer)
+                && user_values(old_tree, helm) == user_values(new_tree, helm)
+            {
+                return Ok(false);
+            }
         }
+        let build = narrow(catalog, old_build, edited);
+        let compare = |trees: [Snapshot<'_>; 2]| {
+            let [old, new] = trees.map(|snapshot| catalog.renderer.render(snapshot, &build, None));
+            let rerender = || catalog.renderer.render_again(trees[0], &build, None, &old).objects;
+            match old.incomplete_reason.as_ref().or(new.incomplete_reason.as_ref()) {
+                Some(reason) => Err(reason.clone()),
+                None => Ok(first_change(&old.objects, &new.objects, |_, _| false, rerender).is_some()),
+            }
+        };
+        compare([old_tree, new_tree]).or_else(|reason| {
+            let [old, new] = [old_tree, new_tree].map(|tree| without_generators(tree, &inputs.kustomizations, edited));
+            let Some((old, new)) = old.zip(new) else { return Err(reason) };
+            compare([&old, &new].map(|edits| Snapshot { edits, ..old_tree })).map_err(|_| reason)
+        })
     }
 
     /// The overlays and Helm releases that read `file` and have no owner here. Another repository may deploy them.
@@ -299,6 +332,23 @@ impl Verifier<'_> {
         }
         builds
     }
+}
+
+/// The tree without the generators that kapr cannot run, such as a plugin that decrypts secrets. They only add objects, so
+/// an edit reaches none that does not name an edited file. `None` if one does, or if there are none.
+fn without_generators(tree: Snapshot<'_>, kustomizations: &BTreeSet<String>, edited: &BTreeSet<&str>) -> Option<Edits> {
+    let (mut edits, mut removed) = (tree.edits.clone(), String::new());
+    for file in kustomizations {
+        let Value::Object(mut fields) = tree.documents(file).into_iter().next()? else { return None };
+        let generators = ["generators", "secretGenerator", "helmCharts"].map(|field| fields.remove(field));
+        for generator in generators.iter().flatten() {
+            let configs =
+                json::items(generator).iter().filter_map(|item| tree.text(&join(folder(file), item.as_str()?)?));
+            removed.extend(configs.chain([generator.to_string().into()]));
+            edits.insert(file.clone(), Value::Object(fields.clone()).to_string());
+        }
+    }
+    (!removed.is_empty() && !edited.iter().any(|file| removed.contains(base_name(file)))).then_some(edits)
 }
 
 /// The first unexpected difference between two renders. Fields that also differ in `rerender`, a second render of

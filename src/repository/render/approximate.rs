@@ -1,5 +1,5 @@
-//! An approximation of kustomize for when it cannot run: names, namespaces, bases, components and strategic merge patches.
-//! An object that any other kind of patch may affect is omitted, so that nothing is committed on a guess.
+//! An approximation of kustomize for when it cannot run: names, namespaces, bases, components, strategic merge patches,
+//! and JSON patches that test a container's name before they add resources. An object that any other kind of patch may affect is omitted, so that nothing is committed on a guess.
 
 use regex::Regex;
 use serde_json::{Value, json};
@@ -71,13 +71,6 @@ fn apply_patch(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, reso
     for mut document in documents.into_iter().filter(|document| !document.is_null()) {
         let metadata = document.as_object_mut().and_then(|fields| fields.remove("metadata")).unwrap_or_default();
         let is_deletion = document["$patch"] == "delete";
-        let is_unpredictable = match &document {
-            // A JSON patch.
-            Value::Array(operations) => {
-                operations.iter().any(|operation| can_change_resources(string(&operation["path"])))
-            }
-            _ => has_selector && document.to_string().contains("\"resources\""),
-        };
         resources.retain_mut(|resource| {
             let is_target = match &patch.target {
                 Some(target) => selects(target, resource),
@@ -86,13 +79,33 @@ fn apply_patch(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, reso
                         && resource.names.iter().any(|name| metadata["name"] == *name)
                 }
             };
-            if is_target && document.is_object() && !has_selector {
-                merge(&mut resource.object["spec"], &document["spec"]);
+            match &document {
+                _ if !is_target => true,
+                Value::Array(operations) => apply_operations(&mut resource.object, operations, has_selector).is_some(),
+                _ if has_selector => !is_deletion && !document.to_string().contains("\"resources\""),
+                _ => {
+                    merge(&mut resource.object["spec"], &document["spec"]);
+                    !is_deletion
+                }
             }
-            let is_omitted = is_target && (is_deletion || is_unpredictable);
-            !is_omitted
         });
     }
+}
+
+/// Applies the operations that can change resources. `None` if their effect is not known.
+fn apply_operations(object: &mut Value, operations: &[Value], has_selector: bool) -> Option<()> {
+    let mut container = None;
+    for operation in operations {
+        let (op, pointer, value) = (string(&operation["op"]), string(&operation["path"]), &operation["value"]);
+        if op == "test" && !has_selector && object.pointer(pointer) == Some(value) {
+            container = pointer.strip_suffix("name");
+        } else if can_change_resources(pointer) {
+            let (parent, key) = pointer.rsplit_once('/').filter(|_| op == "add")?;
+            container.filter(|container| pointer.starts_with(container))?;
+            object.pointer_mut(parent)?.as_object_mut()?.insert(key.to_owned(), value.clone());
+        }
+    }
+    Some(())
 }
 
 fn selects(target: &PatchTarget, resource: &Resource) -> bool {
@@ -125,11 +138,12 @@ fn merge(into: &mut Value, patch: &Value) {
     for (key, value) in fields {
         match (&mut into[key], value) {
             (Value::Array(containers), _) if ["containers", "initContainers"].contains(&key.as_str()) => {
-                for patch in items(value) {
-                    match containers.iter_mut().find(|container| container["name"] == patch["name"]) {
-                        Some(container) => merge(container, patch),
-                        None => containers.push(patch.clone()),
-                    }
+                // Kustomize moves the patched containers to the front.
+                for patch in items(value).iter().rev() {
+                    let position = containers.iter().position(|container| container["name"] == patch["name"]);
+                    let mut container = position.map(|index| containers.remove(index)).unwrap_or_default();
+                    merge(&mut container, patch);
+                    containers.insert(0, container);
                 }
             }
             (field, Value::Object(_)) => merge(field, value),

@@ -1,11 +1,12 @@
 //! Rendering with `kubectl kustomize` and `helm template` in a scratch directory, cached by the contents of the inputs.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -56,7 +57,6 @@ pub struct Renderer {
     outputs: RefCell<BTreeMap<u64, Arc<Output>>>,
     /// Downloaded chart archives, or why the download failed.
     downloads: RefCell<BTreeMap<ChartSource, Result<PathBuf, String>>>,
-    runs: Cell<usize>,
     /// See `take_transient_failure`.
     transient_failure: RefCell<Option<String>>,
 }
@@ -68,13 +68,13 @@ impl Renderer {
         #[cfg(unix)]
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
         let scratch = builder.prefix("kapr-render-").tempdir()?;
-        let (inputs, outputs, downloads, runs, transient_failure) = Default::default();
-        Ok(Self { tools, scratch, inputs, outputs, downloads, runs, transient_failure })
+        let (inputs, outputs, downloads, transient_failure) = Default::default();
+        Ok(Self { tools, scratch, inputs, outputs, downloads, transient_failure })
     }
 
     /// The number of times that kubectl or helm has rendered.
     pub fn runs(&self) -> usize {
-        self.runs.get()
+        self.tools.runs.load(Ordering::Relaxed)
     }
 
     pub(crate) fn inputs(&self, files: &Files, build: &Build) -> Arc<Inputs> {
@@ -187,7 +187,7 @@ impl Renderer {
 
     /// Counts a render and creates its scratch directory, with a copy of `files` in `repo/`.
     fn prepare_scratch(&self, snapshot: Snapshot<'_>, files: &[String]) -> io::Result<TempDir> {
-        self.runs.set(self.runs.get() + 1);
+        self.tools.runs.fetch_add(1, Ordering::Relaxed);
         let directory = tempfile::tempdir_in(self.scratch.path())?;
         for file in files {
             copy(snapshot, file, &directory.path().join("repo").join(file))?;

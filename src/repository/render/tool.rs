@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Seek as _};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -33,12 +33,21 @@ pub struct Tools {
     pub is_offline: bool,
     /// Stops the running renderer and fails all later ones.
     pub cancelled: Arc<AtomicBool>,
+    /// The number of renders so far.
+    pub runs: Arc<AtomicUsize>,
 }
 
 impl Default for Tools {
     fn default() -> Self {
         let (kubectl, helm) = ("kubectl".into(), "helm".into());
-        Self { kubectl, helm, timeout: Duration::from_mins(1), is_offline: false, cancelled: Arc::default() }
+        Self {
+            kubectl,
+            helm,
+            timeout: Duration::from_mins(1),
+            is_offline: false,
+            cancelled: Arc::default(),
+            runs: Arc::default(),
+        }
     }
 }
 

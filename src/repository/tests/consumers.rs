@@ -16,8 +16,7 @@ fn assert_refused(file: &str, text: &str, want: &str) {
     let mut tree = tree(file, text);
     let refusal = tree.refusal();
     assert!(refusal.contains(want) && refusal.contains(file), "{refusal}");
-    tree.options = tree.advice().choices.unwrap().remove(0);
-    assert!(tree.options.allow_shared);
+    tree.options.allow_shared = tree.advice().shared_with.is_some();
     assert!(tree.edit(&["k8s/web.yaml"]).unverified.unwrap().contains(file));
 }
 
@@ -245,4 +244,48 @@ fn a_failed_render_does_not_select_another_location(#[case] failure: &str) {
     ];
     let refusal = WorkTree::new(&BASE).with(&files).argo("web").fake_kubectl(&script).refusal();
     assert!(refusal.contains("is incomplete: kubectl kustomize failed"), "{refusal}");
+}
+
+/// Scripts that refer to the edited file in the ways that the reader knows.
+const SCRIPTS: [(&str, &str); 6] = [
+    (
+        "up.sh",
+        "#!/bin/sh\nD=${1:-k8s}\nfor e in a b; do kubectl -n $e apply -f \"$D\"/{web,api}.yaml; done\ncat <<E >k8s/$(ls).yaml\nx\nE\n",
+    ),
+    (
+        "Makefile",
+        "D ?= k8s\n$(D)/%.yaml: %.cue\n\tkustomize build $< >$@ \\\n\t&& helm upgrade -f k8s/web.yaml --set env=$(E) a .\n",
+    ),
+    (
+        ".github/workflows/a.yml",
+        "on: push\njobs:\n  a:\n    strategy: {matrix: {e: [a, b]}}\n    steps:\n    - run: cp ${{ matrix.e }} k8s/web.yaml\n",
+    ),
+    ("gen.py", "p = root / \"k8s\" / f\"{name}.yaml\"\nopen(p, \"w\").write(x) # k8s/web.yaml\n"),
+    ("main.tf", "resource \"a\" \"b\" {\n  manifest = file(\"${path.module}/k8s/web.yaml\")\n}\n"),
+    ("ci.sh", "cd k8s; sed -i 's|cpu: .*|x|' $(find . -name '*.yaml') | helmfile -e \"$E\" -f ../h.yaml sync\n"),
+];
+
+proptest::proptest! {
+    #[test]
+    fn no_script_makes_the_reader_panic(
+        (file, text) in proptest::sample::select(&SCRIPTS[..]),
+        changes in proptest::collection::vec((0..200_usize, 0..20_usize, r#"[$(){}<>|&;'"\\=*/,.:#\n\t \x01\x02é→🦀-]{0,4}|\PC{0,40}"#), 0..8),
+    ) {
+        let mut text = text.chars().collect::<Vec<_>>();
+        for (at, removed, inserted) in changes {
+            text.splice(at.min(text.len())..(at + removed / 4).min(text.len()), inserted.chars());
+        }
+        let result = tree(file, &text.into_iter().collect::<String>()).place();
+        proptest::prop_assert!(result.as_ref().err().is_none_or(PlacementError::is_about_the_edit), "{result:?}");
+    }
+}
+
+#[rstest]
+#[case::other_name("k8s/$TEAM/kustomize.yaml", false)]
+#[case::other_extension("k8s/$NAME.json", false)]
+#[case::any_name("k8s/$NAME.yaml", true)]
+#[case::any_path("k8s/${{ matrix.file }}", true)]
+fn a_computed_path_generates_only_the_files_that_it_can_match(#[case] path: &str, #[case] is_generated: bool) {
+    let result = tree("new.sh", &format!("kustomize build x > {path}\n")).place();
+    assert_eq!(matches!(result, Err(PlacementError::Generated { .. })), is_generated, "{result:?}");
 }

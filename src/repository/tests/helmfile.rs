@@ -73,7 +73,8 @@ fn a_template_for_all_environments_is_shared() {
     );
     let advice = tree.advice();
     assert_eq!(advice.release_files, ["web.gotmpl", "helmfile.yaml.gotmpl"]);
-    tree.options = advice.choices.unwrap().remove(0);
+    assert_eq!(Vec::from_iter(advice.shared_with.unwrap()), ["release web in environment test (helmfile.yaml.gotmpl)"]);
+    tree.options.allow_shared = true;
     assert_eq!(tree.edit(&["web.gotmpl"]).shared_with.len(), 1);
 }
 
@@ -132,7 +133,7 @@ fn environments_with_equal_values_need_a_flag() {
     let files = [("test.yaml", "# Test\n"), ("prod.yaml", "# Production\n")];
     let mut tree = tree("['{{ .Environment.Name }}.yaml']", &files, "");
     assert!(tree.refusal().contains("matches several sources: release web in environment prod"));
-    let choices = tree.advice().choices.unwrap();
+    let choices = tree.advice().sources;
     assert_eq!(
         choices.iter().map(|choice| choice.values_file.as_deref().unwrap()).collect::<Vec<_>>(),
         ["prod.yaml", "test.yaml"]
@@ -306,4 +307,54 @@ fn a_hook_that_writes_the_values_is_refused() {
     let fields = "values: [web.yaml]\n  hooks:\n  - events: [prepare]\n    command: ./tool\n    args:\n    - --output\n    - web.yaml";
     let refusal = single("", fields, &[]).without_tools().refusal();
     assert_eq!(refusal, "line 6 of helmfile.yaml.gotmpl appears to overwrite web.yaml");
+}
+
+/// The expected values are those that Helmfile 1.5.2 renders.
+#[rstest]
+#[case::default("a", "", json!({"a": 1, "s": "a", "x": "a"}))]
+#[case::several_defaults("[a, b]", "values: [{x: own}]", json!({"a": 1, "b": 1, "s": "a", "x": "own"}))]
+#[case::default_comes_first("a", "inherit: [{template: b}]", json!({"a": 1, "b": 1, "s": "a", "x": "b"}))]
+#[case::unless_it_is_named("a", "inherit: [{template: b}, {template: a}]", json!({"a": 1, "b": 1, "s": "a", "x": "a"}))]
+#[case::except_values("a", "inherit: [{template: a, except: [values]}]", json!({"s": "a"}))]
+#[case::except_set("a", "inherit: [{template: a, except: [set]}]", json!({"a": 1, "x": "a"}))]
+#[case::except_nested("a", "inherit: [{template: c, except: [values]}]", json!({"a": 1, "s": "a", "t": 1, "x": "a"}))]
+fn templates_are_inherited_as_in_helmfile(#[case] default: &str, #[case] fields: &str, #[case] expected: Value) {
+    let helmfile = format!(
+        "templates:\n  a: {{values: [{{x: a, a: 1}}], set: [{{name: s, value: a}}]}}\n  b: {{values: [{{x: b, b: 1}}]}}\n  \
+         c: {{inherit: [{{template: b}}], values: [{{c: 1}}], valuesTemplate: [{{t: 1}}]}}\ndefaultInherit: {default}\n\
+         releases:\n- {{name: web, chart: ./c, {fields}}}\n"
+    );
+    let (repository, ..) = WorkTree::new(&[("helmfile.yaml", &helmfile)]).request();
+    let values = repository.catalog.helmfiles.releases[0].values(repository.snapshot());
+    assert_eq!((values.merged, values.unknown_reason), (expected, None));
+}
+
+#[test]
+fn an_unknown_top_level_key_may_add_values() {
+    let helmfile = "defaultValues: [more.yaml]\nreleases:\n- {name: web, chart: ./c}\n";
+    let (repository, ..) = WorkTree::new(&[("helmfile.yaml", helmfile)]).request();
+    let reason = repository.catalog.helmfiles.releases[0].values(repository.snapshot()).unknown_reason;
+    assert_eq!(reason.as_deref(), Some("kapr does not know the key defaultValues in helmfile.yaml"));
+}
+
+#[test]
+fn an_unreadable_environment_blocks_only_an_edit_that_can_reach_it() {
+    let template = |condition: &str| {
+        let own = "{{ if eq .Values.site \"prod\" }}site: prod{{ else }}site: test{{ end }}";
+        format!("{own}\nresources:\n  requests:\n    cpu: {{{{ if {condition} }}}}100m{{{{ else }}}}50m{{{{ end }}}}\n")
+    };
+    let tree = |condition| {
+        let files = [("web.gotmpl", &*template(condition)), ("env/test.yaml", "{}\n")];
+        tree("[web.gotmpl]", &files, &in_prod(RESOURCES)).without_tools()
+    };
+    tree("eq .Environment.Name \"prod\"").edit(&["web.gotmpl"]);
+    assert!(tree("eq .Values.site \"prod\"").refusal().contains("environment test"));
+}
+
+#[test]
+fn a_valid_nested_helmfile_is_not_called_invalid() {
+    let nested = "releases:\n- name: web\n  chart: ../chart\n  values:\n  - site: prod\n    resources: {requests: {cpu: {{ \"100m\" }}}}\n";
+    let files = [("helmfile.yaml.gotmpl", "helmfiles: [apps/web.yaml]\n"), ("apps/web.yaml", nested)];
+    let error = tree("[]", &files, &in_prod(RESOURCES)).without_tools().place().unwrap_err();
+    assert!(matches!(error, PlacementError::InTemplate(_)), "{error:?}");
 }

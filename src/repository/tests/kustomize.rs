@@ -31,7 +31,7 @@ fn inline(patch: &str) -> String {
 #[case::patch_file("patches:\n- path: size.yaml\n".to_owned(), &["prod/size.yaml"])]
 #[case::legacy_field("patchesStrategicMerge:\n- size.yaml\n".to_owned(), &["prod/size.yaml"])]
 #[case::inline_patch(inline(PATCH), &["prod/kustomization.yaml"])]
-#[case::image_patch(inline(&PATCH.replace("resources: {requests: {cpu: 200m}}", "image: v2")), NEW_PATCH_FILES)]
+#[case::image_patch(inline(&PATCH.replace("resources: {requests: {cpu: 200m}}", "image: v2")), &["prod/kustomization.yaml"])]
 #[case::inline_json_patch(inline(JSON_PATCH), &["prod/kustomization.yaml"])]
 #[case::json_patch_file("patches:\n- {path: ops.yaml, target: {name: web}}\n".to_owned(), &["prod/ops.yaml"])]
 #[ignore = "needs kubectl"]
@@ -116,7 +116,7 @@ fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] fiel
     let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", &kustomization)]);
     tree.live.workload = tree.render("kubectl kustomize base").remove(0);
     assert!(tree.refusal().ends_with("the live workload is closer to base/kustomization.yaml"));
-    assert_eq!(tree.advice().choices.unwrap()[0].file.as_deref(), Some("base/kustomization.yaml"));
+    assert_eq!(tree.advice().sources[0].file.as_deref(), Some("base/kustomization.yaml"));
     tree.options.file = Some("base".to_owned());
     assert!(tree.refusal().ends_with("would also change prod/kustomization.yaml"));
     (tree.live.workload, tree.options.file) = (render_prod(&tree).remove(0), None);
@@ -182,7 +182,7 @@ fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] fields: String) {
     let refusal = tree.refusal();
     assert!(refusal.contains("prod/kustomization.yaml may be its source too, but cannot be rendered"), "{refusal}");
     tree.options.file = Some("test".to_owned());
-    assert_eq!(tree.edit(&["test/kustomization.yaml", "test/web-resources.yaml"]).unverified, None);
+    assert_eq!(tree.place().unwrap().unverified, None);
 }
 
 #[test]
@@ -202,6 +202,7 @@ fn a_base_that_may_have_been_applied_directly_is_advised() {
     let overlay = "resources: [../base]\nimages: [{name: web, newTag: v2}]\n";
     let mut tree = WorkTree::new(&BASE).with(&[("eu/kustomization.yaml", overlay), ("us/kustomization.yaml", overlay)]);
     tree.live.workload = json_documents(WEB).remove(0);
-    let first = tree.advice().choices.unwrap().remove(0);
-    assert_eq!((first.file.as_deref(), first.allow_shared), (Some("base/kustomization.yaml"), true));
+    tree.options = tree.advice().sources.remove(0);
+    assert_eq!((tree.options.file.as_deref(), tree.options.allow_shared), (Some("base/kustomization.yaml"), false));
+    assert_eq!(Vec::from_iter(tree.advice().shared_with.unwrap()), ["eu/kustomization.yaml", "us/kustomization.yaml"]);
 }

@@ -5,6 +5,7 @@ mod consumers;
 mod helm;
 mod helmfile;
 mod kustomize;
+mod own_layer;
 mod owners;
 mod render_cache;
 mod without_tools;

@@ -145,9 +145,8 @@ fn without_kubectl_an_overlay_is_patched_but_not_verified() {
     tree.options.strict = false;
     let placement = tree.edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]);
     assert_eq!(placement.unverified.as_deref(), Some("kubectl is not installed"));
-    let containers =
-        "      - name: log\n      - name: app\n        resources:\n          requests:\n            cpu: 250m\n";
-    assert!(placement.files["prod/web-resources.yaml"].ends_with(containers), "{placement:?}");
+    let operation = "- op: add\n  path: /spec/template/spec/containers/1/resources/requests/cpu\n  value: 250m\n";
+    assert!(placement.files["prod/web-resources.yaml"].ends_with(operation), "{placement:?}");
 }
 
 #[test]
@@ -223,16 +222,13 @@ fn every_matching_copy_is_advised_and_the_closest_comes_first() {
     let copies = ["a.yaml", "b.yaml", "c.yaml", "d.yaml"].map(|file| (file, older.as_str()));
     let mut tree = tree(&copies).with(&[("e.yaml", WEB)]);
     tree.live.workload = json_documents(WEB).remove(0);
-    let files = tree.advice().choices.unwrap().into_iter().map(|choice| choice.file.unwrap());
+    let files = tree.advice().sources.into_iter().map(|choice| choice.file.unwrap());
     assert_eq!(files.collect::<Vec<_>>(), ["e.yaml", "a.yaml", "b.yaml", "c.yaml", "d.yaml"]);
 }
 
 #[test]
-fn only_flags_that_work_are_advised() {
-    let generated = format!("# Do not edit.\n{WEB}");
-    let choices = tree(&[("a/web.yaml", WEB), ("b/web.yaml", &generated)]).advice().choices.unwrap();
-    assert_eq!(choices, [PlacementOptions { file: Some("a/web.yaml".to_owned()), ..PlacementOptions::default() }]);
-    assert_eq!(tree(&[("web.yaml", &generated)]).advice().choices, Some(Vec::new()));
+fn allow_shared_is_advised_only_if_it_permits_an_edit() {
+    assert_eq!(tree(&[("web.yaml", &format!("# Do not edit.\n{WEB}"))]).advice(), Advice::default());
 }
 
 #[test]

@@ -22,6 +22,11 @@ const MAX_DEPTH: usize = 6;
 /// The release fields that change the chart's output after Helm.
 const POST_PROCESSING: [&str; 4] = ["strategicMergePatches", "jsonPatches", "transformers", "postRenderer"];
 
+/// The top-level keys that kapr reads, or that give no release any values.
+const KNOWN_KEYS: &str = "apiVersions bases chart commonLabels defaultInherit environments helmBinary helmDefaults \
+    helmfiles hooks kubeContext kubeVersion kustomizeBinary lockFilePath missingFileHandler missingFileHandlerConfig namespace \
+    releases repositories templates values";
+
 /// The values that the templates of one helmfile refer to as `.Values`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
@@ -43,6 +48,14 @@ struct Part {
 }
 
 impl Part {
+    /// Names a top-level key of a newer Helmfile that may add values. A number or a boolean cannot.
+    fn unknown_key(&self) -> Option<String> {
+        let is_known = |name: &str| KNOWN_KEYS.split(' ').any(|known| known == name) || name.starts_with('.');
+        let may_add = |value: &Value| value.is_string() || value.is_array() || value.is_object();
+        let (name, _) = self.document.as_object()?.iter().find(|(name, value)| !is_known(name) && may_add(value))?;
+        Some(format!("kapr does not know the key {name} in {}", self.file))
+    }
+
     /// The items of the list at `path`.
     fn entries(&self, path: &[Segment]) -> Vec<Layer> {
         let entry = |(index, values): (usize, &Value)| Layer {
@@ -218,10 +231,12 @@ impl<'a> Reader<'a> {
 
     /// `None` if the release is not installed in this environment.
     fn release(&mut self, helmfile: &Helmfile, state: &Arc<State>, part: &Part, entry: &Layer) -> Option<Release> {
-        let mut sources = inherited(helmfile, &entry.values, 0);
-        sources.push((part, entry.path[1..].to_vec()));
-        let field = |name: &str| {
-            let own = sources.iter().rev().map(|(part, path)| &json::get(&part.document, path)[name]);
+        let mut sources = inherited(helmfile, &with_default_templates(helmfile, &entry.values), 0);
+        sources.push(Source { part, path: entry.path[1..].to_vec(), except: Vec::new() });
+        let with =
+            |name: &'static str| sources.iter().filter(move |source| !source.except.iter().any(|field| field == name));
+        let field = |name: &'static str| {
+            let own = with(name).rev().map(|source| &json::get(&source.part.document, &source.path)[name]);
             let mut all = own.chain(helmfile.parts.iter().map(|part| &part.document[name]));
             all.find(|value| !value.is_null()).cloned().unwrap_or_default()
         };
@@ -236,13 +251,15 @@ impl<'a> Reader<'a> {
         if is_off("installed") || is_off("installedTemplate") || *condition == false {
             return None;
         }
-        let list = |names: &[&str]| {
-            let paths = names.iter().flat_map(|name| sources.iter().map(move |(part, path)| (part, path, name)));
-            let entries = paths.flat_map(|(part, path, name)| part.entries(&[&path[..], &[key(name)]].concat()));
+        let list = |names: &[&'static str]| {
+            let paths = names.iter().flat_map(|name| with(name).map(move |source| (source, name)));
+            let entries =
+                paths.flat_map(|(source, name)| source.part.entries(&[&source.path[..], &[key(name)]].concat()));
             entries.map(|entry| Layer { values: resolve_strings(entry.values, &root), ..entry }).collect::<Vec<_>>()
         };
         let mut unknown = POST_PROCESSING.iter().chain(&["secrets"]).filter(|name| !field(name).is_null());
-        let mut unknown_reason = unknown.next().map(|name| format!("the {name} in {} were not read", part.file));
+        let unknown = unknown.next().map(|name| format!("the {name} in {} were not read", part.file));
+        let mut unknown_reason = unknown.or_else(|| helmfile.parts.iter().find_map(Part::unknown_key));
         let (mut entries, mut lacks_file) = (Vec::new(), false);
         for layer in list(&["valuesTemplate", "values"]) {
             let Some(path) = layer.values.as_str() else {
@@ -309,14 +326,35 @@ impl State {
     }
 }
 
-/// The release templates that a release inherits from, lowest precedence first, each as its part and path.
-fn inherited<'a>(helmfile: &'a Helmfile, release: &Value, depth: usize) -> Vec<(&'a Part, Vec<Segment>)> {
+/// A release, or a template that it inherits from.
+struct Source<'a> {
+    part: &'a Part,
+    path: Vec<Segment>,
+    /// The fields that are not inherited.
+    except: Vec<Value>,
+}
+
+/// The `inherit` list of a release, after the templates of `defaultInherit` that it does not name itself.
+fn with_default_templates(helmfile: &Helmfile, release: &Value) -> Vec<Value> {
+    let (own, defaults) =
+        (items(&release["inherit"]), helmfile.parts.iter().map(|part| &part.document["defaultInherit"]));
+    let names = defaults.flat_map(|names| if names.is_string() { std::slice::from_ref(names) } else { items(names) });
+    let names = names.filter(|name| own.iter().all(|entry| entry["template"] != **name));
+    names.map(|name| json!({"template": name})).chain(own.iter().cloned()).collect()
+}
+
+/// The release templates of an `inherit` list, lowest precedence first.
+fn inherited<'a>(helmfile: &'a Helmfile, inherit: &[Value], depth: usize) -> Vec<Source<'a>> {
     let mut templates = Vec::new();
-    for entry in items(&release["inherit"]).iter().filter(|_| depth < MAX_DEPTH) {
+    for entry in inherit.iter().filter(|_| depth < MAX_DEPTH) {
         let path = vec![key("templates"), key(string(&entry["template"]))];
         if let Some(part) = helmfile.parts.iter().rfind(|part| json::get(&part.document, &path).is_object()) {
-            templates.extend(inherited(helmfile, json::get(&part.document, &path), depth + 1));
-            templates.push((part, path));
+            let mut sources = inherited(helmfile, items(&json::get(&part.document, &path)["inherit"]), depth + 1);
+            sources.push(Source { part, path, except: Vec::new() });
+            for source in &mut sources {
+                source.except.extend_from_slice(items(&entry["except"]));
+            }
+            templates.extend(sources);
         }
     }
     templates

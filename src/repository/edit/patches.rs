@@ -1,0 +1,210 @@
+//! Locations in the patches of the deployed kustomization: the patch that it has for an object, or else a new one.
+
+use serde_json::{Value, json};
+
+use super::locations::{EditLocation, Preference, SourceDocument, collect_documents};
+use crate::core::model::resources::Resources;
+use crate::manifest::export::yaml;
+use crate::manifest::kustomization::{self, Kustomization, PatchEntry, PatchSource};
+use crate::manifest::path::{self, Segment, Shape, dotted, json_documents};
+use crate::repository::discovery::catalog::may_become;
+use crate::repository::discovery::select::Lookup;
+use crate::repository::files::{child, folder, is_kustomization, join};
+use crate::repository::json::{self, key, string};
+use crate::repository::render::build::Build;
+use crate::source::diagnostic::InputError;
+
+/// How a patch gets a container's values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Addition {
+    /// An item in the containers of a strategic merge patch.
+    Container,
+    /// The operations of a JSON patch.
+    Operations,
+}
+
+impl Addition {
+    /// The text with `values` added to the patch at `at`. `current`: what the container has with the edits so far.
+    pub(super) fn write(
+        self,
+        text: &str,
+        at: &[Segment],
+        (workload, container): (&Value, &str),
+        current: &Resources,
+        values: &Resources,
+    ) -> Result<String, InputError> {
+        let block = json::resources_path(workload, container).unwrap_or_default();
+        let (entry, list) = (&block[..block.len().saturating_sub(1)], &block[..block.len().saturating_sub(2)]);
+        if self == Self::Container {
+            let mut item = json!({"name": container});
+            for (name, value) in values.present() {
+                json::set(
+                    &mut item,
+                    &[vec![key("resources")], json::key_path(name)].concat(),
+                    name.exact(value).into(),
+                );
+            }
+            return path::append(text, &[at, list].concat(), &[item]);
+        }
+        let operation = |op: &str, path: &[Segment], value: Value| {
+            let pointer = dotted(path).replace(['.', '['], "/").replace(']', "");
+            json!({"op": op, "path": format!("/{pointer}"), "value": value})
+        };
+        // The test makes kustomize fail if the base reorders its containers.
+        let mut operations = vec![operation("test", &[entry, &[key("name")]].concat(), container.into())];
+        let mut patched = workload.clone();
+        for (name, _) in current.present() {
+            json::set(&mut patched, &[block.clone(), json::key_path(name)].concat(), true.into());
+        }
+        for (name, value) in values.present() {
+            let leaf = [block.clone(), json::key_path(name)].concat();
+            for parent in [&leaf[..block.len()], &leaf[..=block.len()]] {
+                if json::get(&patched, parent).is_null() {
+                    json::set(&mut patched, parent, json!({}));
+                    operations.push(operation("add", parent, json!({})));
+                }
+            }
+            operations.push(operation("add", &leaf, name.exact(value).into()));
+        }
+        path::append(text, at, &operations)
+    }
+}
+
+/// A deployed kustomization that includes an object.
+struct Overlay<'a> {
+    lookup: &'a Lookup<'a>,
+    file: &'a str,
+    parsed: Kustomization,
+    object: &'a Value,
+    /// Each name and namespace that the object may have there.
+    identities: Vec<(&'a str, Option<&'a str>)>,
+}
+
+impl<'a> Overlay<'a> {
+    fn all(lookup: &'a Lookup<'a>, build: &'a Build, documents: &'a [SourceDocument], object: &'a Value) -> Vec<Self> {
+        let Build::Manifests(manifests) = build else { return Vec::new() };
+        let (rendered_name, kind) = (json::name(object), &object["kind"]);
+        let definitions = lookup.catalog.definitions(string(kind), rendered_name);
+        let overlay = |file: &'a String| {
+            let inputs = lookup.catalog.inputs(&Build::of_file(file));
+            let parsed = kustomization::read(&lookup.snapshot.masked_text(file)).ok()?;
+            let name = rendered_name.strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
+            let name = name.unwrap_or(rendered_name);
+            let mut manifests = documents.iter().rev().map(|document| &document.value);
+            let original =
+                manifests.find(|manifest| manifest["kind"] == *kind && may_become(json::name(manifest), name));
+            let original = original.map(|manifest| (json::name(manifest), json::namespace(manifest)));
+            let identities = original.into_iter().chain([(name, None), (name, json::namespace(object))]).collect();
+            let includes_it = inputs.has_remote || definitions.iter().any(|one| inputs.files.contains(*one));
+            includes_it.then_some(Self { lookup, file, parsed, object, identities })
+        };
+        manifests.entries.iter().filter(|entry| is_kustomization(entry)).filter_map(overlay).collect()
+    }
+
+    /// The documents of a patch entry that are for this object alone.
+    fn own_documents(&self, entry: &PatchEntry) -> Vec<SourceDocument> {
+        let is_object =
+            |kind: &str, name: &str| self.object["kind"] == kind && self.identities.iter().any(|(own, _)| *own == name);
+        let (file, inline) = match &entry.source {
+            PatchSource::File(path) => (join(folder(self.file), path).unwrap_or_default(), None),
+            PatchSource::Inline(text) => (self.file.to_owned(), Some(json_documents(text))),
+        };
+        let mut documents = Vec::new();
+        collect_documents(&file, &[], &self.lookup.snapshot.masked_text(&file), &mut documents);
+        documents.retain(|SourceDocument { value, .. }| {
+            let is_for_it = match &entry.target {
+                Some(target) => {
+                    target.kind.as_ref().zip(target.name.as_ref()).is_some_and(|(kind, name)| is_object(kind, name))
+                }
+                None => is_object(string(&value["kind"]), json::name(value)),
+            };
+            is_for_it
+                && (value.is_array() || value.is_object())
+                && inline.as_ref().is_none_or(|inline| inline.contains(value))
+                && self.lookup.snapshot.files.link_target(&file).is_none()
+        });
+        documents
+    }
+
+    /// The location at `path` in a new patch file with this `text`. `target`: the kind that a JSON patch is for.
+    fn new_patch(&self, name: &str, text: String, target: Option<&str>, path: &[Segment]) -> Option<EditLocation> {
+        let (snapshot, directory) = (self.lookup.snapshot, folder(self.file));
+        let mut names = (1..=100)
+            .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
+        let file_name = names.find(|candidate| !snapshot.has(&child(directory, candidate)))?;
+        let target = target.map(|kind| (kind, name));
+        let listed = kustomization::with_patch(&snapshot.masked_text(self.file), &file_name, target).ok()?;
+        let (patch, path) = (child(directory, &file_name), [&[Segment::Document(0)], path].concat());
+        let location = EditLocation::new(&patch, path, Shape::Container, Preference::New);
+        Some(EditLocation { setup: [(self.file.to_owned(), listed), (patch, text)].into(), ..location })
+    }
+
+    /// A new strategic merge patch for each identity.
+    fn new_merge_patches(&self, path: &[Segment]) -> Vec<EditLocation> {
+        let patch = |&(name, namespace): &(&str, Option<&str>)| {
+            let mut skeleton = json!({"apiVersion": self.object["apiVersion"], "kind": self.object["kind"], "metadata": {"name": name}});
+            if let Some(namespace) = namespace {
+                skeleton["metadata"]["namespace"] = json!(namespace);
+            }
+            self.new_patch(name, yaml(&skeleton), None, path)
+        };
+        self.identities.iter().filter_map(patch).collect()
+    }
+}
+
+/// Locations for a container that the workload's patches do not have yet.
+pub(super) fn for_container(
+    lookup: &Lookup<'_>,
+    build: &Build,
+    documents: &[SourceDocument],
+    workload: &Value,
+    container: &str,
+) -> Vec<EditLocation> {
+    let is_first = json::resources_path(workload, container).is_some_and(|path| path.contains(&Segment::Index(0)));
+    let mut locations = Vec::new();
+    for overlay in Overlay::all(lookup, build, documents, workload) {
+        for document in overlay.parsed.patches.iter().rev().flat_map(|entry| overlay.own_documents(entry)) {
+            if json::containers(&document.value).all(|(_, entry)| entry["name"] != container) {
+                let addition = Some(if document.value.is_array() { Addition::Operations } else { Addition::Container });
+                locations
+                    .push(EditLocation { addition, ..document.location(&[], Shape::Container, Preference::Nearby) });
+            }
+        }
+        // Kustomize moves the containers of a strategic merge patch to the front, which would change the template.
+        let needs_more = lookup.desired.len() > 1 && !is_prefix(workload, lookup);
+        let (addition, new) = if is_first && !needs_more {
+            (Addition::Container, overlay.new_merge_patches(&[]))
+        } else {
+            let kind = workload["kind"].as_str();
+            let new =
+                overlay.identities.iter().filter_map(|(name, _)| overlay.new_patch(name, String::new(), kind, &[]));
+            (Addition::Operations, new.collect())
+        };
+        locations.extend(new.into_iter().map(|location| EditLocation { addition: Some(addition), ..location }));
+    }
+    locations
+}
+
+/// Whether the desired containers are the first of their lists, in the order in which they are edited.
+fn is_prefix(workload: &Value, lookup: &Lookup<'_>) -> bool {
+    let spec = &workload["spec"]["template"]["spec"];
+    ["containers", "initContainers"].iter().all(|list| {
+        let names = json::items(&spec[list]).iter().map(|entry| string(&entry["name"])).collect::<Vec<_>>();
+        let desired = lookup.desired.keys().map(String::as_str).filter(|name| names.contains(name));
+        names.starts_with(&desired.collect::<Vec<_>>())
+    })
+}
+
+/// Locations at `path` in a new patch of a `HelmRelease`.
+pub(super) fn for_values(
+    lookup: &Lookup<'_>,
+    build: &Build,
+    documents: &[SourceDocument],
+    release: &Value,
+    path: &[Segment],
+    shape: Shape,
+) -> Vec<EditLocation> {
+    let overlays = Overlay::all(lookup, build, documents, release);
+    let patches = overlays.iter().flat_map(|overlay| overlay.new_merge_patches(path));
+    patches.map(|location| EditLocation { shape, ..location }).collect()
+}
