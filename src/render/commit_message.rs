@@ -17,6 +17,11 @@ pub(crate) fn run_marker(run: &RunStarted) -> String {
     format!("run {} ({})", run.run, run.revision)
 }
 
+/// Like [`run_marker`], for the commit that takes the run's values out again.
+pub(crate) fn undo_marker(run: &RunStarted) -> String {
+    format!("Undoes {}", run_marker(run))
+}
+
 /// The evidence for new values of a workload.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitEvidence {
@@ -58,7 +63,7 @@ impl CommitEvidence {
             let cause = run.outcome.cause().map_or_else(String::new, |cause| format!(": {cause}"));
             lines.extend([
                 String::new(),
-                text::sanitize(&format!("Run {} was undone{cause}.", run.started.run)).into_owned(),
+                text::sanitize(&format!("{}{cause}.", undo_marker(&run.started))).into_owned(),
             ]);
         }
         if let Some((run, earlier)) = self.validated.split_last() {

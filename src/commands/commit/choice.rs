@@ -17,7 +17,7 @@ use crate::core::persist::drop_injected;
 use crate::core::preflight::recommender::injected;
 use crate::core::standing::{Restored, Standing, foreign_values};
 use crate::error::CommandResult;
-use crate::render::commit_message::{CommitEvidence, run_marker};
+use crate::render::commit_message::{CommitEvidence, run_marker, undo_marker};
 use crate::repository::Placement;
 use crate::repository::git::Git;
 
@@ -53,6 +53,10 @@ impl Chooser<'_> {
         if let Choice::Placed(item) = &first {
             let in_git = git_values(item);
             restored = standing.restored_in(Some(&in_git));
+            if let Some(how) = self.undo_replaced_in_git(present, item, restored.as_ref()).await {
+                restored = None;
+                replaced.push(format!("{how}; to commit them anyway, name the workload"));
+            }
             for run in present.standing.validated.keys().filter(|_| self.args.workloads.is_empty()) {
                 if let Some(how) = self.replaced_in_git(present, *run, item, restored.as_ref()).await {
                     standing.validated.remove(run);
@@ -107,6 +111,20 @@ impl Chooser<'_> {
             Ok(placement) => Choice::Placed(Box::new(CommitItem { placement, ..item })),
             Err(refusal) => Choice::Refused(Box::new(item), refusal),
         })
+    }
+
+    /// The team has put rejected values back after the commit that took them out.
+    async fn undo_replaced_in_git(
+        &self,
+        present: &Present,
+        item: &CommitItem,
+        restored: Option<&Restored>,
+    ) -> Option<String> {
+        let run = present.record.summary_of(restored.filter(|_| self.args.workloads.is_empty())?.run)?.started;
+        let was_committed =
+            self.git.has_commit(&undo_marker(&run), item.placement.files.keys().map(String::as_str)).await;
+        was_committed
+            .then(|| format!("the values from before run {} were committed, and git has replaced them since", run.run))
     }
 
     /// How the team has replaced the run's values in git, which the cluster may not show yet, or any more.

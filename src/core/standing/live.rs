@@ -77,6 +77,8 @@ impl Facts<'_> {
         let was_rejected =
             |run: &RunSummary| run.outcome.cause().is_some() && value_of(&run.started.target, name, key) == Some(value);
         had_before(run, (name, key, value))
+            // The run's start has taken back the adoption of the run that it supersedes.
+            || (run.started.supersedes.is_some() && earlier.last().is_some_and(|run| had_before(run, (name, key, value))))
             // An older version did not record the template, which the pods had before one of the earlier runs.
             || (run.started.template.is_empty() && earlier.iter().any(had_it))
             // Up to 0.3.0, the run that adopts restored values repeats the template of the rolled-back one.

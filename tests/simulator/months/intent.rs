@@ -64,6 +64,10 @@ impl Intent {
                 if let Some(last) = self.last.as_ref().filter(|last| last.outcome.is_empty()) {
                     self.wanted.retain(|slot, _| !last.values.contains_key(slot));
                 }
+                // It also undoes an adoption that was killed before it printed anything.
+                if event["supersedes"].is_number() {
+                    self.wanted.retain(|slot, quantity| after.pods.iter().all(|pod| pod[*slot] == *quantity));
+                }
                 // Values that the pods had lost before this run may lapse with it.
                 self.wanted.retain(|slot, quantity| before.pods.iter().all(|pod| pod[*slot] == *quantity));
                 let (wanted_before, outcome) = (self.wanted.clone(), String::new());
@@ -92,7 +96,8 @@ impl Intent {
         if run.is_validated() {
             self.rejected.retain(|quantity| !run.values.values().any(|value| value == quantity));
             // Pods that were replaced since a rollback have run with the rejected values again.
-            self.rejected.retain(|quantity| !after.pods.iter().flatten().any(|value| value == quantity));
+            self.rejected
+                .retain(|quantity| !before.pods.iter().chain(&after.pods).flatten().any(|value| value == quantity));
             // A release may have come between a killed command and this one.
             self.wanted.retain(|slot, quantity| run.values.get(slot).is_none_or(|value| value == quantity));
             self.wanted.extend(
