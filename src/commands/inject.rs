@@ -182,6 +182,7 @@ fn standing_values(mut present: Present, manifests: &[&str], applied: Option<&st
     };
     present.warn_if_unhealthy();
     Some(LoadedRecommendation {
+        comments: Vec::new(),
         recommendation,
         policy: PolicyPatch::default(),
         origin: Origin {

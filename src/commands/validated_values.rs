@@ -50,6 +50,15 @@ impl Present {
         Ok(Self { reference: reference.clone(), record, workload, pods, pods_error, standing, unhealthy })
     }
 
+    /// A workload that need not exist or have a record.
+    pub(crate) async fn find(session: &Session, reference: &WorkloadRef) -> CommandResult<Self> {
+        let record = match session.find_workload(reference).await? {
+            Some(workload) => session.record(&workload).await?,
+            None => Record::default(),
+        };
+        Self::read(session, reference, record, false).await
+    }
+
     /// The values that stand, and the last run that has a part in them. Names the containers that are left out.
     pub(crate) fn recommendation(&self) -> CommandResult<(Recommendation, RunSummary)> {
         let restored = self.standing.restored.as_ref().map(|restored| &restored.run);

@@ -1,16 +1,21 @@
 //! The commit message for validated values: the change and its evidence.
 
 use super::analysis::measurement;
+use super::fleet::requests_delta_text;
 use super::rollout::checks;
 use super::term::text;
 use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::evidence::scope::CheckScope;
+use crate::core::fleet::RequestsDelta;
 use crate::core::journal::{RunStarted, RunSummary, StepRecord};
 use crate::core::model::workload::WorkloadRef;
 
 /// The conventional width of a commit message.
 const COLUMNS: usize = 72;
+
+/// The most comment lines of a recommendation that a message repeats.
+const MAX_REASONS: usize = 24;
 
 /// Names a run in a commit message. `commit` searches the history for it, so it is a stored format.
 pub(crate) fn run_marker(run: &RunStarted) -> String {
@@ -31,6 +36,36 @@ pub(crate) struct CommitEvidence {
     /// The run whose values the commit takes out again.
     pub undone: Option<RunSummary>,
     pub unhealthy: Vec<UnhealthyPod>,
+    pub review: Option<Review>,
+}
+
+/// What a commit of `commit -f` does.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Review {
+    /// It has values of the file that no run has validated.
+    pub is_proposal: bool,
+    /// The file's comments on the values.
+    pub reasons: Vec<String>,
+    /// The change in requests, and the number of pods.
+    pub saving: (RequestsDelta, usize),
+    /// Why it takes out values of earlier commits.
+    pub taken_out: Vec<String>,
+    /// The lines by which later commands recognize it.
+    pub trailers: String,
+}
+
+impl Review {
+    fn lines(&self) -> Vec<String> {
+        let mut lines =
+            self.taken_out.iter().map(|reason| format!("Takes out proposed values: {reason}.")).collect::<Vec<_>>();
+        if self.is_proposal {
+            let (change, pods) = (requests_delta_text(self.saving.0), text::plural(self.saving.1, "pod"));
+            lines.push(format!("In total: {pods}{change}."));
+            lines.extend(self.reasons.iter().take(MAX_REASONS).map(|reason| format!("- {reason}")));
+            lines.push("No canary has validated these values yet.".to_owned());
+        }
+        lines.iter().map(|line| text::sanitize(line).into_owned()).collect()
+    }
 }
 
 impl CommitEvidence {
@@ -41,11 +76,17 @@ impl CommitEvidence {
 
     /// What the values are, as an adjective.
     pub(crate) const fn kind(&self) -> &'static str {
-        if self.validated.is_empty() { "restored" } else { "validated" }
+        match &self.review {
+            Some(review) if review.is_proposal => "proposed",
+            _ if self.validated.is_empty() => "restored",
+            _ => "validated",
+        }
     }
 
     pub(crate) fn subject(&self) -> String {
-        let short = format!("{} resources of {}", if self.undone.is_some() { "Restore" } else { "Set" }, self.workload);
+        let takes_out = self.review.as_ref().is_some_and(|review| !review.is_proposal && !review.taken_out.is_empty());
+        let verb = if self.undone.is_some() || takes_out { "Restore" } else { "Set" };
+        let short = format!("{verb} resources of {}", self.workload);
         let with_namespace = format!("{short} in {}", self.workload.namespace);
         let subject = if text::width(&with_namespace) <= COLUMNS { with_namespace } else { short };
         text::truncate_middle(&subject, COLUMNS).into_owned()
@@ -66,13 +107,18 @@ impl CommitEvidence {
                 text::sanitize(&format!("{}{cause}.", undo_marker(&run.started))).into_owned(),
             ]);
         }
+        if let Some(review) = self.review.as_ref().map(Review::lines).filter(|review| !review.is_empty()) {
+            lines.push(String::new());
+            lines.extend(review);
+        }
         if let Some((run, earlier)) = self.validated.split_last() {
             lines.push(String::new());
             lines.extend(self.validation_lines(run, context));
             lines.extend(earlier.iter().map(|run| format!("Includes the values of {}.", run_marker(&run.started))));
         }
         let lines = lines.iter().map(|line| text::wrap_hanging(line, COLUMNS)).collect::<Vec<_>>();
-        format!("{}\n\n{}\n", self.subject(), lines.join("\n"))
+        let trailers = self.review.as_ref().map_or_else(String::new, |review| format!("\n{}", review.trailers));
+        format!("{}\n\n{}\n{trailers}", self.subject(), lines.join("\n"))
     }
 
     fn validation_lines(&self, run: &RunSummary, context: Option<&str>) -> Vec<String> {
@@ -114,7 +160,13 @@ mod tests {
     const REVISION_DIGIT: char = '3';
 
     fn evidence(workload: WorkloadRef, builder: &RecordBuilder) -> CommitEvidence {
-        CommitEvidence { workload, validated: builder.record.all_runs(), undone: None, unhealthy: Vec::new() }
+        CommitEvidence {
+            workload,
+            validated: builder.record.all_runs(),
+            undone: None,
+            unhealthy: Vec::new(),
+            review: None,
+        }
     }
 
     #[test]

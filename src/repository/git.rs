@@ -109,6 +109,25 @@ impl Git {
         self.run("log", &options, files, "").await.is_ok_and(|found| !found.is_empty())
     }
 
+    /// The short ID and the message of each commit in `range` that has this text in its message, newest first.
+    pub(crate) async fn messages(&self, range: &str, text: &str) -> Result<Vec<(String, String)>, GitError> {
+        let options = [
+            "-z",
+            "--format=%h %B",
+            "--no-show-signature",
+            "--topo-order",
+            "--fixed-strings",
+            &format!("--grep={text}"),
+            range,
+            "--",
+        ];
+        let log = self.query("log", &options).await?;
+        Ok(split_nul(&log)
+            .filter_map(|entry| entry.split_once(' '))
+            .map(|(id, message)| (id.into(), message.into()))
+            .collect())
+    }
+
     /// When the lines that an edit of a file replaces were last committed, in Unix seconds. The oldest commit does not
     /// count: in a shallow clone, it stands for all earlier ones.
     pub(crate) async fn last_change(&self, file: &str, before: &str, after: &str) -> Option<i64> {

@@ -301,7 +301,9 @@ impl RecommendationFile {
         };
         let recommendation = Recommendation::new(reference, containers)
             .map_err(|error| InputError { span: span_of(&error), text: error.to_string() })?;
+        let header = document.text.lines().map(str::trim).filter(|line| !["", "---"].contains(line));
         Ok(LoadedRecommendation {
+            comments: header.map_while(|line| Some(line.strip_prefix('#')?.trim().to_owned())).collect(),
             recommendation,
             policy,
             origin,

@@ -38,6 +38,8 @@ pub struct LoadedRecommendation {
     pub has_namespace: bool,
     /// Set for a recommender's output, which must be fitted to the workload's template.
     pub recommender_options: Option<RecommenderOptions>,
+    /// The comment lines above its document, where `recommend` gives the reasons.
+    pub comments: Vec<String>,
 }
 
 /// The location of a recommendation.
@@ -194,6 +196,7 @@ pub(crate) fn from_set(texts: &[String], workload: WorkloadRef) -> Result<Loaded
     let recommendation = Recommendation::new(workload, set::parse_all(texts)?).map_err(SourceError::Invalid)?;
     let origin = Origin { source: "--set".to_owned(), document: None, line: None };
     Ok(LoadedRecommendation {
+        comments: Vec::new(),
         recommendation,
         policy: PolicyPatch::default(),
         origin,

@@ -126,6 +126,7 @@ impl VpaObject {
         let recommendation = Recommendation::new(workload, containers).map_err(|error| invalid(error.to_string()))?;
         let recommender_options = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });
         Ok(LoadedRecommendation {
+            comments: Vec::new(),
             recommendation,
             policy: PolicyPatch::default(),
             origin,

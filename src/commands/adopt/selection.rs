@@ -3,8 +3,9 @@
 use futures::stream::{StreamExt as _, iter};
 
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
-use crate::commands::args::recommendation::SourceArgs;
+use crate::commands::args::recommendation::{SourceArgs, file_flags};
 use crate::commands::args::workload::parse_all;
+use crate::commands::commit::guard::check_deploy;
 use crate::commands::session::{Session, warn};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::suggestion::Suggestion;
@@ -67,6 +68,10 @@ async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Worklo
         ..SourceArgs::default()
     };
     let loaded = source.read(&session.source_scope(), None).await?;
+    if !args.command.is_empty() {
+        let files = file_flags(&args.filename, args.recursive, &args.workload, session);
+        Box::pin(check_deploy(session, &loaded, &files)).await?;
+    }
     Ok(loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect())
 }
 

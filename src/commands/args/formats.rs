@@ -30,7 +30,7 @@ const FORMATS: &[(&str, &[&str])] = &[
     ("persist clear", &["table", "name"]),
     ("persist prune", &["table", "name"]),
     ("job", &["table", "yaml"]),
-    ("commit", &["table", "json", "yaml"]),
+    ("commit", &["table", "json", "yaml", JSONPATH]),
     ("check", &["table", "json", "yaml", JSONPATH]),
 ];
 

@@ -24,7 +24,7 @@ use crate::core::preflight::recommender::{self, FitError, FitInputs};
 use crate::core::run::policy::Policy;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::term::text::sanitize;
+use crate::render::term::text::{sanitize, shell_quote};
 use crate::source::set::names_no_container;
 use crate::source::{LoadedRecommendation, SourceScope, Sources, document, from_set, load};
 
@@ -205,6 +205,17 @@ impl SourceArgs {
             _ => Err(CommandError::usage("-f, --set and --from are mutually exclusive")),
         }
     }
+}
+
+/// The operands and flags that select the same recommendations in another command, each with a leading space.
+pub(crate) fn file_flags(files: &[String], recursive: bool, workloads: &[String], session: &Session) -> String {
+    let scope = session.source_scope();
+    // A URL may contain credentials.
+    let file =
+        |file: &String| format!(" -f {}", if file.contains("://") { "URL".to_owned() } else { shell_quote(file) });
+    let namespace = scope.is_namespace_given.then(|| format!(" -n {}", shell_quote(&scope.namespace)));
+    let words = workloads.iter().map(|word| format!(" {}", shell_quote(word))).chain(files.iter().map(file));
+    words.chain(recursive.then(|| " -R".to_owned())).chain(namespace).collect()
 }
 
 /// Adds the container name to `--set` values that omit it, if the workload has only one container.

@@ -28,6 +28,7 @@ pub(super) enum Choice {
     Nothing(Option<String>),
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Chooser<'a> {
     pub args: &'a CommitArgs,
     pub session: &'a Session,
@@ -85,7 +86,7 @@ impl Chooser<'_> {
         }
     }
 
-    async fn place(
+    pub(super) async fn place(
         &self,
         present: &Present,
         values: ContainerResources,
@@ -163,12 +164,13 @@ fn git_values(item: &CommitItem) -> ContainerResources {
     values
 }
 
-fn evidence(present: &Present, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {
+pub(super) fn evidence(present: &Present, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {
     let summary = |number: &u32| present.record.summary_of(*number);
     CommitEvidence {
         workload: present.reference.clone(),
         validated: standing.validated.keys().filter_map(summary).collect(),
         undone: restored.and_then(|restored| summary(&restored.run)),
         unhealthy: present.unhealthy.clone(),
+        review: None,
     }
 }

@@ -1,43 +1,45 @@
-//! `kubectl kapr commit`: writes validated values to the manifests in a git work tree, one commit per workload.
+//! `kubectl kapr commit`: writes validated or proposed values to the manifests in a git work tree, one commit per workload.
 
 mod choice;
+pub(super) mod guard;
 mod next_steps;
 mod output;
 mod planner;
+mod proposal;
 mod refusal;
+mod review;
+mod selection;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueHint};
 
-use self::choice::{Choice, Chooser};
+use self::choice::Chooser;
 use self::next_steps::{Checkout, Committed};
 use self::output::CommitItem;
 use self::planner::{Planner, interrupted};
+use self::review::Proposed;
+use self::selection::{plan_edits, select, select_proposed, workload_label};
 use super::args::formats;
+use super::args::recommendation::file_flags;
 use super::args::workload::parse_all;
 use super::export::parse_values_paths;
-use super::session::{Session, warn, write_stderr};
-use super::status::history::read_workload_record;
-use super::status::{list_records, none_recorded};
+use super::session::{Session, write_stderr};
+use super::status::none_recorded;
 use super::ui::confirm::confirm_interruptibly;
 use super::ui::progress;
 use super::ui::signals::{self, Signals};
-use super::validated_values::Present;
-use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::exit::Exit;
-use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::term::text::{plural, sanitize, shell_quote};
-use crate::repository::error::PlacementError;
+use crate::render::term::text::plural;
 use crate::repository::git::{Git, GitError, Write};
 use crate::repository::{Placement, PlacementOptions, Repository, Tools};
 
-/// Commit validated values to a git repository, one commit per workload
+/// Commit values to a git repository, one commit per workload
 ///
 /// Finds the manifest, patch or Helm values behind each workload, starting from its Argo CD, Flux or Helm owner, and writes
-/// its validated values, or the restored ones after a rollback. Each edit is verified with kubectl kustomize and helm template: the workload gets the
+/// its validated values, the restored ones after a rollback, or those of -f for a review. Each edit is verified with kubectl kustomize and helm template: the workload gets the
 /// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::COMMIT)]
@@ -46,8 +48,16 @@ pub struct CommitArgs {
     /// The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run
     #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
     pub workloads: Vec<String>,
+    /// Commit the values of these recommendations for a review: a file, directory, URL or -
+    ///
+    /// May be repeated. Refused on the deployed branch until they are validated. A rerun takes out values that have failed.
+    #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
+    pub filename: Vec<String>,
+    /// Process the directory given with -f recursively
+    #[arg(short = 'R', long, requires = "filename")]
+    pub recursive: bool,
     /// All workloads with a validated run, in all namespaces
-    #[arg(short = 'A', long, conflicts_with = "workloads")]
+    #[arg(short = 'A', long, conflicts_with_all = ["workloads", "filename"])]
     pub all_namespaces: bool,
     /// A directory in the git work tree
     #[arg(long, value_name = "DIR", default_value = ".", value_hint = ValueHint::DirPath)]
@@ -93,8 +103,15 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = placement_options(args, &git)?;
+    let proposed = if args.filename.is_empty() { None } else { Some(Proposed::read(args, session, &git).await?) };
+    let selecting = async {
+        match &proposed {
+            Some(proposed) => select_proposed(args, session, proposed).await,
+            None => Box::pin(select(args, session)).await,
+        }
+    };
     let (selected, some_not_loaded) =
-        progress::during(session.mode(), "reading records", None, Box::pin(select(args, session))).await?;
+        progress::during(session.mode(), "reading records", None, Box::pin(selecting)).await?;
     if selected.is_empty() && some_not_loaded {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
@@ -106,40 +123,52 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let (total, chooser) =
         (Some(selected.len()), Chooser { args, session, git: &git, planner: &planner, signals: &signals });
     let (mut items, some_not_planned) =
-        progress::during(session.mode(), "rendering", total, plan_edits(&chooser, &selected)).await?;
+        progress::during(session.mode(), "rendering", total, plan_edits(&chooser, &selected, proposed.as_ref()))
+            .await?;
     if selected.is_empty() {
         write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
     }
     let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
         output::print(session, &git, &items, || output::diff(&git, &items))?;
-        return Ok(exit);
-    }
-    let commit_count = items.iter().filter(|item| !item.placement.changes.is_empty()).count();
-    if commit_count == 0 {
+    } else if items.iter().all(|item| item.placement.changes.is_empty()) {
         output::print(session, &git, &items, String::new)?;
-        return Ok(exit);
+    } else if !confirm_and_commit(&chooser, &mut items).await? {
+        return Ok(Exit::Done);
     }
-    let branch = git.branch().await;
-    let destination = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
+    Ok(exit)
+}
+
+/// Returns whether the user has agreed.
+async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> CommandResult<bool> {
+    let Chooser { args, session, git, planner, signals } = *chooser;
+    let files =
+        (!args.filename.is_empty()).then(|| file_flags(&args.filename, args.recursive, &args.workloads, session));
+    let checkout = Checkout::read(git, session.connection_flags.clone(), files).await;
+    let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
+    let mut unvalidated =
+        changed.iter().filter(|item| item.evidence.review.as_ref().is_some_and(|review| review.is_proposal));
+    if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {
+        let message = format!("no canary has validated these values, and branch {branch} is deployed");
+        return Err(
+            CommandError::refused(message).hint("commit them on a branch for a pull request: git switch -c resize")
+        );
+    }
     if !args.yes {
-        super::session::write_stderr_verbatim(&items.iter().map(CommitItem::preview).collect::<String>());
-        let commits = plural(commit_count, "commit");
-        let question = format!("This makes {commits} on {destination} of {}.", git.root.display());
+        super::session::write_stderr_verbatim(&output::preview(git, items));
+        let branch =
+            checkout.branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |name| format!("branch {name}"));
+        let question = format!("This makes {} on {branch} of {}.", plural(changed.len(), "commit"), git.root.display());
         if !confirm_interruptibly(question.as_str()).await? {
-            return Ok(Exit::Done);
+            return Ok(false);
         }
     }
-    let commit_result = commit_all(session, &git, &planner, &mut items, &signals).await;
+    let commit_result = commit_all(session, git, planner, items, signals).await;
     // The commits that were made are listed even if a later one failed.
-    output::print(session, &git, &items, || output::oneline_log(&items))?;
+    output::print(session, git, items, || output::oneline_log(items))?;
     commit_result?;
-    let (default_branch, current_dir) = (git.default_branch().await, std::env::current_dir().unwrap_or_default());
-    let (branches, flags) = (git.branches().await, session.connection_flags.clone());
-    let has_remote = !git.remotes().await.is_empty();
-    let checkout = Checkout { root: git.root, current_dir, branch, default_branch, branches, has_remote, flags };
     write_stderr(&checkout.next_steps(&items.iter().filter_map(Committed::of).collect::<Vec<_>>()));
-    Ok(exit)
+    Ok(true)
 }
 
 /// The path flags are relative to `--repo`; the returned paths are relative to the root of the work tree.
@@ -167,137 +196,6 @@ fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOpt
 
 fn to_slash_path(path: &Path) -> String {
     path.iter().map(|component| component.to_string_lossy()).collect::<Vec<_>>().join("/")
-}
-
-/// The selected workloads, and whether any could not be read and was skipped. If workloads were named on the command
-/// line, a failure ends the command.
-async fn select(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Present>, bool)> {
-    let read = async |workload: &WorkloadRef, record| {
-        let mut present = Present::read(session, workload, record, !args.workloads.is_empty()).await?;
-        match present.pods_error.take().filter(|_| !args.allow_unhealthy && !present.standing.validated.is_empty()) {
-            Some(error) => Err(CommandError::from(error).hint("--allow-unhealthy commits without the health recheck")),
-            None => Ok(present),
-        }
-    };
-    let (mut selected, mut some_not_loaded) = (Vec::new(), false);
-    for workload in parse_all(&args.workloads, &session.connection.namespace)? {
-        let present = read(&workload, read_workload_record(session, &workload).await?.record).await?;
-        if present.standing.values_with(present.standing.restored_in(None).as_ref()).is_empty() {
-            return Err(present.standing.refusal(&workload).into());
-        }
-        reject_unhealthy(args, &present)?;
-        selected.push(present);
-    }
-    if !args.workloads.is_empty() {
-        return Ok((selected, some_not_loaded));
-    }
-    for stored in list_records(session, args.all_namespaces).await? {
-        let result = match stored.record {
-            Ok(record) => read(&stored.workload, record).await,
-            Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
-        };
-        some_not_loaded |= result.is_err();
-        match result {
-            Ok(present) => selected.push(present),
-            Err(error) => warn(&[format!("{} is skipped: {:#}", workload_label(&stored.workload), error.error)]),
-        }
-    }
-    Ok((selected, some_not_loaded))
-}
-
-/// Refuses to write values at which pods have crashed.
-fn reject_unhealthy(args: &CommitArgs, present: &Present) -> CommandResult<()> {
-    let refusal = unhealthy_refusal(&present.reference, &present.record, &present.unhealthy);
-    match refusal.filter(|_| !present.standing.validated.is_empty()) {
-        Some(refusal) if !args.allow_unhealthy => Err(refusal.into()),
-        refusal => {
-            warn(refusal.map(|refusal| refusal.to_string()).as_slice());
-            Ok(())
-        }
-    }
-}
-
-fn workload_label(workload: &WorkloadRef) -> String {
-    format!("{workload} in {}", workload.namespace)
-}
-
-/// Plans each workload's edit. Also returns whether any was skipped, not counting those that have nothing to do or are
-/// not in the repository. If workloads were named on the command line, a failure ends the command.
-async fn plan_edits(chooser: &Chooser<'_>, selected: &[Present]) -> CommandResult<(Vec<CommitItem>, bool)> {
-    let Chooser { args, git, planner, signals, .. } = *chooser;
-    let (mut items, mut some_not_planned, mut not_in_repository) = (Vec::new(), false, Vec::new());
-    let dirty = signals.interruptible("interrupted", git.dirty()).await??;
-    for present in selected {
-        let (name, choice) = (workload_label(&present.reference), chooser.choose(present).await);
-        progress::advance();
-        let item = match choice {
-            Ok(Choice::Placed(item)) => {
-                // A named workload has been checked, even if git has its values.
-                let is_unchecked = args.workloads.is_empty() && !item.placement.changes.is_empty();
-                let health = if is_unchecked { reject_unhealthy(args, present) } else { Ok(()) };
-                health.and(reject_dirty(git, &dirty, &item.placement)).map(|()| *item)
-            }
-            Ok(Choice::Nothing(reason)) if args.workloads.is_empty() => {
-                write_stderr(
-                    &reason.map_or_else(String::new, |reason| format!("{name} is left out: {}\n", sanitize(&reason))),
-                );
-                continue;
-            }
-            Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
-            // A repository need not contain everything that runs in a cluster.
-            Ok(Choice::Refused(item, refusal))
-                if args.workloads.is_empty() && matches!(refusal.error, PlacementError::Absent { .. }) =>
-            {
-                not_in_repository
-                    .push(item.owner.map_or(name.clone(), |owner| format!("{name} (set its values in {owner})")));
-                continue;
-            }
-            Ok(Choice::Refused(item, refusal)) => Err(refusal::explain(*refusal, &item, args, git)),
-            Err(error) if error.kind == ErrorKind::Refused => Err(error),
-            Err(error) => return Err(error),
-        };
-        match item {
-            Ok(item) => {
-                let placement = &item.placement;
-                present.warn(present.standing.notes());
-                if placement.changes.is_empty() {
-                    let kind = if item.evidence.validated.is_empty() { "restored" } else { "validated" };
-                    let other = if item.is_partial { " other" } else { "" };
-                    write_stderr(&format!("{name}: git already has the{other} {kind} values\n"));
-                }
-                let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
-                let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
-                warn(&unverified.chain(shared).collect::<Vec<_>>());
-                planner.update(|repository| repository.apply(placement.files.clone()));
-                items.push(item);
-            }
-            Err(error) if args.workloads.is_empty() => {
-                some_not_planned = true;
-                let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
-                warn(&[format!("{name} is skipped: {:#}{hint}", error.error)]);
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    if !not_in_repository.is_empty() {
-        write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
-    }
-    Ok((items, some_not_planned))
-}
-
-/// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
-/// input of the render, because the edit would be verified against contents that git does not have.
-fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandResult<()> {
-    let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
-    let dirty = dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
-    if dirty.is_empty() {
-        return Ok(());
-    }
-    let files = dirty.iter().copied().map(shell_quote).collect::<Vec<_>>().join(" ");
-    let stash =
-        format!("git -C {} stash push --include-untracked -- {files}", shell_quote(&git.root.to_string_lossy()));
-    let message = format!("{} has uncommitted changes", dirty.join(", "));
-    Err(CommandError::refused(message).hint(format!("commit or stash them first: {stash}")))
 }
 
 /// Commits each workload in turn, and stops at the first failure.

@@ -10,6 +10,7 @@ use crate::core::suggestion::{Program, Suggestion};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
+use crate::repository::git::Git;
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
 pub(super) struct Checkout {
@@ -23,6 +24,8 @@ pub(super) struct Checkout {
     pub branches: Vec<String>,
     pub has_remote: bool,
     pub flags: ConnectionFlags,
+    /// With `-f`, the flags that select the recommendations.
+    pub files: Option<String>,
 }
 
 /// A workload whose values were committed.
@@ -32,13 +35,19 @@ pub(super) struct Committed<'a> {
     deploy: &'a DeployMethod,
     /// Deploying the commit would replace the pods.
     needs_adopt: bool,
+    /// The values need a canary first.
+    is_proposal: bool,
 }
 
 impl<'a> Committed<'a> {
     pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
         let workload = &item.recommendation.workload;
         let needs_adopt = !item.is_adopted && item.owner.is_none() && workload.kind.rolls_out_template();
-        Some(Self { workload, commit: item.short_commit()?, deploy: &item.placement.deploy, needs_adopt })
+        let review = item.evidence.review.as_ref();
+        // The values of an earlier `commit -f` are deployed with this one.
+        let commit = item.short_commit().or(review.map(|_| ""))?;
+        let is_proposal = review.is_some_and(|review| review.is_proposal);
+        Some(Self { workload, commit, deploy: &item.placement.deploy, needs_adopt, is_proposal })
     }
 }
 
@@ -51,28 +60,65 @@ enum DeployStep {
 }
 
 impl Checkout {
+    pub(super) async fn read(git: &Git, flags: ConnectionFlags, files: Option<String>) -> Self {
+        let (root, current_dir) = (git.root.clone(), std::env::current_dir().unwrap_or_default());
+        let (branch, default_branch, branches) = (git.branch().await, git.default_branch().await, git.branches().await);
+        Self {
+            root,
+            current_dir,
+            branch,
+            default_branch,
+            branches,
+            has_remote: !git.remotes().await.is_empty(),
+            flags,
+            files,
+        }
+    }
+
+    /// The known branches that the cluster syncs, and `HEAD`.
+    fn synced<'a>(&self, methods: impl IntoIterator<Item = &'a DeployMethod>) -> BTreeSet<&'a str> {
+        let revisions = methods
+            .into_iter()
+            .filter_map(|method| if let DeployMethod::Sync(all) = method { Some(all) } else { None });
+        revisions
+            .flatten()
+            .filter(|revision| *revision == HEAD || self.branches.contains(revision))
+            .map(String::as_str)
+            .collect()
+    }
+
+    /// The current branch, if a push of it is deployed. The default branch is assumed to be, unless the cluster syncs only
+    /// other branches.
+    pub(super) fn deployed_branch<'a>(&self, methods: impl IntoIterator<Item = &'a DeployMethod>) -> Option<&str> {
+        let (synced, branch) = (self.synced(methods), self.branch.as_deref()?);
+        (synced.contains(branch) || (self.is_default(branch) && (synced.is_empty() || synced.contains(HEAD))))
+            .then_some(branch)
+    }
+
+    /// The canary that proposed values need before they are deployed.
+    fn canary(&self, items: &[Committed<'_>]) -> Option<String> {
+        let files = self.files.as_ref().filter(|_| items.iter().any(|item| item.is_proposal))?;
+        Some(self.flags.show(Suggestion::kapr("rollout").with_flags(files).with_flags(" --verify")))
+    }
+
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
         if !self.has_remote {
             let mut steps = vec!["the repository has no remote, so the commits are only local".to_owned()];
+            steps.extend(self.canary(items));
             steps.extend(self.direct_steps(items.iter().filter(|item| item.needs_adopt)));
             return format_steps(&steps);
         }
         let root_if_elsewhere = (self.current_dir != self.root).then(|| self.shell_path(""));
         let push =
             root_if_elsewhere.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
-        let mut synced = BTreeSet::new();
-        for item in items {
-            if let DeployMethod::Sync(revisions) = item.deploy {
-                synced.extend(revisions.iter().map(String::as_str));
-            }
-        }
-        synced.retain(|revision| *revision == HEAD || self.branches.iter().any(|branch| branch == revision));
-        if let Some(branch) = self.branch.as_deref().filter(|branch| self.is_deployed(branch, &synced)) {
+        let synced = self.synced(items.iter().map(|item| item.deploy));
+        if let Some(branch) = self.deployed_branch(items.iter().map(|item| item.deploy)) {
             return format_steps(&self.publish_then_direct_steps(items, &push, branch));
         }
 
         // A push alone deploys nothing, so the commits go through a pull request.
-        let new_branch = || format!("kapr-{}", items.last().map(|item| item.commit).unwrap_or_default());
+        let new_branch =
+            || format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or_default());
         let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
         let push_args = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
         let base = synced.iter().copied().find(|revision| *revision != HEAD);
@@ -85,6 +131,7 @@ impl Checkout {
         let mut steps =
             vec![format!("{push} {push_args}{branch}"), format!("open a pull request{against}; once it is approved:")];
         let merged_into = base.or(self.default_branch.as_deref()).unwrap_or(HEAD);
+        steps.extend(self.canary(items));
         steps.extend(self.publish_then_direct_steps(items, &merge, merged_into));
         steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
         if items.iter().any(|item| item.needs_adopt) {
@@ -100,12 +147,6 @@ impl Checkout {
         }
     }
 
-    /// Whether a push of `branch` is deployed. The default branch is assumed to be, unless the cluster syncs only
-    /// other branches.
-    fn is_deployed(&self, branch: &str, synced: &BTreeSet<&str>) -> bool {
-        synced.contains(branch) || (self.is_default(branch) && (synced.is_empty() || synced.contains(HEAD)))
-    }
-
     /// First `publish`, the push or merge that updates `branch`, then the commands for the workloads that do not sync
     /// that branch.
     fn publish_then_direct_steps(&self, items: &[Committed<'_>], publish: &str, branch: &str) -> Vec<String> {
@@ -117,7 +158,7 @@ impl Checkout {
                 _ => others.push(item),
             }
         }
-        let publish_steps = adopt_steps(&published, &DeployStep::Command(publish.to_owned()), &self.flags);
+        let publish_steps = self.adopt_steps(&published, &DeployStep::Command(publish.to_owned()), others.is_empty());
         [publish_steps, self.direct_steps(others.into_iter())].concat()
     }
 
@@ -127,7 +168,24 @@ impl Checkout {
         for item in items {
             by_deploy.entry(self.deploy_step(item)).or_default().push(item.workload);
         }
-        by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy, &self.flags)).collect()
+        let steps =
+            by_deploy.iter().flat_map(|(deploy, workloads)| self.adopt_steps(workloads, deploy, by_deploy.len() == 1));
+        steps.collect()
+    }
+
+    /// `is_all`: this step deploys every workload, so the files select the same ones.
+    fn adopt_steps(&self, workloads: &[&WorkloadRef], deploy: &DeployStep, is_all: bool) -> Vec<String> {
+        let mut by_namespace = BTreeMap::<_, Suggestion>::new();
+        for workload in workloads {
+            let adopt = by_namespace.remove(&workload.namespace).unwrap_or_else(|| Suggestion::kapr("adopt"));
+            by_namespace.insert(&workload.namespace, adopt.on(workload));
+        }
+        // With names, one command covers only one namespace.
+        let adopts = match self.files.as_ref().filter(|_| is_all && !workloads.is_empty()) {
+            Some(files) => vec![Suggestion::kapr("adopt").with_flags(files)],
+            None => by_namespace.into_values().collect(),
+        };
+        held_steps(&adopts.into_iter().map(|adopt| self.flags.show(adopt)).collect::<Vec<_>>(), deploy)
     }
 
     fn deploy_step(&self, item: &Committed<'_>) -> DeployStep {
@@ -167,23 +225,16 @@ impl Checkout {
     }
 }
 
-/// The steps that deploy while the workloads are held. One `adopt` command covers only one namespace.
-fn adopt_steps(workloads: &[&WorkloadRef], deploy: &DeployStep, flags: &ConnectionFlags) -> Vec<String> {
-    let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
-    for workload in workloads {
-        by_namespace.entry(&workload.namespace).or_default().push(*workload);
-    }
-    let adopts = by_namespace
-        .values()
-        .map(|group| flags.show(group.iter().copied().fold(Suggestion::kapr("adopt"), Suggestion::on)));
+/// The steps that deploy while these `adopt` commands hold the workloads.
+fn held_steps(adopts: &[String], deploy: &DeployStep) -> Vec<String> {
     let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
-    match (deploy, by_namespace.len()) {
-        (_, 0) => vec![text.clone()],
-        (DeployStep::Command(_), 1) => adopts.map(|adopt| format!("{adopt} -- {text}")).collect(),
+    match (deploy, adopts) {
+        (_, []) => vec![text.clone()],
+        (DeployStep::Command(_), [adopt]) => vec![format!("{adopt} -- {text}")],
         // `adopt --hold` blocks until the hold ends, so the deploy command must run in another terminal.
         _ => {
-            let holds = adopts.map(|adopt| format!("  {adopt} --hold"));
-            let first = "in a separate terminal for each line:".to_owned();
+            let holds = adopts.iter().map(|adopt| format!("  {adopt} --hold"));
+            let first = format!("in a separate terminal{}:", if adopts.len() > 1 { " for each line" } else { "" });
             let last = ["while the workloads are held:".to_owned(), format!("  {text}")];
             [first].into_iter().chain(holds).chain(last).collect()
         }
@@ -209,6 +260,7 @@ mod tests {
     fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
         Checkout {
             root: "/src/shop".into(),
+            files: None,
             current_dir: current_dir.into(),
             branch: branch.map(str::to_owned),
             default_branch: Some("main".to_owned()),
@@ -225,7 +277,13 @@ mod tests {
             name: "web".into(),
         };
         let workloads = namespaces.iter().map(workload).collect::<Vec<_>>();
-        let items = workloads.iter().map(|workload| Committed { workload, commit: "0a1b", deploy, needs_adopt: true });
+        let items = workloads.iter().map(|workload| Committed {
+            workload,
+            commit: "0a1b",
+            deploy,
+            needs_adopt: true,
+            is_proposal: false,
+        });
         checkout.next_steps(&items.collect::<Vec<_>>()).lines().map(|line| line["next  ".len()..].to_owned()).collect()
     }
 
@@ -338,6 +396,7 @@ mod tests {
             commit: "0a1b",
             deploy,
             needs_adopt: true,
+            is_proposal: false,
         });
         let steps = checkout("/src/shop", Some("main")).next_steps(&items);
         assert!(steps.starts_with("next  kubectl kapr adopt deployment/web -n shop -- git push\n"), "{steps}");

@@ -33,23 +33,6 @@ pub(crate) struct CommitItem {
 }
 
 impl CommitItem {
-    /// The files and changes, shown before the prompt; empty if git already has the values.
-    pub(crate) fn preview(&self) -> String {
-        let workload = &self.recommendation.workload;
-        let mut text = String::new();
-        if !self.placement.changes.is_empty() {
-            let files = self.placement.files.keys().map(|file| sanitize(file)).collect::<Vec<_>>().join(", ");
-            let _ = writeln!(text, "{workload} in {}, {files}", workload.namespace);
-        }
-        for change in &self.placement.changes {
-            let _ = writeln!(text, "  {}: {}", change.container, change.describe());
-        }
-        for consumer in &self.placement.unknown_consumers {
-            let _ = writeln!(text, "  also used by {}", sanitize(&consumer.to_string()));
-        }
-        text
-    }
-
     pub(super) fn short_commit(&self) -> Option<&str> {
         self.commit.as_ref().map(|id| &id[..id.len().min(10)])
     }
@@ -66,6 +49,7 @@ impl CommitItem {
             "workload": self.recommendation.workload,
             "run": self.evidence.run().map(|run| run.run),
             "revision": self.evidence.run().map(|run| run.revision.to_string()),
+            "proposed": self.evidence.review.as_ref().is_some_and(|review| review.is_proposal),
             "changes": changes.collect::<Vec<_>>(),
             "files": self.placement.files.keys().collect::<Vec<_>>(),
             "verified": self.placement.unverified.is_none(),
@@ -95,6 +79,21 @@ pub(crate) fn print(
 pub(crate) fn oneline_log(items: &[CommitItem]) -> String {
     let line = |item: &CommitItem| Some(format!("{} {}\n", item.short_commit()?, item.evidence.subject()));
     items.iter().filter_map(line).collect()
+}
+
+/// The diff and each workload's changes, shown before the prompt.
+pub(crate) fn preview(git: &Git, items: &[CommitItem]) -> String {
+    let mut text = diff(git, items).lines().fold(String::new(), |text, line| text + &sanitize(line) + "\n");
+    for CommitItem { recommendation, placement, .. } in items.iter().filter(|item| !item.placement.changes.is_empty()) {
+        let _ = writeln!(text, "\n{} in {}", recommendation.workload, recommendation.workload.namespace);
+        for change in &placement.changes {
+            let _ = writeln!(text, "  {}: {}", change.container, change.describe());
+        }
+        for consumer in &placement.unknown_consumers {
+            let _ = writeln!(text, "  also used by {}", sanitize(&consumer.to_string()));
+        }
+    }
+    text
 }
 
 /// All planned changes, as input for `git apply`.

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::proposal::Proposal;
 use crate::cluster::gitops;
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::signals::Signals;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{ContainerResources, entries, from_entries, value_of};
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
@@ -22,11 +24,14 @@ use crate::repository::{Advice, Placement, PlacementOptions, Renderer, Repositor
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+#[derive(Clone)]
 pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
     options: PlacementOptions,
     tools: Tools,
     cluster_id: Option<String>,
+    /// The files that are modified or untracked.
+    pub dirty: Vec<String>,
 }
 
 /// Why a workload has no edit, and what the user can do about it.
@@ -73,7 +78,42 @@ impl Planner {
         let build_index = move || Repository::new(Files::read(&root, paths).with_deleted(deleted), renderer, &remotes);
         let repository = blocking(&tools, signals, build_index).await?;
         let cluster_id = gitops::cluster_id(&session.connection).await;
-        Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster_id })
+        let dirty = signals.interruptible("interrupted", git.dirty()).await??;
+        Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster_id, dirty })
+    }
+
+    pub(super) const fn options(&self) -> &PlacementOptions {
+        &self.options
+    }
+
+    /// A planner for the same repository, as if `--file` had named this path.
+    pub(super) fn with_file(&self, file: Option<String>) -> Self {
+        let file = file.filter(|_| self.options.values_file.is_none());
+        Self { options: PlacementOptions { file, ..self.options.clone() }, ..self.clone() }
+    }
+
+    /// Those of a proposal's `values` that the workload's source in the last commit still has. `None` if the source cannot
+    /// be read, or has uncommitted changes.
+    pub(super) async fn still_in_git(
+        &self,
+        session: &Session,
+        proposal: &Proposal,
+        values: &ContainerResources,
+        signals: &Signals,
+    ) -> CommandResult<Option<ContainerResources>> {
+        let proposed = Recommendation::new(proposal.workload.clone(), proposal.values.clone());
+        let Some(proposed) = proposed.ok().filter(|_| !values.is_empty()) else { return Ok(Some([].into())) };
+        let mut reader = self.with_file(self.options.file.clone().or_else(|| proposal.file.clone()));
+        (reader.options.only_reads, reader.options.allow_shared, reader.options.strict) = (true, true, false);
+        Ok(match reader.place(session, &proposed, signals).await? {
+            Ok(Placement { inputs, .. }) if self.dirty.iter().any(|file| inputs.contains(file)) => None,
+            Ok(Placement { current, .. }) => Some(from_entries(
+                entries(values).filter(|(name, key, value)| value_of(&current, name, *key) == Some(*value)),
+            )),
+            // The proposal may be for another cluster's workload.
+            Err(refusal) => matches!(refusal.error, PlacementError::Absent { .. } | PlacementError::NotRead { .. })
+                .then(|| [].into()),
+        })
     }
 
     /// Changes the in-memory copy of the repository that later edits are planned against.

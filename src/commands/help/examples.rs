@@ -126,6 +126,9 @@ pub(crate) const COMMIT: &str = "Examples:
   # Commit a deployment's validated values to the current repository
   kubectl kapr commit deployment/web -n shop
 
+  # Commit recommended values on a branch, for a pull request before the rollout
+  kubectl kapr commit -f shop.yaml
+
   # Preview the changes for all validated workloads as a diff
   kubectl kapr commit -A --repo ~/gitops --dry-run
 

@@ -5,6 +5,7 @@
 mod lapse;
 mod ledger;
 mod live;
+mod proposal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +13,7 @@ pub use self::lapse::{Lapse, LapseReason};
 use self::ledger::Ledger;
 pub use self::ledger::Restored;
 pub(crate) use self::live::Facts;
+pub(crate) use self::proposal::Verdict;
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;
 use super::model::resize;

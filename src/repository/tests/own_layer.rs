@@ -59,7 +59,7 @@ fn a_parked_copy_is_neither_another_source_nor_another_environment() {
     assert!(placement.unverified.unwrap().contains("older/web.yaml"));
     let mut clusters = stages("", &[("clusters/eu/web.yaml", &copy), ("clusters/us/web.yaml", &copy)]);
     clusters.options = clusters.advice().sources.remove(0);
-    assert!(clusters.refusal().contains("would also change Application prod (clusters/us/web.yaml)"));
+    assert_eq!(Vec::from_iter(clusters.advice().shared_with.unwrap()), ["Application prod (clusters/us/web.yaml)"]);
 }
 
 #[test]

@@ -104,6 +104,7 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
 
 fn loaded_from(source: &str, line: usize, recommendation: Recommendation) -> LoadedRecommendation {
     LoadedRecommendation {
+        comments: Vec::new(),
         recommendation,
         policy: PolicyPatch::default(),
         origin: Origin { source: source.to_owned(), document: None, line: Some(line) },

@@ -13,7 +13,7 @@ use super::process::{Cluster, CommandOutput, TestDir};
 const WORKLOADS: usize = 20;
 
 /// Isolates git from the user's configuration.
-const GIT_ENV: [(&str, &str); 6] = [
+pub(super) const GIT_ENV: [(&str, &str); 6] = [
     ("GIT_CONFIG_GLOBAL", "/dev/null"),
     ("GIT_CONFIG_SYSTEM", "/dev/null"),
     ("GIT_AUTHOR_NAME", "Ana"),
@@ -25,12 +25,12 @@ const GIT_ENV: [(&str, &str); 6] = [
 const ADD_REMOTE: [&str; 4] = ["remote", "add", "origin", "../shop.git"];
 
 /// A work tree with one commit.
-struct Tree {
-    root: PathBuf,
+pub(super) struct Tree {
+    pub root: PathBuf,
 }
 
 impl Tree {
-    fn new(workdir: &TestDir, name: &str, files: &[(&str, &str)]) -> Self {
+    pub fn new(workdir: &TestDir, name: &str, files: &[(&str, &str)]) -> Self {
         let tree = Self { root: workdir.dir.path().join(name) };
         std::fs::create_dir(&tree.root).unwrap();
         tree.git(&["init", "--quiet", "--initial-branch=main"]);
@@ -42,13 +42,13 @@ impl Tree {
         tree
     }
 
-    fn put(&self, file: &str, text: &str) {
+    pub fn put(&self, file: &str, text: &str) {
         let path = self.root.join(file);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     }
 
-    fn text(&self, file: &str) -> String {
+    pub fn text(&self, file: &str) -> String {
         std::fs::read_to_string(self.root.join(file)).unwrap()
     }
 
@@ -57,13 +57,13 @@ impl Tree {
     }
 
     #[track_caller]
-    fn git(&self, args: &[&str]) -> String {
+    pub fn git(&self, args: &[&str]) -> String {
         let output = self.try_git(args);
         assert_eq!(output.code, Some(0), "git {args:?}: {output:?}");
         output.stdout
     }
 
-    fn commits(&self) -> usize {
+    pub fn commits(&self) -> usize {
         self.git(&["rev-list", "--count", "HEAD"]).trim().parse().unwrap()
     }
 
@@ -242,11 +242,7 @@ async fn unusual_paths_submodules_and_new_files() {
     tree.git(&["checkout", "--quiet", "--detach"]);
     let prompted = commit(&workdir, &tree.root, &["deploy", "web"]);
     assert_eq!(prompted.code, Some(2), "{prompted:?}");
-    assert!(
-        prompted
-            .stderr
-            .starts_with("deployment/web in shop, the apps/[web] *.yaml\n  app: requests.cpu 100m -> 150m\n")
-    );
+    assert!(prompted.stderr.starts_with("--- a/the apps/[web] *.yaml\n"));
     assert!(prompted.stderr.contains("This makes 1 commit on a detached HEAD"), "{prompted:?}");
     let done = commit(&workdir, &tree.root.join("the apps"), &["deploy", "web", "--yes"]);
     assert_eq!((done.code, tree.text(path)), (Some(0), old.replace("cpu: 100m", "cpu: 150m")), "{done:?}");

@@ -27,6 +27,8 @@ mod process;
 mod prometheus;
 mod recommend;
 mod report;
+#[cfg(unix)]
+mod review;
 mod runtime_heaps;
 mod secrets;
 mod signals;

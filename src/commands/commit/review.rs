@@ -1,0 +1,151 @@
+//! What `commit -f` writes for a workload: the file's values unless they have failed, and the old ones in place of failed
+//! values of earlier commits.
+
+use std::collections::BTreeSet;
+
+use super::CommitArgs;
+use super::choice::{Choice, Chooser, evidence};
+use super::proposal::Proposal;
+use crate::commands::args::recommendation::SourceArgs;
+use crate::commands::args::workload::parse_all;
+use crate::commands::session::{Session, write_stderr};
+use crate::commands::validated_values::Present;
+use crate::core::fleet::RequestsDelta;
+use crate::core::model::resources::{
+    ContainerResources, ResourceKey, entries, format_values, from_entries, restrict_to_keys, value_of,
+};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::persist::drop_injected;
+use crate::core::preflight::recommender::injected;
+use crate::core::standing::Verdict;
+use crate::error::{CommandError, CommandResult};
+use crate::manifest::inject::InjectedChange;
+use crate::render::commit_message::Review;
+use crate::repository::git::Git;
+use crate::source::LoadedRecommendation;
+
+/// The recommendations of `-f`, and the earlier proposals of the checkout in their namespaces.
+pub(super) struct Proposed {
+    loaded: Vec<LoadedRecommendation>,
+    pub earlier: Vec<Proposal>,
+}
+
+fn file_name(loaded: &LoadedRecommendation) -> &str {
+    loaded.origin.source.rsplit(['/', '\\']).next().unwrap_or_default()
+}
+
+impl Proposed {
+    pub(super) async fn read(args: &CommitArgs, session: &Session, git: &Git) -> CommandResult<Self> {
+        let (workload, filename) = (args.workloads.clone(), args.filename.clone());
+        let source = SourceArgs { workload, filename, recursive: args.recursive, ..SourceArgs::default() };
+        let loaded = source.read(&session.source_scope(), Some(session)).await?;
+        let mut proposed = Self { loaded, earlier: Proposal::all(git, "HEAD").await? };
+        let listed = proposed.loaded.iter().map(|loaded| &loaded.recommendation.workload).collect::<Vec<_>>();
+        let is_whole = parse_all(&args.workloads, &session.connection.namespace)?.is_empty();
+        proposed.earlier.retain(|Proposal { workload, .. }| {
+            listed.iter().any(|own| if is_whole { own.namespace == workload.namespace } else { *own == workload })
+        });
+        Ok(proposed)
+    }
+
+    /// The workloads of the files, and then those that only an earlier proposal has.
+    pub(super) fn workloads(&self) -> Vec<WorkloadRef> {
+        let listed = self.loaded.iter().map(|loaded| &loaded.recommendation.workload);
+        let (all, mut seen) = (listed.chain(self.earlier.iter().map(|one| &one.workload)), BTreeSet::new());
+        all.filter(|workload| seen.insert(*workload)).cloned().collect()
+    }
+
+    pub(super) fn of(&self, workload: &WorkloadRef) -> Option<&LoadedRecommendation> {
+        self.loaded.iter().find(|loaded| loaded.recommendation.workload == *workload)
+    }
+}
+
+impl Chooser<'_> {
+    pub(super) async fn propose(&self, present: &Present, proposed: &Proposed) -> CommandResult<Choice> {
+        let loaded = proposed.of(&present.reference);
+        let Some(live) = &present.workload else { return Ok(Choice::Nothing(None)) };
+        let mut values = loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default();
+        if loaded.is_some() {
+            let note = drop_injected(&live.reference, &mut values, &injected(&live.template, present.pods.iter()))?;
+            write_stderr(&note.map_or_else(String::new, |note| note + "\n"));
+        }
+        let (mut review, mut left_out) = (Review::default(), None);
+        match present.standing.verdict(&present.record, &live.template, &values) {
+            Verdict::Failed(reason) => (values, left_out) = (ContainerResources::new(), Some(reason)),
+            verdict => review.is_proposal = verdict == Verdict::Open,
+        }
+        let (old, file) = self.take_out(present, proposed, &values, &mut review.taken_out).await?;
+        if values.is_empty() && old.is_empty() {
+            return Ok(Choice::Nothing(left_out));
+        }
+        let mut evidence = evidence(present, &present.standing, None);
+        if review.is_proposal || values.is_empty() {
+            evidence.validated.clear();
+        }
+        let all = from_entries(entries(&old).chain(entries(&values)));
+        let (from, workload) = (loaded.map(file_name).unwrap_or_default().to_owned(), present.reference.clone());
+        let file = self.planner.options().file.clone().or(file);
+        review.trailers = Proposal { commit: String::new(), workload, values, from, file: file.clone() }.trailers();
+        review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
+        present.warn(review.taken_out.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
+        let planner = self.planner.with_file(file);
+        let mut choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence).await?;
+        if let Choice::Placed(item) | Choice::Refused(item, _) = &mut choice {
+            review.saving = (saving(&item.placement.changes, present.pods.len()), present.pods.len());
+            item.evidence.review = Some(review);
+        }
+        Ok(choice)
+    }
+
+    /// The values to write where git still has those of a proposal that has failed, or that its file no longer makes, and
+    /// the `--file` of that proposal. Adds why to `reasons`.
+    async fn take_out(
+        &self,
+        present: &Present,
+        proposed: &Proposed,
+        wanted: &ContainerResources,
+        reasons: &mut Vec<String>,
+    ) -> CommandResult<(ContainerResources, Option<String>)> {
+        let (mut old, mut file) = (ContainerResources::new(), None);
+        let Some(live) = &present.workload else { return Ok((old, file)) };
+        for proposal in proposed.earlier.iter().filter(|proposal| proposal.workload == present.reference) {
+            let is_from_these_files = proposed.loaded.iter().any(|loaded| file_name(loaded) == proposal.from);
+            let reason = match present.standing.verdict(&present.record, &live.template, &proposal.values) {
+                Verdict::Failed(reason) => reason,
+                Verdict::Open if is_from_these_files => format!("{} no longer has them", proposal.from),
+                Verdict::Open | Verdict::Accepted => continue,
+            };
+            let unproven = present.standing.unproven(&live.template, &proposal.values);
+            let is_new = |(name, key, _): &(&String, ResourceKey, u64)| {
+                value_of(wanted, name, *key).or_else(|| value_of(&old, name, *key)).is_none()
+            };
+            let unproven = from_entries(entries(&unproven).filter(is_new));
+            // If the source cannot be read, the attempt to write reports why.
+            let left =
+                self.planner.still_in_git(self.session, proposal, &unproven, self.signals).await?.unwrap_or(unproven);
+            let restored = restrict_to_keys(&present.standing.intended(&live.template), &left);
+            if entries(&restored).count() < entries(&left).count() {
+                let message =
+                    format!("{reason}, and kapr cannot remove a key from a manifest: {}", format_values(&left));
+                return Err(CommandError::refused(message).hint(format!("git revert {}", proposal.commit)));
+            }
+            if !left.is_empty() {
+                (old, file) =
+                    (from_entries(entries(&old).chain(entries(&restored))), file.or_else(|| proposal.file.clone()));
+                reasons.push(reason);
+            }
+        }
+        Ok((old, file))
+    }
+}
+
+fn saving(changes: &[InjectedChange], pods: usize) -> RequestsDelta {
+    let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| {
+        let delta = |change: &InjectedChange| {
+            let old = change.before.with_implied_requests().get(key).unwrap_or(0);
+            i128::from(change.changed.get(key).unwrap_or(old)) - i128::from(old)
+        };
+        i64::try_from(changes.iter().map(delta).sum::<i128>() * pods as i128).unwrap_or_default()
+    });
+    RequestsDelta { millicores, bytes }
+}

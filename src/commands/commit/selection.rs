@@ -1,0 +1,184 @@
+//! The workloads of a `commit` command and the edit of each, with the reason for each that is left out.
+
+use super::CommitArgs;
+use super::choice::{Choice, Chooser};
+use super::output::CommitItem;
+use super::refusal;
+use super::review::Proposed;
+use crate::commands::args::workload::parse_all;
+use crate::commands::session::{Session, warn, write_stderr};
+use crate::commands::status::history::read_workload_record;
+use crate::commands::status::list_records;
+use crate::commands::ui::progress;
+use crate::commands::validated_values::Present;
+use crate::core::evidence::preflight::unhealthy_refusal;
+use crate::core::model::workload::WorkloadRef;
+use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::term::text::{sanitize, shell_quote};
+use crate::repository::Placement;
+use crate::repository::error::PlacementError;
+use crate::repository::git::Git;
+
+/// The selected workloads, and whether any could not be read and was skipped. If workloads were named on the command
+/// line, a failure ends the command.
+pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Present>, bool)> {
+    let read = async |workload: &WorkloadRef, record| {
+        let mut present = Present::read(session, workload, record, !args.workloads.is_empty()).await?;
+        match present.pods_error.take().filter(|_| !args.allow_unhealthy && !present.standing.validated.is_empty()) {
+            Some(error) => Err(CommandError::from(error).hint("--allow-unhealthy commits without the health recheck")),
+            None => Ok(present),
+        }
+    };
+    let (mut selected, mut some_not_loaded) = (Vec::new(), false);
+    for workload in parse_all(&args.workloads, &session.connection.namespace)? {
+        let present = read(&workload, read_workload_record(session, &workload).await?.record).await?;
+        if present.standing.values_with(present.standing.restored_in(None).as_ref()).is_empty() {
+            return Err(present.standing.refusal(&workload).into());
+        }
+        reject_unhealthy(args, &present)?;
+        selected.push(present);
+    }
+    if !args.workloads.is_empty() {
+        return Ok((selected, some_not_loaded));
+    }
+    for stored in list_records(session, args.all_namespaces).await? {
+        let result = match stored.record {
+            Ok(record) => read(&stored.workload, record).await,
+            Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
+        };
+        some_not_loaded |= result.is_err();
+        match result {
+            Ok(present) => selected.push(present),
+            Err(error) => warn(&[format!("{} is skipped: {:#}", workload_label(&stored.workload), error.error)]),
+        }
+    }
+    Ok((selected, some_not_loaded))
+}
+
+/// Like [`select`], for `-f`.
+pub(super) async fn select_proposed(
+    args: &CommitArgs,
+    session: &Session,
+    proposed: &Proposed,
+) -> CommandResult<(Vec<Present>, bool)> {
+    let (mut selected, mut some_not_found) = (Vec::new(), false);
+    for workload in proposed.workloads() {
+        let present = Present::find(session, &workload).await?;
+        if present.workload.is_some() {
+            selected.push(present);
+        } else if !args.workloads.is_empty() {
+            session.workload(&workload).await?;
+        } else if proposed.of(&workload).is_some() {
+            some_not_found = true;
+            warn(&[format!("{} is skipped: it does not exist", workload_label(&workload))]);
+        }
+    }
+    Ok((selected, some_not_found))
+}
+
+/// Refuses to write values at which pods have crashed.
+fn reject_unhealthy(args: &CommitArgs, present: &Present) -> CommandResult<()> {
+    let refusal = unhealthy_refusal(&present.reference, &present.record, &present.unhealthy);
+    match refusal.filter(|_| !present.standing.validated.is_empty()) {
+        Some(refusal) if !args.allow_unhealthy => Err(refusal.into()),
+        refusal => {
+            warn(refusal.map(|refusal| refusal.to_string()).as_slice());
+            Ok(())
+        }
+    }
+}
+
+pub(super) fn workload_label(workload: &WorkloadRef) -> String {
+    format!("{workload} in {}", workload.namespace)
+}
+
+/// Plans each workload's edit. Also returns whether any was skipped, not counting those that have nothing to do or are
+/// not in the repository. If workloads were named on the command line, a failure ends the command.
+pub(super) async fn plan_edits(
+    chooser: &Chooser<'_>,
+    selected: &[Present],
+    proposed: Option<&Proposed>,
+) -> CommandResult<(Vec<CommitItem>, bool)> {
+    let Chooser { args, git, planner, .. } = *chooser;
+    let (mut items, mut some_not_planned, mut not_in_repository) = (Vec::new(), false, Vec::new());
+    for present in selected {
+        let name = workload_label(&present.reference);
+        let choice = match proposed {
+            Some(proposed) => Box::pin(chooser.propose(present, proposed)).await,
+            None => Box::pin(chooser.choose(present)).await,
+        };
+        progress::advance();
+        let item = match choice {
+            Ok(Choice::Placed(item)) => {
+                // A named workload has been checked, even if git has its values.
+                let is_unchecked =
+                    (args.workloads.is_empty() || proposed.is_some()) && !item.placement.changes.is_empty();
+                let is_unchecked = is_unchecked && !item.evidence.validated.is_empty();
+                let health = if is_unchecked { reject_unhealthy(args, present) } else { Ok(()) };
+                health.and(reject_dirty(git, &planner.dirty, &item.placement)).map(|()| *item)
+            }
+            Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || proposed.is_some() => {
+                write_stderr(
+                    &reason.map_or_else(String::new, |reason| format!("{name} is left out: {}\n", sanitize(&reason))),
+                );
+                continue;
+            }
+            Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
+            // A repository need not contain everything that runs in a cluster.
+            Ok(Choice::Refused(item, refusal))
+                if args.workloads.is_empty() && matches!(refusal.error, PlacementError::Absent { .. }) =>
+            {
+                not_in_repository
+                    .push(item.owner.map_or(name.clone(), |owner| format!("{name} (set its values in {owner})")));
+                continue;
+            }
+            Ok(Choice::Refused(item, refusal)) => Err(refusal::explain(*refusal, &item, args, git)),
+            Err(error) if error.kind == ErrorKind::Refused => Err(error),
+            Err(error) => return Err(error),
+        };
+        match item {
+            Ok(item) => {
+                present.warn(present.standing.notes().filter(|_| proposed.is_none()));
+                report(&name, &item);
+                planner.update(|repository| repository.apply(item.placement.files.clone()));
+                items.push(item);
+            }
+            Err(error) if args.workloads.is_empty() => {
+                some_not_planned = true;
+                let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
+                warn(&[format!("{name} is skipped: {:#}{hint}", error.error)]);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    if !not_in_repository.is_empty() {
+        write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
+    }
+    Ok((items, some_not_planned))
+}
+
+fn report(name: &str, item: &CommitItem) {
+    let placement = &item.placement;
+    if placement.changes.is_empty() {
+        let other = if item.is_partial && item.evidence.review.is_none() { " other" } else { "" };
+        write_stderr(&format!("{name}: git already has the{other} {} values\n", item.evidence.kind()));
+    }
+    let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
+    let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
+    warn(&unverified.chain(shared).collect::<Vec<_>>());
+}
+
+/// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
+/// input of the render, because the edit would be verified against contents that git does not have.
+fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandResult<()> {
+    let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
+    let dirty = dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
+    if dirty.is_empty() {
+        return Ok(());
+    }
+    let files = dirty.iter().copied().map(shell_quote).collect::<Vec<_>>().join(" ");
+    let stash =
+        format!("git -C {} stash push --include-untracked -- {files}", shell_quote(&git.root.to_string_lossy()));
+    let message = format!("{} has uncommitted changes", dirty.join(", "));
+    Err(CommandError::refused(message).hint(format!("commit or stash them first: {stash}")))
+}

@@ -1,0 +1,193 @@
+//! The pull request path: `commit -f`, the check of `adopt -f`, and the script of `examples/ci`.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use kapr::sandbox::DenyRule;
+
+use super::commit::{GIT_ENV, Tree};
+use super::process::{Cluster, CommandOutput, TestDir};
+use crate::support::eventually::eventually;
+
+const PACE: &str = "--steps=100% --pause=0s --min-ready=0s";
+
+/// Logs its arguments and the body, and merges in the remote.
+const GH: &str = r#"#!/bin/sh
+echo "$*" >>"$HOME/gh.log"
+case $2 in
+  list) [ ! -f "$HOME/body" ] || echo 7 ;;
+  create | edit) cat >"$HOME/body" ;;
+  merge) git -C "$HOME/remote.git" update-ref refs/heads/main "$6" && touch "$HOME/merged" ;;
+esac
+"#;
+
+fn deployment(name: &str, replicas: u32) -> String {
+    format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}, namespace: shop}}\nspec:\n  replicas: {replicas}\n  \
+         selector: {{matchLabels: {{app: {name}}}}}\n  template:\n    metadata:\n      labels: {{app: {name}}}\n      \
+         annotations: {{sandbox.kapr.dev/history: 7d, sandbox.kapr.dev/cpu-demand: 20m, sandbox.kapr.dev/memory-usage: 100Mi}}\n    \
+         spec:\n      containers:\n      - name: app\n        image: app:1\n        resources: {{requests: {{cpu: 100m, memory: 128Mi}}}}\n"
+    )
+}
+
+/// `web` and `api` in the cluster and in a clone, and `other` only in the cluster.
+struct Team {
+    home: TestDir,
+    cluster: Cluster,
+    tree: Tree,
+}
+
+impl Team {
+    async fn start() -> Self {
+        let (home, [web, api]) = (TestDir::new(), [deployment("web", 3), deployment("api", 1)]);
+        let all = ["{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n", &api, &deployment("other", 1), &web];
+        let cluster = Cluster::with_manifest(&home, |_| all.join("---\n")).await;
+        let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 5);
+        assert!(ready.await.is_ok());
+        let tree = Tree::new(&home, "clone", &[("web.yaml", &web), ("api.yaml", &api)]);
+        tree.git(&["init", "--quiet", "--bare", "../remote.git"]);
+        tree.git(&["remote", "add", "origin", "../remote.git"]);
+        tree.git(&["push", "--quiet", "origin", "main"]);
+        Self { home, cluster, tree }
+    }
+
+    fn recommend(&self, values: &[(&str, &str)]) {
+        let document = |(name, cpu): &(&str, &str)| {
+            format!(
+                "# app: p95 of usage is low\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nmetadata: {{namespace: shop}}\n\
+                 spec: {{workload: {{kind: Deployment, name: {name}}}, containers: [{{name: app, requests: {{cpu: {cpu}}}}}]}}\n"
+            )
+        };
+        self.home.put("shop.yaml", values.iter().map(document).collect::<Vec<_>>().join("---\n"));
+    }
+
+    #[track_caller]
+    fn kapr(&self, line: &str, code: i32) -> String {
+        let mut command = self.home.command(&line.split(' ').collect::<Vec<_>>());
+        let output = CommandOutput::from(command.current_dir(&self.tree.root).envs(GIT_ENV).output().unwrap());
+        assert_eq!(output.code, Some(code), "{line}: {output:?}");
+        output.stdout + &output.stderr
+    }
+
+    fn script(&self, line: &str) -> Command {
+        let (home, binary) = (self.home.dir.path(), Path::new(env!("CARGO_BIN_EXE_kubectl-kapr")));
+        let path =
+            format!("{}:{}:{}", home.display(), binary.parent().unwrap().display(), std::env::var("PATH").unwrap());
+        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/ci/right-size.sh"));
+        command.args(line.split(' ')).current_dir(&self.tree.root).env_clear().envs(GIT_ENV).env("PATH", path);
+        command.env("HOME", home).env("KUBECONFIG", home.join("config")).env("NAMESPACE", "shop");
+        command
+    }
+
+    fn has(&self, name: &str, cpu: &str) -> bool {
+        self.tree.text(&format!("{name}.yaml")).contains(&format!("cpu: {cpu},"))
+    }
+
+    fn pod_uids(&self) -> Vec<String> {
+        self.cluster.sandbox.view().list("pods", "shop").iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn proposed_values_need_a_branch_and_only_read_access() {
+    let team = Team::start().await;
+    let resources = [("", "configmaps"), ("", "pods"), ("apps", "deployments"), ("coordination.k8s.io", "leases")];
+    let writes =
+        ["create", "patch", "update"].map(|verb| resources.map(|(group, name)| DenyRule::new(verb, group, name, "")));
+    team.cluster.sandbox.deny(writes.concat());
+    team.recommend(&[("web", "50m")]);
+    assert!(team.kapr("commit -f ../shop.yaml --yes", 7).contains("branch main is deployed"));
+    assert_eq!(team.tree.commits(), 1);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    let prompt = team.kapr("commit -f ../shop.yaml", 2);
+    assert!(prompt.contains("+        resources: {requests: {cpu: 50m,"), "{prompt}");
+    let next = team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert!(next.contains("rollout -f ../shop.yaml --verify") && next.contains("adopt -f ../shop.yaml -- "), "{next}");
+    insta::assert_snapshot!(team.tree.git(&["log", "-1", "--format=%B"]), @r"
+    Set resources of deployment/web in shop
+
+    app: requests.cpu 100m -> 50m
+    The edit was verified by rendering.
+
+    In total: 3 pods, requests -150m CPU.
+    - app: p95 of usage is low
+    No canary has validated these values yet.
+
+    Kapr-Workload: shop/deployment/web
+    Kapr-Proposed: app=requests.cpu=50m
+    Kapr-From: shop.yaml
+    ");
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert_eq!(team.tree.commits(), 2);
+    team.cluster.assert_untouched();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
+    let team = Team::start().await;
+    let (adopt, deployed) = ("adopt -f ../shop.yaml --yes -- touch ../deployed", team.home.dir.path().join("deployed"));
+    team.recommend(&[("web", "50m"), ("api", "60m")]);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert!(team.kapr(adopt, 7).contains("no run has validated the values"));
+
+    team.kapr(&format!("rollout -f ../shop.yaml deployment/web --yes {PACE}"), 0);
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+    // Removing a workload from the file does not remove its commit.
+    team.recommend(&[("other", "50m")]);
+    assert!(team.kapr(adopt, 7).contains("run 1 was rolled back"));
+    team.tree.git(&["checkout", "main", "--", "."]);
+    team.kapr(adopt, 7);
+    assert!(!deployed.exists());
+    team.tree.git(&["reset", "--quiet", "--hard"]);
+
+    team.recommend(&[("web", "50m")]);
+    let text = team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert!(
+        text.contains("shop.yaml no longer has them") && team.has("web", "100m") && team.has("api", "100m"),
+        "{text}"
+    );
+    assert!(team.kapr("commit -f ../shop.yaml --yes", 0).contains("is left out: run 1 was rolled back"));
+    assert!(team.kapr(adopt, 0).contains("deployment.apps/web") && deployed.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_example_workflow_merges_the_values_that_pass() {
+    let team = Team::start().await;
+    let (home, pods) = (team.home.dir.path(), team.pod_uids());
+    team.home.put("gh", GH);
+    std::fs::set_permissions(home.join("gh"), std::fs::Permissions::from_mode(0o755)).unwrap();
+    team.cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
+    let source = format!("--prometheus-url=http://{}/prometheus", team.cluster.served.address());
+    let is_scraped =
+        async || (!team.kapr(&format!("recommend -n shop {source}"), 0).contains("none of the running")).then_some(());
+    eventually("the first scrape of the pods", is_scraped).await;
+    for _week in 0..2 {
+        team.tree.git(&["switch", "--quiet", "main"]);
+        let output = CommandOutput::from(team.script(&format!("propose {source}")).output().unwrap());
+        assert_eq!(output.code, Some(0), "{output:?}");
+    }
+    let [log, body] = ["gh.log", "body"].map(|name| std::fs::read_to_string(home.join(name)).unwrap());
+    assert!(log.matches("pr create").count() == 1 && log.contains("pr edit 7"), "{log}");
+    assert!(body.contains("deployment/api in shop") && body.contains("No canary has validated"), "{body}");
+
+    // As in the workflow, the approved commit is checked out. `api` has failed meanwhile.
+    team.tree.git(&["switch", "--quiet", "--detach"]);
+    team.kapr(&format!("rollout -f .kapr/shop.yaml deployment/api --yes {PACE}"), 0);
+    team.kapr("rollback deployment/api -n shop --yes", 0);
+    let mut apply = team.script(&format!("apply {PACE}"));
+    let mut applying = tokio::task::spawn_blocking(move || CommandOutput::from(apply.output().unwrap()));
+    tokio::select! {
+        output = &mut applying => panic!("nothing was merged: {output:?}"),
+        () = eventually("the merge", async || home.join("merged").exists().then_some(())) => {}
+    }
+    let merged = |name: &str| team.tree.git(&["-C", "../remote.git", "show", &format!("main:{name}.yaml")]);
+    assert_eq!(merged("api"), deployment("api", 1));
+    team.cluster.sandbox.apply_yaml(&merged("web")).await.unwrap();
+    let output = applying.await.unwrap();
+    assert!(output.code == Some(0) && team.has("web", "25m"), "{output:?}");
+    assert_eq!(team.pod_uids(), pods);
+    assert!(team.kapr("status -n shop", 0).lines().all(|line| !line.contains("other")));
+}
