@@ -68,6 +68,11 @@ impl Git {
         Some(name.trim().to_owned())
     }
 
+    /// Whether the history is cut off, as in most CI checkouts.
+    pub(crate) async fn is_shallow(&self) -> bool {
+        self.query("rev-parse", &["--is-shallow-repository"]).await.is_ok_and(|answer| answer.trim() == "true")
+    }
+
     /// The default branch of `origin`, if the clone knows it.
     pub(crate) async fn default_branch(&self) -> Option<String> {
         let name = self.query("symbolic-ref", &["--quiet", "--short", "refs/remotes/origin/HEAD"]).await.ok()?;

@@ -8,7 +8,7 @@ use super::proposal::Proposal;
 use crate::commands::session::{Session, warn};
 use crate::commands::ui::signals;
 use crate::commands::validated_values::Present;
-use crate::core::model::resources::format_values;
+use crate::core::model::resources::{format_values, restrict_to_keys};
 use crate::core::standing::Verdict;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
@@ -16,22 +16,27 @@ use crate::repository::git::Git;
 use crate::repository::{PlacementOptions, Tools};
 use crate::source::LoadedRecommendation;
 
-/// Refuses if the current directory's checkout has such values in a namespace of the files, and otherwise names the
-/// workloads whose values in the files are not validated. `files`: the flags that select them.
-pub(crate) async fn check_deploy(session: &Session, loaded: &[LoadedRecommendation], files: &str) -> CommandResult<()> {
-    let namespaces = loaded.iter().map(|loaded| &loaded.recommendation.workload.namespace).collect::<BTreeSet<_>>();
+const REFUSAL: &str = "the command was not run, because it could deploy values that no canary has validated";
+
+/// Refuses if the current directory's checkout has such values, and otherwise names the workloads whose values in the files
+/// are not validated. `files`: the flags that select them.
+pub(crate) async fn check_deploy(
+    session: &Session,
+    loaded: &[LoadedRecommendation],
+    files: &str,
+    command: &[String],
+) -> CommandResult<()> {
     // Outside a work tree, or in one without commits, there are no proposals.
     if let Ok(git) = Git::open(Path::new(".")).await {
         let mut proposals = Proposal::all(&git, "HEAD").await.unwrap_or_default();
-        proposals.retain(|proposal| namespaces.contains(&proposal.workload.namespace));
-        let problems = unvalidated(session, &git, &proposals).await?;
+        if git.is_shallow().await {
+            proposals.extend(loaded.iter().map(Proposal::of));
+        }
+        let problems = unvalidated(session, &git, &proposals, loaded).await?;
         if !problems.is_empty() {
             let suggest = |verb| Suggestion::kapr(verb).with_flags(files);
-            let message = format!(
-                "the command was not run: it could deploy values that no canary has validated\n{}",
-                problems.join("\n")
-            );
-            return Err(CommandError::refused(message)
+            let error = CommandError::refused(format!("{REFUSAL}: {}", problems.join("; ")));
+            return Err(error
                 .hint(hint![
                     "to validate the values that have not failed: ",
                     suggest("rollout").with_flags(" --verify")
@@ -41,11 +46,7 @@ pub(crate) async fn check_deploy(session: &Session, loaded: &[LoadedRecommendati
                     suggest("commit")
                 ]));
         }
-        let unpushed = Proposal::all(&git, "@{upstream}..HEAD").await.unwrap_or_default();
-        let takes_out = unpushed.iter().filter(|proposal| proposal.values.is_empty());
-        let warning =
-            |one: &Proposal| format!("commit {} takes out values of {}, and is not pushed", one.commit, one.workload);
-        warn(&takes_out.map(warning).collect::<Vec<_>>());
+        check_pushed(session, &git, command).await?;
     }
     for loaded in loaded.iter().filter(|loaded| loaded.recommender_options.is_none()) {
         let present = Present::find(session, &loaded.recommendation.workload).await?;
@@ -59,13 +60,49 @@ pub(crate) async fn check_deploy(session: &Session, loaded: &[LoadedRecommendati
     Ok(())
 }
 
+/// A merge on the server deploys the pushed branch, which lacks the commits that replace failed values until they are pushed.
+async fn check_pushed(session: &Session, git: &Git, command: &[String]) -> CommandResult<()> {
+    let pushed = format!("refs/remotes/origin/{}", git.branch().await.unwrap_or_default());
+    let unpushed = Proposal::all(git, &format!("{pushed}..HEAD")).await.unwrap_or_default();
+    let (line, mut seen) = (command.join(" "), BTreeSet::new());
+    for proposal in Proposal::all(git, &pushed).await.unwrap_or_default() {
+        if line.contains("push")
+            || !seen.insert(proposal.workload.clone())
+            || unpushed.iter().all(|own| own.workload != proposal.workload)
+        {
+            continue;
+        }
+        let present = Present::find(session, &proposal.workload).await?;
+        if present.workload.is_some_and(|live| !present.standing.unproven(&live.template, &proposal.values).is_empty())
+        {
+            let problem =
+                format!("the pushed branch still has those of commit {} for {}", proposal.commit, proposal.workload);
+            if ["pr merge", "mr merge"].iter().any(|merge| line.contains(merge)) {
+                return Err(CommandError::refused(format!("{REFUSAL}: {problem}")).hint("git push"));
+            }
+            warn(&[format!("some values are not validated, and {problem}")]);
+        }
+    }
+    Ok(())
+}
+
 /// A line for each workload for which git still has the unproven values of a proposal.
-async fn unvalidated(session: &Session, git: &Git, proposals: &[Proposal]) -> CommandResult<Vec<String>> {
+async fn unvalidated(
+    session: &Session,
+    git: &Git,
+    proposals: &[Proposal],
+    loaded: &[LoadedRecommendation],
+) -> CommandResult<Vec<String>> {
     let (mut problems, mut opened) = (Vec::new(), None);
     for workload in proposals.iter().map(|proposal| &proposal.workload).collect::<BTreeSet<_>>() {
-        let present = Present::find(session, workload).await?;
+        let present = match Present::find(session, workload).await {
+            // The history may have the proposals of other teams.
+            Err(_) if loaded.iter().all(|own| own.recommendation.workload.namespace != workload.namespace) => continue,
+            present => present?,
+        };
         let Some(live) = &present.workload else { continue };
-        for (age, proposal) in proposals.iter().filter(|proposal| proposal.workload == *workload).enumerate() {
+        let own = proposals.iter().filter(|proposal| proposal.workload == *workload).collect::<Vec<_>>();
+        for (age, proposal) in own.iter().enumerate() {
             let reason = match present.standing.verdict(&present.record, &live.template, &proposal.values) {
                 Verdict::Accepted => continue,
                 Verdict::Open => "no run has validated the values".to_owned(),
@@ -79,9 +116,13 @@ async fn unvalidated(session: &Session, git: &Git, proposals: &[Proposal]) -> Co
                 ),
             };
             let unproven = present.standing.unproven(&live.template, &proposal.values);
-            // If the source cannot be read, the workload's last commit decides.
-            let left = planner.still_in_git(session, proposal, &unproven, &signals).await?;
-            if left.map_or(age == 0, |left| !left.is_empty()) {
+            let left = planner.still_in_git(session, (proposal, live), &unproven, &signals).await?;
+            // If the source cannot be read, the values count until a later commit takes them out or replaces them.
+            let replaces =
+                |later: &&Proposal| later.values.is_empty() || restrict_to_keys(&unproven, &later.values) == unproven;
+            if left
+                .map_or_else(|| proposal.uid == live.uid && !own[..age].iter().any(replaces), |left| !left.is_empty())
+            {
                 problems.push(format!("{workload}, commit {}: {reason}", proposal.commit));
                 break;
             }

@@ -133,6 +133,9 @@ impl Checkout {
         let merged_into = base.or(self.default_branch.as_deref()).unwrap_or(HEAD);
         steps.extend(self.canary(items));
         steps.extend(self.publish_then_direct_steps(items, &merge, merged_into));
+        if self.files.is_some() && !self.current_dir.starts_with(&self.root) {
+            steps.push(format!("Run adopt in {}, so that it can check these commits.", self.shell_path("")));
+        }
         steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
         if items.iter().any(|item| item.needs_adopt) {
             steps.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());

@@ -13,7 +13,7 @@ use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::signals::Signals;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, entries, from_entries, value_of};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
 use crate::repository::error::PlacementError;
@@ -97,13 +97,13 @@ impl Planner {
     pub(super) async fn still_in_git(
         &self,
         session: &Session,
-        proposal: &Proposal,
+        (proposal, live): (&Proposal, &WorkloadView),
         values: &ContainerResources,
         signals: &Signals,
     ) -> CommandResult<Option<ContainerResources>> {
         let proposed = Recommendation::new(proposal.workload.clone(), proposal.values.clone());
         let Some(proposed) = proposed.ok().filter(|_| !values.is_empty()) else { return Ok(Some([].into())) };
-        let mut reader = self.with_file(self.options.file.clone().or_else(|| proposal.file.clone()));
+        let mut reader = self.with_file(self.options.file.clone().or_else(|| proposal.file_for(live)));
         (reader.options.only_reads, reader.options.allow_shared, reader.options.strict) = (true, true, false);
         Ok(match reader.place(session, &proposed, signals).await? {
             Ok(Placement { inputs, .. }) if self.dirty.iter().any(|file| inputs.contains(file)) => None,

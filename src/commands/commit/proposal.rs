@@ -4,15 +4,17 @@ use std::fmt::Write as _;
 
 use crate::commands::args::workload::parse;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::render::term::text::sanitize;
 use crate::repository::git::{Git, GitError};
-use crate::source::from_set;
+use crate::source::{LoadedRecommendation, from_set};
 
 const WORKLOAD: &str = "Kapr-Workload: ";
 const VALUES: &str = "Kapr-Proposed: ";
 const FROM: &str = "Kapr-From: ";
 const FILE: &str = "Kapr-File: ";
+const REPLACED: &str = "Kapr-Replaced: ";
+const UID: &str = "Kapr-UID: ";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Proposal {
@@ -21,13 +23,36 @@ pub(super) struct Proposal {
     pub workload: WorkloadRef,
     /// The recommendation's values. Empty if the commit only takes values out.
     pub values: ContainerResources,
-    /// The name of the recommendation file, without its directory.
+    /// What git had before, for the keys that the commit changes.
+    pub replaced: ContainerResources,
+    /// The UID of the workload, because another cluster may have one of the same name.
+    pub uid: String,
+    /// See [`file_name`].
     pub from: String,
     /// The path that `--file` named.
     pub file: Option<String>,
 }
 
+/// The last two parts of the path of a recommendation file.
+pub(super) fn file_name(loaded: &LoadedRecommendation) -> String {
+    let parts =
+        loaded.origin.source.split(['/', '\\']).filter(|part| !["", ".", ".."].contains(part)).collect::<Vec<_>>();
+    parts[parts.len().saturating_sub(2)..].join("/")
+}
+
 impl Proposal {
+    /// The proposal that a commit of this recommendation makes. It stands in for commits that the history does not show.
+    pub(super) fn of(loaded: &LoadedRecommendation) -> Self {
+        let (workload, values) = (loaded.recommendation.workload.clone(), loaded.recommendation.containers().clone());
+        let (commit, uid, replaced) = ("HEAD".to_owned(), String::new(), ContainerResources::new());
+        Self { commit, workload, values, replaced, uid, from: file_name(loaded), file: None }
+    }
+
+    /// Its `--file`, which is the source only of the workload that it was made for.
+    pub(super) fn file_for(&self, workload: &WorkloadView) -> Option<String> {
+        self.file.clone().filter(|_| self.uid == workload.uid)
+    }
+
     /// Those of the commits in `range`, newest first.
     pub(super) async fn all(git: &Git, range: &str) -> Result<Vec<Self>, GitError> {
         let messages = git.messages(range, WORKLOAD).await?;
@@ -41,22 +66,30 @@ impl Proposal {
             let field = |name| block.iter().filter_map(move |line| line.strip_prefix(name)).map(str::to_owned);
             let (namespace, name) = block.first()?.strip_prefix(WORKLOAD)?.split_once('/')?;
             let workload = parse(&[name.to_owned()], namespace).ok()?;
-            let values = from_set(&field(VALUES).collect::<Vec<_>>(), workload.clone());
-            let values = values.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default();
-            let (from, file) = (field(FROM).next().unwrap_or_default(), field(FILE).next());
-            Some(Self { commit: commit.to_owned(), workload, values, from, file })
+            let [values, replaced] = [VALUES, REPLACED].map(|name| {
+                let loaded = from_set(&field(name).collect::<Vec<_>>(), workload.clone());
+                loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default()
+            });
+            let [from, uid] = [FROM, UID].map(|name| field(name).next().unwrap_or_default());
+            Some(Self { commit: commit.to_owned(), workload, values, replaced, uid, from, file: field(FILE).next() })
         };
         lines.chunk_by(|_, next| !next.starts_with(WORKLOAD)).rev().filter_map(read).collect()
     }
 
     pub(super) fn trailers(&self) -> String {
         let mut text = format!("{WORKLOAD}{}/{}\n", self.workload.namespace, self.workload);
-        for (name, values) in &self.values {
-            let _ = writeln!(text, "{VALUES}{name}={values}");
+        for (trailer, all) in [(VALUES, &self.values), (REPLACED, &self.replaced)] {
+            for (name, values) in all {
+                let _ = writeln!(text, "{trailer}{name}={values}");
+            }
         }
-        for (name, value) in [(FROM, Some(&self.from).filter(|_| !self.values.is_empty())), (FILE, self.file.as_ref())]
-        {
-            text.extend(value.map(|value| format!("{name}{}\n", sanitize(value))));
+        let fields = [
+            (FROM, Some(&self.from).filter(|_| !self.values.is_empty())),
+            (UID, Some(&self.uid)),
+            (FILE, self.file.as_ref()),
+        ];
+        for (name, value) in fields {
+            text.extend(value.filter(|value| !value.is_empty()).map(|value| format!("{name}{}\n", sanitize(value))));
         }
         text
     }
@@ -70,7 +103,7 @@ mod tests {
     #[test]
     fn the_stored_trailers_are_read_also_from_a_squashed_commit() {
         let trailers = "Kapr-Workload: shop/deployment/web\nKapr-Proposed: app=requests.cpu=50m,limits.memory=64Mi\n\
-                        Kapr-From: shop.yaml\nKapr-File: overlays/prod\n";
+                        Kapr-Replaced: app=requests.cpu=100m\nKapr-From: shop.yaml\nKapr-UID: 7f\nKapr-File: overlays/prod\n";
         let message =
             format!("Set\n\n- Kapr-Workload: a/job/b\n\n{trailers}\n    Kapr-Workload: shop/statefulset/db\n");
         let [db, web] = &Proposal::in_message("0a1b", &message)[..] else { panic!("two proposals") };

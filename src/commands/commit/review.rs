@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
-use super::proposal::Proposal;
+use super::proposal::{Proposal, file_name};
 use crate::commands::args::recommendation::SourceArgs;
 use crate::commands::args::workload::parse_all;
 use crate::commands::session::{Session, write_stderr};
@@ -30,10 +30,6 @@ pub(super) struct Proposed {
     pub earlier: Vec<Proposal>,
 }
 
-fn file_name(loaded: &LoadedRecommendation) -> &str {
-    loaded.origin.source.rsplit(['/', '\\']).next().unwrap_or_default()
-}
-
 impl Proposed {
     pub(super) async fn read(args: &CommitArgs, session: &Session, git: &Git) -> CommandResult<Self> {
         let (workload, filename) = (args.workloads.clone(), args.filename.clone());
@@ -45,6 +41,7 @@ impl Proposed {
         proposed.earlier.retain(|Proposal { workload, .. }| {
             listed.iter().any(|own| if is_whole { own.namespace == workload.namespace } else { *own == workload })
         });
+        proposed.earlier.extend(proposed.loaded.iter().map(Proposal::of));
         Ok(proposed)
     }
 
@@ -83,15 +80,19 @@ impl Chooser<'_> {
             evidence.validated.clear();
         }
         let all = from_entries(entries(&old).chain(entries(&values)));
-        let (from, workload) = (loaded.map(file_name).unwrap_or_default().to_owned(), present.reference.clone());
+        let (from, workload) = (loaded.map(file_name).unwrap_or_default(), present.reference.clone());
         let file = self.planner.options().file.clone().or(file);
-        review.trailers = Proposal { commit: String::new(), workload, values, from, file: file.clone() }.trailers();
         review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
         present.warn(review.taken_out.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
-        let planner = self.planner.with_file(file);
+        let planner = self.planner.with_file(file.clone());
         let mut choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence).await?;
         if let Choice::Placed(item) | Choice::Refused(item, _) = &mut choice {
             review.saving = (saving(&item.placement.changes, present.pods.len()), present.pods.len());
+            let before =
+                item.placement.changes.iter().map(|change| (change.container.clone(), change.before)).collect();
+            let (replaced, uid) = (restrict_to_keys(&before, &values), live.uid.clone());
+            review.trailers =
+                Proposal { commit: String::new(), workload, values, replaced, uid, from, file }.trailers();
             item.evidence.review = Some(review);
         }
         Ok(choice)
@@ -120,10 +121,18 @@ impl Chooser<'_> {
                 value_of(wanted, name, *key).or_else(|| value_of(&old, name, *key)).is_none()
             };
             let unproven = from_entries(entries(&unproven).filter(is_new));
+            let left = self.planner.still_in_git(self.session, (proposal, live), &unproven, self.signals).await?;
             // If the source cannot be read, the attempt to write reports why.
-            let left =
-                self.planner.still_in_git(self.session, proposal, &unproven, self.signals).await?.unwrap_or(unproven);
-            let restored = restrict_to_keys(&present.standing.intended(&live.template), &left);
+            let left = left.or_else(|| (proposal.uid == live.uid).then_some(unproven)).unwrap_or_default();
+            // Git may have been ahead of the cluster, unless it had the values of another proposal.
+            let is_proposed = |(name, key, value): &(&String, ResourceKey, u64)| {
+                let mut own = proposed.earlier.iter().filter(|other| other.workload == proposal.workload);
+                own.any(|other| value_of(&other.values, name, *key) == Some(*value))
+            };
+            let (previous, standing) =
+                (entries(&proposal.replaced).filter(|value| !is_proposed(value)), present.standing.values());
+            let restored = from_entries(entries(&live.template).chain(previous).chain(entries(&standing)));
+            let restored = restrict_to_keys(&restored, &left);
             if entries(&restored).count() < entries(&left).count() {
                 let message =
                     format!("{reason}, and kapr cannot remove a key from a manifest: {}", format_values(&left));
@@ -131,7 +140,7 @@ impl Chooser<'_> {
             }
             if !left.is_empty() {
                 (old, file) =
-                    (from_entries(entries(&old).chain(entries(&restored))), file.or_else(|| proposal.file.clone()));
+                    (from_entries(entries(&old).chain(entries(&restored))), file.or_else(|| proposal.file_for(live)));
                 reasons.push(reason);
             }
         }

@@ -40,14 +40,13 @@ impl Standing {
         }
     }
 
-    /// What the template should have: the values that stand, and its own for the other keys.
-    pub(crate) fn intended(&self, template: &ContainerResources) -> ContainerResources {
-        from_entries(entries(template).chain(entries(&self.values())))
-    }
-
-    /// Those of `values` that the template should not get.
+    /// Those of `values` that neither stand, nor are in the template by right.
     pub(crate) fn unproven(&self, template: &ContainerResources, values: &ContainerResources) -> ContainerResources {
-        let intended = self.intended(template);
-        from_entries(entries(values).filter(|(name, key, value)| value_of(&intended, name, *key) != Some(*value)))
+        let (standing, restored) = (self.values(), self.restored.as_ref().map(|restored| &restored.values));
+        from_entries(entries(values).filter(|(name, key, value)| {
+            let is_rejected = restored.is_some_and(|restored| value_of(restored, name, *key).is_some());
+            let is_in = |values| value_of(values, name, *key) == Some(*value);
+            !is_in(&standing) && (is_rejected || !is_in(template))
+        }))
     }
 }

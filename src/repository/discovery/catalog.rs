@@ -193,7 +193,7 @@ impl Catalog {
             let resolved = pipeline.resolve(self, snapshot).ok()?;
             let owner = &resolved.parents.last()?.owner;
             let fields = ["destination", "targetNamespace", "kubeConfig"].map(|field| owner["spec"][field].clone());
-            Some((resolved.leaf.label(), json::name(owner).to_owned(), fields))
+            Some((json::name(owner).to_owned(), fields, resolved.leaf))
         };
         other.root != ours.root && self.is_parked(other) && target(other).is_some_and(|same| Some(same) == target(ours))
     }

@@ -130,10 +130,9 @@ fn computed_name_pattern(line: &str) -> Option<Regex> {
     Regex::new(&format!("(?:^|/){}$", regex::escape(path).replace(r"\*", "[^/]+"))).ok()
 }
 
-/// A pattern for the files at or below a path in which `*` is a variable. As a whole segment, that may be several.
+/// A pattern for the files at or below a path in which `*` is a variable, which may hold several segments.
 fn computed_path_pattern(path: &str) -> Option<Regex> {
-    let segment = |name| if name == "*" { ".+".to_owned() } else { regex::escape(name).replace(r"\*", "[^/]*") };
-    Regex::new(&format!("^{}(?:/|$)", path.split('/').map(segment).collect::<Vec<_>>().join("/"))).ok()
+    Regex::new(&format!("^{}(?:/|$)", regex::escape(path).replace(r"\*", ".*"))).ok()
 }
 
 /// The files and directories that a command line writes: after `>`, or after an output flag of a generator. A variable

@@ -113,9 +113,9 @@ impl<'a> Overlay<'a> {
         collect_documents(&file, &[], &self.lookup.snapshot.masked_text(&file), &mut documents);
         documents.retain(|SourceDocument { value, .. }| {
             let is_for_it = match &entry.target {
-                Some(target) => {
-                    target.kind.as_ref().zip(target.name.as_ref()).is_some_and(|(kind, name)| is_object(kind, name))
-                }
+                Some(target) => target.name.as_ref().is_some_and(|name| {
+                    is_object(target.kind.as_deref().unwrap_or_else(|| string(&self.object["kind"])), name)
+                }),
                 None => is_object(string(&value["kind"]), json::name(value)),
             };
             is_for_it

@@ -105,7 +105,8 @@ async fn proposed_values_need_a_branch_and_only_read_access() {
     assert!(prompt.contains("+        resources: {requests: {cpu: 50m,"), "{prompt}");
     let next = team.kapr("commit -f ../shop.yaml --yes", 0);
     assert!(next.contains("rollout -f ../shop.yaml --verify") && next.contains("adopt -f ../shop.yaml -- "), "{next}");
-    insta::assert_snapshot!(team.tree.git(&["log", "-1", "--format=%B"]), @r"
+    let message = team.tree.git(&["log", "-1", "--format=%B"]);
+    insta::assert_snapshot!(message.split("Kapr-UID").next().unwrap(), @r"
     Set resources of deployment/web in shop
 
     app: requests.cpu 100m -> 50m
@@ -117,6 +118,7 @@ async fn proposed_values_need_a_branch_and_only_read_access() {
 
     Kapr-Workload: shop/deployment/web
     Kapr-Proposed: app=requests.cpu=50m
+    Kapr-Replaced: app=requests.cpu=100m
     Kapr-From: shop.yaml
     ");
     team.kapr("commit -f ../shop.yaml --yes", 0);
@@ -143,6 +145,7 @@ async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
     assert!(!deployed.exists());
     team.tree.git(&["reset", "--quiet", "--hard"]);
 
+    team.tree.git(&["push", "--quiet", "origin", "resize"]);
     team.recommend(&[("web", "50m")]);
     let text = team.kapr("commit -f ../shop.yaml --yes", 0);
     assert!(
@@ -150,6 +153,7 @@ async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
         "{text}"
     );
     assert!(team.kapr("commit -f ../shop.yaml --yes", 0).contains("is left out: run 1 was rolled back"));
+    assert!(team.kapr("adopt -f ../shop.yaml --yes -- echo gh pr merge", 7).contains("the pushed branch still has"));
     assert!(team.kapr(adopt, 0).contains("deployment.apps/web") && deployed.exists());
 }
 
@@ -190,4 +194,20 @@ async fn the_example_workflow_merges_the_values_that_pass() {
     assert!(output.code == Some(0) && team.has("web", "25m"), "{output:?}");
     assert_eq!(team.pod_uids(), pods);
     assert!(team.kapr("status -n shop", 0).lines().all(|line| !line.contains("other")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_values_are_found_without_their_commit_in_a_shallow_clone() {
+    let mut team = Team::start().await;
+    team.recommend(&[("web", "50m")]);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    team.tree.git(&["commit", "--quiet", "--allow-empty", "--message=Later"]);
+    team.tree.git(&["clone", "--quiet", "--depth=1", &format!("file://{}", team.tree.root.display()), "../shallow"]);
+    team.tree.root.set_file_name("shallow");
+    team.kapr(&format!("rollout -f ../shop.yaml --yes {PACE}"), 0);
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+    team.kapr("adopt -f ../shop.yaml --yes -- true", 7);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert!(team.has("web", "100m"));
 }
