@@ -96,14 +96,19 @@ pub struct CommitArgs {
 
 pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "commit")?;
-    if args.values_file.is_some() && parse_all(&args.workloads, &session.connection.namespace)?.len() != 1 {
-        return Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME"));
+    let require_one = |workloads: usize| match (&args.values_file, workloads) {
+        (None, _) | (_, 1) => Ok(()),
+        _ => Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME")),
+    };
+    if args.filename.is_empty() {
+        require_one(parse_all(&args.workloads, &session.connection.namespace)?.len())?;
     }
     let git = Git::open(&args.repo).await.map_err(|error| {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = placement_options(args, &git)?;
     let proposed = if args.filename.is_empty() { None } else { Some(Proposed::read(args, session, &git).await?) };
+    proposed.iter().try_for_each(|proposed| require_one(proposed.loaded.len()))?;
     let selecting = async {
         match &proposed {
             Some(proposed) => select_proposed(args, session, proposed).await,
@@ -142,8 +147,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
 /// Returns whether the user has agreed.
 async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> CommandResult<bool> {
     let Chooser { args, session, git, planner, signals } = *chooser;
-    let files =
-        (!args.filename.is_empty()).then(|| file_flags(&args.filename, args.recursive, &args.workloads, session));
+    let files = (!args.filename.is_empty()).then(|| file_flags(&args.filename, args.recursive, &args.workloads));
     let checkout = Checkout::read(git, session.connection_flags.clone(), files).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
     let mut unvalidated =

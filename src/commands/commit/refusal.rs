@@ -34,7 +34,8 @@ pub(super) fn explain(
         error.hints = vec![owner_advice(owner).into()];
     } else if !advice.sources.is_empty() {
         let workload = &item.recommendation.workload;
-        let named = if args.workloads.len() == 1 { String::new() } else { format!(" for {workload} alone") };
+        let named =
+            if args.workloads.len() == 1 { String::new() } else { format!(" in a command for {workload} alone") };
         let choices = advice.sources.iter().take(MAX_SOURCES).filter_map(flag).collect::<Vec<_>>().join(", or ");
         let more = if advice.sources.len() > MAX_SOURCES { ", or another" } else { "" };
         error.hints = vec![format!("name this environment's source{named}: {choices}{more}").into()];

@@ -7,7 +7,6 @@ use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
 use super::proposal::{Proposal, file_name};
 use crate::commands::args::recommendation::SourceArgs;
-use crate::commands::args::workload::parse_all;
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::validated_values::Present;
 use crate::core::fleet::RequestsDelta;
@@ -26,7 +25,7 @@ use crate::source::LoadedRecommendation;
 
 /// The recommendations of `-f`, and the earlier proposals of the checkout in their namespaces.
 pub(super) struct Proposed {
-    loaded: Vec<LoadedRecommendation>,
+    pub loaded: Vec<LoadedRecommendation>,
     pub earlier: Vec<Proposal>,
 }
 
@@ -37,7 +36,7 @@ impl Proposed {
         let loaded = source.read(&session.source_scope(), Some(session)).await?;
         let mut proposed = Self { loaded, earlier: Proposal::all(git, "HEAD").await? };
         let listed = proposed.loaded.iter().map(|loaded| &loaded.recommendation.workload).collect::<Vec<_>>();
-        let is_whole = parse_all(&args.workloads, &session.connection.namespace)?.is_empty();
+        let is_whole = args.workloads.is_empty() && args.values_file.is_none();
         proposed.earlier.retain(|Proposal { workload, .. }| {
             listed.iter().any(|own| if is_whole { own.namespace == workload.namespace } else { *own == workload })
         });
