@@ -237,7 +237,6 @@ impl<'a> ControlRequest<'a> {
             let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
             check_preemption(&capacity, &run, self.allow_preemption).map_err(refuse)?;
             warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
-            warnings.extend(run.adoption.as_ref().map(|_| control::template_note(workload)));
         }
         Ok(Ok(SelectedRun { run, intent, metrics, warnings }))
     }
@@ -256,7 +255,7 @@ impl<'a> ControlRequest<'a> {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),
         };
-        let prompt = control::prompt(self.action, &run, reference, session.connection.context.as_deref());
+        let prompt = control::prompt(self.action, &run, &workload, session.connection.context.as_deref());
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
         let request = RunRequest { workload, read_at: None, cached_record: None, intent, revision };
         Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))

@@ -234,7 +234,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     let template = session.cluster.template(&reference).await?;
     let installed = session.cluster.installed(Some(&reference)).await?;
     let policies = PolicyWithRole::from_installed(installed, template.as_ref());
-    let managed_by = template.as_ref().and_then(|template| template.managed_by);
+    let managed_by = template.as_ref().and_then(|template| Some(template.deployer.as_ref()?.tool));
     let is_keeping_values =
         policies.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
     if let Some(managed_by) = managed_by.filter(|_| is_keeping_values) {

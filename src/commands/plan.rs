@@ -160,7 +160,8 @@ async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
         let Operation::Rollout(args, spec) = operation else { continue };
         let report = read_only_preflight(session, args, spec, history, args.survey_depth()).await?;
         inform(&report.notices);
-        session.warn(&report.check_warnings());
+        inform(&session.caveats(&report));
+        session.warn(&report.input_warnings);
         summary.is_refused |= !report.errors(spec).is_empty();
         summary.has_changes |= report.plan.has_changes();
         if index > 0 && session.output.output.name() == "yaml" {

@@ -20,11 +20,14 @@ use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
 use crate::cluster::discovery::{ServerVersion, server_version};
 use crate::core::journal::{Entry, Record};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::PreflightReport;
 use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::caveats::Detail;
+use crate::render::rollout::checks;
 use crate::render::term::live;
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
 use crate::render::term::text::{sanitize, wrap_paragraphs};
@@ -249,6 +252,17 @@ impl Session {
         Screen::new(reporter(self.mode(), self.streams()), self.clock.clone()).embedded(self.is_embedded)
     }
 
+    pub(crate) fn is_wide(&self) -> bool {
+        self.output.output.name() == "wide"
+    }
+
+    /// What the run of a plan would not check. A program that reads JSON gets all of it.
+    pub(crate) fn caveats(&self, report: &PreflightReport) -> Vec<String> {
+        let is_full = self.is_wide() || self.mode().output == OutputFlag::Json;
+        let lines = checks::of_plan(report, Detail::new(is_full, stderr_columns()));
+        lines.iter().map(|line| self.connection_flags.add_to(line)).collect()
+    }
+
     pub(crate) fn streams(&self) -> Streams {
         Streams {
             stdout: summary_writer(&self.output.output),
@@ -258,6 +272,7 @@ impl Session {
             },
             size: Box::new(stderr_size),
             watching: false,
+            is_wide: self.is_wide(),
             flags: self.connection_flags.clone(),
         }
     }

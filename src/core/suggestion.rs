@@ -7,7 +7,7 @@ use std::fmt::{self, Write as _};
 
 use serde::{Serialize, Serializer};
 
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::workload::WorkloadRef;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,8 +30,8 @@ pub struct Suggestion {
     namespace: Option<String>,
     /// Each with a leading space.
     pub flags: String,
-    /// The tool whose deploy command follows `--`.
-    deploys_with: Option<ManagedBy>,
+    /// The deploy command that follows `--`.
+    deploys_with: Option<Box<Self>>,
 }
 
 impl Suggestion {
@@ -79,8 +79,18 @@ impl Suggestion {
 
     /// Ends with `-- COMMAND`, which makes the tool apply the manifest now.
     #[must_use]
-    pub fn deploying_with(self, tool: Option<ManagedBy>) -> Self {
-        Self { deploys_with: tool, ..self }
+    pub fn deploying_with(self, deployer: Option<&Deployer>) -> Self {
+        Self { deploys_with: deployer.map(|deployer| Box::new(deploy_command(deployer))), ..self }
+    }
+
+    pub(crate) const fn deploys(&self) -> bool {
+        self.deploys_with.is_some()
+    }
+
+    /// The same command for the workloads that these flags select.
+    #[must_use]
+    pub(crate) fn selecting(self, flags: &str) -> Self {
+        Self { operands: Vec::new(), namespace: None, ..self }.with_flags(flags)
     }
 
     /// Adds the workloads of `other`, if one command can do both.
@@ -113,8 +123,8 @@ impl Suggestion {
         line.extend(self.operands.iter().flat_map(|operand| [" ", operand]));
         line.extend(self.namespace.iter().flat_map(|namespace| [" -n ", namespace]));
         line.push_str(&self.flags);
-        if let Some(tool) = self.deploys_with {
-            let _ = write!(line, " -- {}", deploy_command(tool).format(connection));
+        if let Some(deploy) = &self.deploys_with {
+            let _ = write!(line, " -- {}", deploy.format(connection));
         }
         line
     }
@@ -128,14 +138,21 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
     Suggestion::kapr(verb).on(workload).with_flags(if needs_json_patch { " --format json6902" } else { flags })
 }
 
-fn deploy_command(tool: ManagedBy) -> Suggestion {
-    match tool {
+/// The command that makes the tool apply its manifests now.
+pub(crate) fn deploy_command(Deployer { tool, kind, name, namespace }: &Deployer) -> Suggestion {
+    let name = |placeholder| name.as_deref().unwrap_or(placeholder);
+    let command = match tool {
         ManagedBy::Flux => {
-            Suggestion::of(Program::Flux, "reconcile").operand("kustomization NAME").with_flags(" --with-source")
+            let reconcile = Suggestion::of(Program::Flux, "reconcile").operand(kind.to_lowercase());
+            reconcile.operand(name("NAME")).with_flags(" --with-source")
         }
-        ManagedBy::ArgoCd => Suggestion::of(Program::ArgoCd, "app sync").operand("NAME"),
-        ManagedBy::Helm => Suggestion::of(Program::Helm, "upgrade").operand("RELEASE CHART"),
-    }
+        ManagedBy::ArgoCd => {
+            let scope = namespace.as_ref().map_or_else(String::new, |namespace| format!("{namespace}/"));
+            return Suggestion::of(Program::ArgoCd, "app sync").operand(scope + name("NAME"));
+        }
+        ManagedBy::Helm => Suggestion::of(Program::Helm, "upgrade").operand(name("RELEASE")).operand("CHART"),
+    };
+    Suggestion { namespace: namespace.clone(), ..command }
 }
 
 /// A sentence that may contain suggested commands.
@@ -157,6 +174,18 @@ macro_rules! hint {
 pub(crate) use hint;
 
 impl Hint {
+    /// Gives this namespace to each command of kapr that has none, and is not for all namespaces.
+    pub(crate) fn in_default_namespace(mut self, namespace: Option<&String>) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(command @ Suggestion { program: Program::Kapr, namespace: None, .. }) = part
+                && !command.flags.split(' ').any(|flag| flag == "-A")
+            {
+                command.namespace = namespace.cloned();
+            }
+        }
+        self
+    }
+
     /// See [`Suggestion::format`].
     pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
         let format = |part: &Part| match part {

@@ -107,6 +107,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         is_paused: false,
         update_scope: UpdateScope::All,
         managed_by: None,
+        deployer: None,
     }
 }
 

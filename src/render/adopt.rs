@@ -6,17 +6,19 @@ use std::io;
 use jiff::Timestamp;
 
 use super::connection_flags::ConnectionFlags;
+use super::rollout::caveats::Detail;
 use super::rollout::state_style::{BAD, GOOD};
 use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
 use crate::core::adopt::summary::label;
+use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use crate::core::run::wait_reason::WaitReason;
-use crate::core::suggestion::{Suggestion, command};
+use crate::core::suggestion::{Suggestion, command, deploy_command};
 
 /// The reporter of one workload. Results go to stdout, everything else to stderr.
 pub(crate) struct AdoptReporter {
@@ -28,12 +30,13 @@ pub(crate) struct AdoptReporter {
     flags: ConnectionFlags,
     /// The hold is reported only once.
     has_reported_hold: bool,
+    deployer: Option<Box<Deployer>>,
 }
 
 impl AdoptReporter {
-    pub(crate) fn new(workload: String, streams: Streams, columns: usize) -> Self {
+    pub(crate) fn new(workload: String, deployer: Option<Box<Deployer>>, streams: Streams, columns: usize) -> Self {
         let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
-        Self { workload, stdout, stderr, columns, flags: streams.flags, has_reported_hold: false }
+        Self { workload, stdout, stderr, columns, flags: streams.flags, has_reported_hold: false, deployer }
     }
 
     fn log(&mut self, message: &str) {
@@ -48,14 +51,20 @@ impl AdoptReporter {
 }
 
 impl Reporter for AdoptReporter {
-    fn event(&mut self, _: Timestamp, event: &Event) {
+    fn event(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Notice { level: Level::Warning, message } => self.log(&format!("Warning: {message}")),
             Event::Notice { level: Level::Info, message } => self.log(message),
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {
                 self.has_reported_hold = true;
-                let until = on.until.map_or(String::new(), |until| format!(" until {}", text::time(until)));
-                self.log(&format!("held{until}: no pod is replaced while its manifest is applied"));
+                let left = wording::time_left(on, at).map_or_else(String::new, |left| format!(" ({left})"));
+                let by = self.deployer.as_ref().map_or_else(String::new, |deployer| format!(" by {deployer}"));
+                self.log(&format!("held until its manifest is applied{by}{left}"));
+                // Helm syncs nothing by itself, so the deploy command is the one that applies the manifest.
+                if let Some(deployer) = self.deployer.as_deref().filter(|deployer| deployer.tool != ManagedBy::Helm) {
+                    let sync = self.flags.show(deploy_command(deployer));
+                    self.stderr.write(&format!("  to sync now: {sync}\n"));
+                }
             }
             Event::Result(result) => {
                 self.stdout.write(&format!("{} {}\n", self.workload, self.flags.add_to(&result_line(result))));
@@ -67,7 +76,9 @@ impl Reporter for AdoptReporter {
                 }
                 // The checks are those of the run's own pods, and would contradict a failure on newer ones.
                 if result.outcome != Outcome::Partial(Goal::Validated) {
-                    self.log(&checks::lines(result.checks, &result.check_scope).join(", "));
+                    for line in checks::of_result(result, false, Detail::Brief(self.columns)) {
+                        self.log(&line);
+                    }
                 }
                 if let Some(warning) = checks::startup_warning(result) {
                     self.log(&format!("Warning: {warning}"));

@@ -1,14 +1,14 @@
 //! The commit message for validated values: the change and its evidence.
 
-use super::analysis::measurement;
 use super::fleet::requests_delta_text;
+use super::rollout::caveats::Detail;
 use super::rollout::checks;
 use super::term::text;
 use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::fleet::RequestsDelta;
-use crate::core::journal::{RunStarted, RunSummary, StepRecord};
+use crate::core::journal::{RunStarted, RunSummary};
 use crate::core::model::workload::WorkloadRef;
 
 /// The conventional width of a commit message.
@@ -123,32 +123,17 @@ impl CommitEvidence {
 
     fn validation_lines(&self, run: &RunSummary, context: Option<&str>) -> Vec<String> {
         let cluster = context.map_or_else(String::new, |context| format!(" in context {}", text::sanitize(context)));
-        let shares = run.started.policy.steps.shares();
-        let prefix = |step: &StepRecord| shares.get(step.step).map_or_else(String::new, |share| format!("{share}: "));
-        let checks =
-            checks::lines(Checks::of(run).rechecked(&self.unhealthy), &CheckScope::of(&run.started, &run.steps));
+        let pods = text::plural(run.steps.last().map_or(0, |step| step.pods), "pod");
         // A later adoption does not change the validation time.
-        let at = run.steps.last().and_then(|step| step.passed).unwrap_or(run.ended);
-        let mut lines = vec![format!("Validated on the running pods by {}{cluster}:", run_marker(&run.started))];
-        lines.extend(run.steps.iter().flat_map(|step| step_lines(&prefix(step), step)));
-        lines.push("Checks:".to_owned());
-        lines.extend(checks.map(|line| format!("- {line}")));
-        lines.push(format!("Validated at {} by {}.", text::time(at), text::sanitize(&run.by)));
-        lines
+        let at = text::time(run.steps.last().and_then(|step| step.passed).unwrap_or(run.ended));
+        let reason = run.started.reason.as_ref().map(|reason| format!("Reason: {reason}"));
+        let reason = reason.unwrap_or_else(|| format!("The values come from {}.", run.started.origin));
+        let validated = format!("Validated by {} on {pods}{cluster}, at {at} by {}:", run_marker(&run.started), run.by);
+        let (results, scope) = (Checks::of(run).rechecked(&self.unhealthy), CheckScope::of(&run.started, &run.steps));
+        let checks = checks::of_run(results, &scope, run.started.eligible == 1, Detail::Brief(usize::MAX));
+        let lines = [reason, validated].map(|line| text::sanitize(&line).into_owned());
+        lines.into_iter().chain(checks.iter().map(|line| format!("- {line}"))).collect()
     }
-}
-
-fn step_lines(prefix: &str, step: &StepRecord) -> Vec<String> {
-    let passed = step.passed.map(|at| format!(", passed after {}", text::age_at(step.started, at)));
-    let mut lines = vec![format!("- {prefix}{}{}", text::plural(step.pods, "pod"), passed.unwrap_or_default())];
-    for (index, measured) in step.measurements.iter().enumerate() {
-        // Show only the last measurement of each evaluator.
-        if step.measurements[index + 1..].iter().all(|later| later.evaluator != measured.evaluator) {
-            let name = text::sanitize(&measured.evaluator);
-            lines.push(format!("  {name} {}; {}", measurement::verdict(measured), measurement::values(measured)));
-        }
-    }
-    lines
 }
 
 #[cfg(test)]
@@ -172,7 +157,7 @@ mod tests {
     #[test]
     fn a_message_has_the_change_and_its_evidence() {
         let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
-        let reason = Some("an internal note");
+        let reason = Some("p95 usage is 24m");
         builder.start(REVISION_DIGIT, record_fixtures::CPU_AND_MEMORY_TARGET, pods.len(), reason);
         for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
             builder.step(step, &pods[from..to], to);
@@ -185,17 +170,11 @@ mod tests {
         app: requests.cpu 20m -> 25m
         The edit was verified by rendering.
 
-        Validated on the running pods by run 1 (3f9a2c01de) in context prod:
-        - 10%: 2 pods, passed after 72s
-        - 25%: 3 pods, passed after 72s
-        - 50%: 6 pods, passed after 72s
-        - 100%: 11 pods, passed after 72s
-        Checks:
-        - resize applied: passed
+        Reason: p95 usage is 24m
+        Validated by run 1 (3f9a2c01de) on 11 pods in context prod, at
+        2026-03-01T10:04:48Z by ana@laptop:
         - readiness: passed
-        - metrics: not checked
-        - startup: not checked
-        Validated at 2026-03-01T10:04:48Z by ana@laptop.
+        - not checked: metrics, startup
         ");
     }
 

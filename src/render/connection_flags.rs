@@ -44,16 +44,22 @@ pub struct ConnectionFlags {
     context: Option<String>,
     /// The kubectl name and the value of every other flag.
     others: Vec<(&'static str, String)>,
+    /// That of `-n`, for the suggestions that name none.
+    namespace: Option<String>,
 }
 
 impl ConnectionFlags {
     pub(crate) const fn new(context: Option<String>, others: Vec<(&'static str, String)>) -> Self {
-        Self { context, others }
+        Self { context, others, namespace: None }
+    }
+
+    pub(crate) fn in_namespace(self, namespace: Option<String>) -> Self {
+        Self { namespace, ..self }
     }
 
     /// The same flags with another context.
     pub(crate) fn with_context(&self, context: Option<&str>) -> Self {
-        Self::new(context.map(str::to_owned), self.others.clone())
+        Self { context: context.map(str::to_owned), ..self.clone() }
     }
 
     /// The same flags with a placeholder for the context.
@@ -84,7 +90,8 @@ impl ConnectionFlags {
 
     /// The sanitized text of a hint or a suggestion, with these flags.
     pub(crate) fn show(&self, hint: impl Into<Hint>) -> String {
-        sanitize(&hint.into().format(&|program| self.arguments(program))).into_owned()
+        let hint = hint.into().in_default_namespace(self.namespace.as_ref());
+        sanitize(&hint.format(&|program| self.arguments(program))).into_owned()
     }
 
     /// Adds the flags to the commands in a message of `core`. A command that already has these flags or a context is
@@ -119,7 +126,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::model::managed_by::ManagedBy;
+    use crate::core::model::managed_by::{Deployer, ManagedBy};
     use crate::core::suggestion::{Suggestion, hint};
 
     fn flags(context: Option<&str>, others: &[(&'static str, &str)]) -> ConnectionFlags {
@@ -143,11 +150,11 @@ mod tests {
     }
 
     #[rstest]
-    #[case(ManagedBy::Helm, "helm upgrade --kube-context a RELEASE CHART")]
-    #[case(ManagedBy::Flux, "flux reconcile --context a kustomization NAME --with-source")]
-    #[case(ManagedBy::ArgoCd, "argocd app sync NAME")]
+    #[case(ManagedBy::Helm, "helm upgrade --kube-context a shop CHART")]
+    #[case(ManagedBy::Flux, "flux reconcile --context a kustomization shop --with-source")]
+    #[case(ManagedBy::ArgoCd, "argocd app sync shop")]
     fn each_program_gets_its_own_flags(#[case] tool: ManagedBy, #[case] want: &str) {
-        let adopt = Suggestion::kapr("adopt").in_namespace("shop").deploying_with(Some(tool));
+        let adopt = Suggestion::kapr("adopt").in_namespace("shop").deploying_with(Some(&deployer(tool)));
         assert_eq!(flags(Some("a"), &[]).show(adopt), format!("kubectl kapr --context a adopt -n shop -- {want}"));
     }
 
@@ -162,8 +169,8 @@ mod tests {
     fn flags_are_quoted_translated_and_added_once() {
         let flags = flags(None, &[("--kubeconfig", "a b"), ("--as", "eve"), (INSECURE_SKIP_TLS_VERIFY, "true")]);
         let want = "kubectl kapr --kubeconfig 'a b' --as eve --insecure-skip-tls-verify=true adopt -- \
-                    helm upgrade --kubeconfig 'a b' --kube-as-user eve --kube-insecure-skip-tls-verify=true RELEASE CHART";
-        assert_eq!(flags.show(Suggestion::kapr("adopt").deploying_with(Some(ManagedBy::Helm))), want);
+                    helm upgrade --kubeconfig 'a b' --kube-as-user eve --kube-insecure-skip-tls-verify=true shop CHART";
+        assert_eq!(flags.show(Suggestion::kapr("adopt").deploying_with(Some(&deployer(ManagedBy::Helm)))), want);
         assert_eq!(flags.add_to(want), want);
     }
 
@@ -173,5 +180,17 @@ mod tests {
     fn a_fleet_member_has_its_own_context(#[case] context: Option<&str>, #[case] want: &str) {
         let fleet = flags(context, &[("--as", "eve")]);
         assert_eq!(fleet.add_to(&fleet.for_member(Some("eu")).add_to("kubectl delete pods")), want);
+    }
+
+    fn deployer(tool: ManagedBy) -> Deployer {
+        Deployer { tool, kind: "Kustomization", name: Some("shop".to_owned()), namespace: None }
+    }
+
+    #[test]
+    fn a_suggestion_without_a_namespace_gets_that_of_the_command_line() {
+        let flags = ConnectionFlags { namespace: Some("shop".to_owned()), ..ConnectionFlags::default() };
+        assert_eq!(flags.show(Suggestion::kapr("check").with_flags(" --grant")), "kubectl kapr check -n shop --grant");
+        assert_eq!(flags.show(Suggestion::kapr("status").with_flags(" -A")), "kubectl kapr status -A");
+        assert_eq!(flags.show(Suggestion::kapr("status").in_namespace("pay")), "kubectl kapr status -n pay");
     }
 }

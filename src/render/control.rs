@@ -27,7 +27,9 @@ pub(crate) fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> 
 }
 
 /// What confirming the action does to the pods.
-pub(crate) fn prompt(action: ControlAction, run: &Run, workload: &WorkloadRef, context: Option<&str>) -> Prompt {
+pub(crate) fn prompt(action: ControlAction, run: &Run, view: &WorkloadView, context: Option<&str>) -> Prompt {
+    let workload = &view.reference;
+    let template = run.adoption.as_ref().filter(|_| action == ControlAction::RollBack).map(|_| template_note(view));
     let (resized, total) = (resized_pods(run), plural(run.started.eligible, "pod"));
     let pods = match action {
         ControlAction::Abort => format!("{resized} of {total} keep their current values, and no other pod is resized"),
@@ -44,7 +46,11 @@ pub(crate) fn prompt(action: ControlAction, run: &Run, workload: &WorkloadRef, c
     );
     let approval =
         run.awaited_approval().filter(|_| action == ControlAction::Resume).and_then(|step| next_step(run, step));
-    Prompt::new(title).fields("change", resource_changes(action, run)).field("pods", pods).fields("approve", approval)
+    Prompt::new(title)
+        .fields("change", resource_changes(action, run))
+        .field("pods", pods)
+        .fields("template", template)
+        .fields("approve", approval)
 }
 
 /// The first step after `step` that adds pods: `step 2 of 4 (25%): 3 of 11 pods`.
@@ -57,15 +63,10 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
 }
 
 /// What the rollback of an adopted run does to the pod template.
-pub(crate) fn template_note(workload: &WorkloadView) -> String {
+fn template_note(workload: &WorkloadView) -> String {
     match workload.managed_by {
-        Some(tool) => format!(
-            "the template is not restored because it comes from {}; afterwards, run `kubectl kapr commit`, and deploy that with `kubectl kapr adopt` to keep the pods",
-            tool.source()
-        ),
-        None => {
-            "the template is restored too; applying a manifest with the new values would replace the pods".to_owned()
-        }
+        Some(tool) => format!("stays as it is, because it comes from {}", tool.source()),
+        None => "restored too; applying a manifest with the new values would replace the pods".to_owned(),
     }
 }
 
@@ -128,11 +129,11 @@ mod tests {
     use crate::core::control::tests::record;
     use crate::core::journal::Entry;
     use crate::core::run::cause::Cause;
-    use crate::render::record_fixtures::reference;
+    use crate::render::record_fixtures::workload;
 
     /// The prompt without its title.
     fn effect(action: ControlAction, run: &Run) -> String {
-        prompt(action, run, &reference(), None).to_string().split_once("; ").unwrap().1.to_owned()
+        prompt(action, run, &workload(), None).to_string().split_once("; ").unwrap().1.to_owned()
     }
 
     #[rstest]

@@ -243,6 +243,7 @@ fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, 
         stderr: Box::new(stderr.clone()),
         size: Box::new(|| Some((100, 30))),
         watching: false,
+        is_wide: false,
         flags: ConnectionFlags::default(),
     };
     let mode = Mode { progress, output, color_stdout: color, color_stderr: color };

@@ -37,6 +37,7 @@ use jiff::Timestamp;
 
 use self::connection_flags::ConnectionFlags;
 use self::format::json::Json;
+use self::rollout::caveats::Detail;
 use self::rollout::plain::Plain;
 use self::rollout::summary::Summary;
 use self::rollout::view_model::RunViewModel;
@@ -70,6 +71,8 @@ pub struct Streams {
     pub size: SizeFn,
     /// Set if this process only watches a run that another process drives.
     pub watching: bool,
+    /// `-o wide` was given.
+    pub is_wide: bool,
     /// The flags that suggested commands repeat.
     pub flags: ConnectionFlags,
 }
@@ -78,7 +81,10 @@ pub struct Streams {
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
     let view = RunViewModel::new(streams.watching, streams.flags.clone());
     let flags = streams.flags.clone();
-    select_reporter(mode, streams, view, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout, flags))
+    let detail = Detail::new(streams.is_wide, (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns)));
+    select_reporter(mode, streams, view, Plain::new, Json::new, |sink| {
+        Summary::new(sink, mode.color_stdout, flags, detail)
+    })
 }
 
 /// Combines the progress output and the result output that `mode` selects.
@@ -172,7 +178,12 @@ mod tests {
         let buffer = SharedBuffer::default();
         event_fixtures::replay_events(
             script,
-            &mut Summary::new(Sink::new(Box::new(buffer.clone())), false, ConnectionFlags::default()),
+            &mut Summary::new(
+                Sink::new(Box::new(buffer.clone())),
+                false,
+                ConnectionFlags::default(),
+                Detail::Brief(usize::MAX),
+            ),
         );
         insta::assert_snapshot!(format!("summary_{name}"), buffer.text());
     }
@@ -187,7 +198,12 @@ mod tests {
         let buffer = SharedBuffer::default();
         event_fixtures::replay_events(
             script,
-            &mut Summary::new(Sink::new(Box::new(buffer.clone())), false, ConnectionFlags::default()),
+            &mut Summary::new(
+                Sink::new(Box::new(buffer.clone())),
+                false,
+                ConnectionFlags::default(),
+                Detail::Brief(usize::MAX),
+            ),
         );
         let text = term::text::wrap_hanging_lines(&buffer.text(), columns);
         let prose = text.lines().filter(|line| !line.contains("  kubectl "));
@@ -223,6 +239,7 @@ mod tests {
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),
             watching: false,
+            is_wide: false,
             flags: ConnectionFlags::default(),
         };
         event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
@@ -240,6 +257,7 @@ mod tests {
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),
             watching: false,
+            is_wide: false,
             flags: ConnectionFlags::default(),
         };
         event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));

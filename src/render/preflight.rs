@@ -53,7 +53,7 @@ fn message(error: &PreflightError) -> String {
             format!("{needed_by} requires Prometheus, but none is configured and {reason}")
         }
         E::PersistUnsupported { version, .. } => {
-            format!("the API server is {version}: --persist needs Kubernetes 1.36 or newer")
+            format!("the API server is {version}: --persist needs Kubernetes 1.36 or newer, except for --persist=adopt")
         }
         E::NotPersistable { workload, reason } => format!("{workload} cannot be persisted: {reason}"),
         E::NewPodsRejected { workload, message } => {
@@ -228,7 +228,8 @@ fn adoption_message(error: &AdoptionError) -> String {
             let reason = reason.as_ref().map_or("does not have them".to_owned(), ToString::to_string);
             format!("not every pod of {workload} has the values: pod {pod} {reason}{}", and_more(*count))
         }
-        E::ManagedByTool { workload, managed_by, .. } => {
+        E::ManagedByTool { workload, deployer, .. } => {
+            let managed_by = deployer.tool;
             let (next, source) = (managed_by.next_sync(), managed_by.source());
             let effect = format!("{next} would revert the template to the one in {source} and replace all pods");
             format!("{workload} is managed by {managed_by}: {effect}")
@@ -256,11 +257,11 @@ fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
             vec![hint!["to resize the pods and then adopt: ", rollout_and_adopt(workload, values)]]
         }
         E::ManagedByTool { owner: Some(owner), .. } => vec![owner_advice(owner).into()],
-        E::ManagedByTool { workload, managed_by, owner: None } => {
+        E::ManagedByTool { workload, deployer, owner: None } => {
             let (commit, adopt) = (command("commit", workload), command("adopt", workload));
             vec![
-                hint!["put the validated values into ", managed_by.source(), " first: ", commit],
-                hint!["then apply them without replacing pods: ", adopt.deploying_with(Some(*managed_by))],
+                hint!["put the validated values into ", deployer.tool.source(), " first: ", commit],
+                hint!["then apply them without replacing pods: ", adopt.deploying_with(Some(deployer))],
             ]
         }
         E::ManifestSetsHoldField { .. } => {

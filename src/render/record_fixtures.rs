@@ -53,6 +53,7 @@ pub(crate) fn workload() -> WorkloadView {
         is_paused: false,
         update_scope: UpdateScope::All,
         managed_by: None,
+        deployer: None,
     }
 }
 

@@ -93,6 +93,8 @@ pub(super) fn describe_usage(file: &str, usage: Usage) -> String {
 }
 
 pub(crate) fn list(names: &[String]) -> String {
-    let more = names.len().checked_sub(MAX_NAMES).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-    names[..names.len().min(MAX_NAMES)].join(", ") + &more.unwrap_or_default()
+    match names.len().saturating_sub(MAX_NAMES) {
+        0 | 1 => names.join(", "),
+        more => format!("{} and {more} more", names[..MAX_NAMES].join(", ")),
+    }
 }

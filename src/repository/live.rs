@@ -5,7 +5,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::json::{self, string};
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::Deployer;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnerKind {
@@ -59,21 +59,8 @@ pub struct GitOpsOwner {
 impl GitOpsOwner {
     /// The owner that deploys `object`, according to the object's labels and annotations.
     pub fn owner_of(object: &Value) -> Option<Self> {
-        let metadata = &object["metadata"];
-        let label = |key: &str| metadata["labels"][key].as_str();
-        let flux = [OwnerKind::HelmRelease, OwnerKind::FluxKustomization].into_iter().find_map(|kind| {
-            let field = |field| label(&format!("{}/{field}", kind.group())).map(str::to_owned);
-            Some(Self { kind, name: field("name")?, namespace: field("namespace") })
-        });
-        flux.or_else(|| {
-            let tracking_id = metadata["annotations"]["argocd.argoproj.io/tracking-id"].as_str();
-            let instance =
-                label("app.kubernetes.io/instance").filter(|_| ManagedBy::of(metadata) == Some(ManagedBy::ArgoCd));
-            let id = tracking_id.or_else(|| label("argocd.argoproj.io/instance")).or(instance)?.split(':').next()?;
-            // An Application outside Argo CD's own namespace is tracked as NAMESPACE_NAME.
-            let (namespace, name) = id.split_once('_').map_or((None, id), |(namespace, name)| (Some(namespace), name));
-            Some(Self { kind: OwnerKind::Application, namespace: namespace.map(str::to_owned), name: name.to_owned() })
-        })
+        let Deployer { kind, name, namespace, .. } = Deployer::of(&object["metadata"])?;
+        Some(Self { kind: OwnerKind::ALL.into_iter().find(|own| own.kind() == kind)?, namespace, name: name? })
     }
 
     /// The identity of an object that is itself an owner.

@@ -16,7 +16,7 @@ use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
 use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resource};
 use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::workload::{
     ConflictingController, RelatedWorkload, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView,
@@ -261,6 +261,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
     let pod_level = pod_spec.and_then(|pod_spec| pod_spec.resources.as_ref());
     let template_meta = template.and_then(|template| template.metadata.as_ref());
     let replicas = spec.replicas.or(spec.parallelism);
+    let deployer = Deployer::of(&json!(meta));
     WorkloadView {
         reference: reference.clone(),
         pod_owners: BTreeSet::from([uid.clone()]),
@@ -278,7 +279,8 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         required_collision_count: None,
         is_paused: spec.paused == Some(true),
         update_scope: update_scope(object),
-        managed_by: ManagedBy::of(&json!(meta)),
+        managed_by: deployer.as_ref().map(|deployer| deployer.tool),
+        deployer: deployer.map(Box::new),
     }
 }
 

@@ -355,9 +355,15 @@ async fn adopt(
     let options = args.options(session.clock.now());
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
-        OutputFlag::Text => {
-            Screen::new(Box::new(AdoptReporter::new(label, session.streams(), stderr_columns())), session.clock.clone())
-        }
+        OutputFlag::Text => Screen::new(
+            Box::new(AdoptReporter::new(
+                label,
+                adoptable.workload.deployer.clone(),
+                session.streams(),
+                stderr_columns(),
+            )),
+            session.clock.clone(),
+        ),
     };
     let is_in_template = adoptable.is_in_template();
     let request = RunRequest {

@@ -69,7 +69,7 @@ async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Worklo
     };
     let loaded = source.read(&session.source_scope(), None).await?;
     if !args.command.is_empty() {
-        let files = file_flags(&args.filename, args.recursive, &args.workload, session);
+        let files = file_flags(&args.filename, args.recursive, &args.workload);
         Box::pin(check_deploy(session, &loaded, &files, &args.command)).await?;
     }
     Ok(loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect())

@@ -159,7 +159,7 @@ impl KubeFlags {
         let mut flags = single_valued.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect::<Vec<_>>();
         flags.extend(groups.into_iter().map(|group| ("--as-group", group)));
         flags.extend(extras.into_iter().map(|(key, value)| ("--as-user-extra", format!("{key}={value}"))));
-        ConnectionFlags::new(options.context, flags)
+        ConnectionFlags::new(options.context, flags).in_namespace(self.namespace.clone())
     }
 }
 

@@ -6,7 +6,7 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::report::Prices;
 
 #[derive(Args, Clone, Debug, Default)]
-#[command(group = ArgGroup::new("price").args(["cpu_price", "memory_price"]).multiple(true).requires("currency"))]
+#[command(group = ArgGroup::new("price").args(["cpu_price", "memory_price"]).multiple(true))]
 pub struct PriceFlags {
     /// Monthly price of one core
     #[arg(long, value_name = "AMOUNT", value_parser = parse_price)]
@@ -21,7 +21,8 @@ pub struct PriceFlags {
 
 impl PriceFlags {
     pub(crate) fn prices(&self) -> Option<Prices> {
-        self.currency.clone().map(|currency| Prices { cpu: self.cpu_price, memory: self.memory_price, currency })
+        let prices = Prices { cpu: self.cpu_price, memory: self.memory_price, currency: self.currency.clone() };
+        prices.cpu.or(prices.memory).map(|_| prices)
     }
 }
 

@@ -83,6 +83,13 @@ impl SourceArgs {
         self.filename.is_empty() && self.set.is_empty() && self.from.is_none() && !self.resources.is_set()
     }
 
+    /// The flags with which another command reads the same files; `None` for standard input, URLs and other sources.
+    pub(crate) fn reusable_flags(&self) -> Option<String> {
+        let is_reusable =
+            !self.filename.is_empty() && self.filename.iter().all(|file| file != "-" && !file.contains("://"));
+        is_reusable.then(|| file_flags(&self.filename, self.recursive, &self.workload))
+    }
+
     /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
     pub async fn read(
         &self,
@@ -208,14 +215,12 @@ impl SourceArgs {
 }
 
 /// The operands and flags that select the same recommendations in another command, each with a leading space.
-pub(crate) fn file_flags(files: &[String], recursive: bool, workloads: &[String], session: &Session) -> String {
-    let scope = session.source_scope();
+pub(crate) fn file_flags(files: &[String], recursive: bool, workloads: &[String]) -> String {
     // A URL may contain credentials.
     let file =
         |file: &String| format!(" -f {}", if file.contains("://") { "URL".to_owned() } else { shell_quote(file) });
-    let namespace = scope.is_namespace_given.then(|| format!(" -n {}", shell_quote(&scope.namespace)));
     let words = workloads.iter().map(|word| format!(" {}", shell_quote(word))).chain(files.iter().map(file));
-    words.chain(recursive.then(|| " -R".to_owned())).chain(namespace).collect()
+    words.chain(recursive.then(|| " -R".to_owned())).collect()
 }
 
 /// Adds the container name to `--set` values that omit it, if the workload has only one container.

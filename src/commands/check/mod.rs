@@ -251,9 +251,12 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
     checks.extend(namespace_check(connection).await);
     checks.push(resize_check(serves_resize(&connection.read).await));
     if !supports_policies(version.minor) {
-        let hint =
-            hint!["it requires Kubernetes 1.36; on older versions, use the output of ", Suggestion::kapr("export")];
-        checks.push(Check::warn("server-persistence", "--persist is not supported on this version", hint));
+        let text = "persisting with admission policies needs Kubernetes 1.36 or newer";
+        checks.push(Check::warn(
+            "server-persistence",
+            text,
+            "--persist=adopt, `adopt` and `commit` work on this version",
+        ));
     }
     (group(checks), Some(version))
 }

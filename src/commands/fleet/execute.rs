@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
 use super::{Options, planned_duration, schedule_slots};
 use crate::clock::Clock as _;
+use crate::commands::args::recommendation::SourceArgs;
 use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::commands::pipeline::{Preflight, Prepared, recheck};
 use crate::commands::ui::screen::Screen;
@@ -88,7 +89,8 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         Exit::Done if options.is_partial => Exit::PartiallyDone,
         exit => exit,
     };
-    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, requests_delta }));
+    let files = options.source.and_then(SourceArgs::reusable_flags);
+    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, files, requests_delta }));
     screen.finish()?;
     Ok(exit)
 }

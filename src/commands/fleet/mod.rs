@@ -12,6 +12,7 @@ use std::time::Duration;
 use self::execute::execute;
 use self::survey::{Surveyed, await_room, survey};
 use super::args::fleet::FleetArgs;
+use super::args::recommendation::SourceArgs;
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::control::ControlRequest;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
@@ -60,6 +61,8 @@ pub(crate) struct Options<'a> {
     pub is_implied: bool,
     /// The depth of the survey.
     depth: PreflightDepth,
+    /// Where the recommendations of a rollout come from.
+    source: Option<&'a SourceArgs>,
 }
 
 impl<'a> Options<'a> {
@@ -78,6 +81,7 @@ impl<'a> Options<'a> {
             has_plan: true,
             is_implied: false,
             depth: args.survey_depth(),
+            source: Some(&args.recommendation.source),
         }
     }
 
@@ -101,6 +105,7 @@ impl<'a> Options<'a> {
             has_plan: false,
             is_implied: false,
             depth: PreflightDepth::Client,
+            source: None,
         }
     }
 
@@ -198,7 +203,13 @@ fn show_plan(workloads: &[Surveyed<'_>], options: Options<'_>) {
     let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
     let (min_duration, flags) =
         (planned_duration(workloads, options.parallel, options.waves), &workloads[0].target.session.connection_flags);
-    let plan = PlanTable { items: &items, min_duration, is_abridged: true, flags };
+    let plan = PlanTable {
+        items: &items,
+        min_duration,
+        is_abridged: true,
+        is_wide: workloads[0].target.session.is_wide(),
+        flags,
+    };
     write_stderr_verbatim(&(plan.text(stderr_columns()) + "\n"));
 }
 

@@ -52,7 +52,10 @@ pub(crate) async fn plan(
     let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
     let (min_duration, flags) =
         (planned_duration(&workloads, Parallel::Count(1), None), shared_flags(&clusters.sessions));
-    print(&PlanTable { items: &items, min_duration, is_abridged: false, flags: &flags }.text(stdout_columns()))?;
+    print(
+        &PlanTable { items: &items, min_duration, is_abridged: false, is_wide: false, flags: &flags }
+            .text(stdout_columns()),
+    )?;
     let summary = PlanSummary {
         is_refused: workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
         has_changes: workloads.iter().any(|surveyed| surveyed.member.pods > 0),

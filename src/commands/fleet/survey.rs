@@ -140,7 +140,8 @@ async fn survey_rollout(
     // The table has them otherwise.
     if session.is_read_only && session.mode().output == OutputFlag::Json {
         inform(&report.notices);
-        session.warn(&report.check_warnings());
+        inform(&session.caveats(&report));
+        session.warn(&report.input_warnings);
     }
     let target = spec.recommendation.containers();
     let changes = (plan_view::changes(target, &report.plan), plan_view::short_changes(target, &report.plan));

@@ -140,13 +140,14 @@ pub(crate) async fn preflight(
 ) -> CommandResult<Preflight> {
     let read_at = Some(Instant::now());
     let (report, record_version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
-    // A fleet's view owns the terminal, and shows a workload's messages as warnings.
+    // A fleet's view owns the terminal, and its plan and result have the caveats.
     if args.fleet.is_set() {
         warn(&report.notices);
     } else {
         inform(&report.notices);
+        inform(&session.caveats(&report));
     }
-    warn(&report.check_warnings());
+    warn(&report.input_warnings);
     if let Some(reason) = report.idle_reason(spec).filter(|_| args.selects_by_file()) {
         return Ok(report.safety.unready.map_or(Preflight::LeftOut(reason), Preflight::Unhealthy));
     }

@@ -49,11 +49,8 @@ pub(crate) fn plan_adoption(
 /// Plans to undo a finished adoption. `None` if the template no longer has its values.
 pub(crate) fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionPlan> {
     let template = snapshot.template().filter(|template| template.has_equivalent_blocks(&earlier.desired))?;
-    if let Some(managed_by) = template.managed_by {
-        let source = managed_by.source();
-        let reason = format!(
-            "is managed by {managed_by}: revert the change in {source} and apply it under `kubectl kapr adopt`, which keeps the pods"
-        );
+    if let Some(deployer) = &template.deployer {
+        let reason = format!("is managed by {}", deployer.tool);
         return Some(AdoptionPlan::Refused(reason));
     }
     Some(match plan_change(snapshot, earlier.previous.clone(), earlier.desired.clone(), None) {

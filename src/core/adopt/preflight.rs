@@ -41,9 +41,9 @@ pub(crate) fn check_workload(
     let workload = workload.clone();
     let owner = template.as_ref().and_then(|template| template.owner.as_ref()).filter(|owner| owner.decides_template());
     let owner = owner.map(ToString::to_string);
-    let managed_by = template.and_then(|template| template.managed_by).filter(|_| until.is_none());
-    let error = if let Some(managed_by) = managed_by {
-        AdoptionError::ManagedByTool { workload, managed_by, owner }
+    let deployer = template.and_then(|template| template.deployer).filter(|_| until.is_none());
+    let error = if let Some(deployer) = deployer {
+        AdoptionError::ManagedByTool { workload, deployer: Box::new(deployer), owner }
     } else if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
         AdoptionError::ManifestSetsHoldField { workload, field }
     } else if let AdoptionPlan::Refused(reason) = plan_adoption(snapshot, target, until) {

@@ -14,6 +14,9 @@ use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "auto";
 
+/// The first word of the notice that names the evaluators.
+pub(crate) const SUMMARY_START: &str = "Analyzing";
+
 /// The `cpu-throttling` threshold that `auto` sets. A request that arrives in a throttled period waits for up to 100
 /// ms, so tail latency suffers long before the ratio reaches the default threshold of 0.25.
 pub(crate) const THROTTLING_THRESHOLD_PERCENT: u32 = 4;
@@ -112,6 +115,29 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
     candidates.into_iter().flatten().filter(|candidate| !policy.selects(&candidate.spec.name)).collect()
 }
 
+/// Without a control group and without PSI, `cpu-starvation` has nothing to compare with.
+pub(crate) fn for_one_replica(results: &mut [(Candidate, Availability)]) {
+    let is = |name, (candidate, availability): &(Candidate, Availability)| {
+        candidate.spec.name == name && *availability == Availability::Available
+    };
+    if !results.iter().any(|result| is(cpu_pressure::NAME, result)) {
+        for result in results.iter_mut().filter(|result| is(cpu_starvation::NAME, result)) {
+            result.1 = Availability::NotApplicable;
+        }
+    }
+}
+
+/// Whether an evaluator can find more than restarts and OOM kills.
+pub(crate) fn judges_metrics(evaluators: &[EvaluatorSpec], is_single: bool) -> bool {
+    evaluators.iter().any(|spec| match spec.name.as_str() {
+        restarts::NAME => false,
+        memory_headroom::NAME => spec.threshold != Some(Decimal::ONE),
+        // With PSI, `cpu-pressure` is selected too.
+        cpu_starvation::NAME => !is_single,
+        _ => true,
+    })
+}
+
 /// Selects the available candidates.
 pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Selection {
     let mut evaluators = policy.evaluators.iter().filter(|spec| spec.name != NAME).cloned().collect::<Vec<_>>();
@@ -128,7 +154,11 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
             Availability::NotApplicable if lowered_key.is_none() => {}
             Availability::Available | Availability::NotApplicable => {
                 let is_kills_only = spec.threshold == Some(Decimal::ONE);
-                names.push(if is_kills_only { format!("{} (OOM kills only)", spec.name) } else { spec.to_string() });
+                let name = if is_kills_only { format!("{} (OOM kills only)", spec.name) } else { spec.to_string() };
+                // It can stop the run, but not pass it, so the plan does not promise it.
+                names.extend(
+                    (availability == Availability::Available || spec.name != cpu_starvation::NAME).then_some(name),
+                );
                 evaluators.push(spec);
             }
             Availability::Unavailable(reason) => {
@@ -157,7 +187,7 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
         evaluators.push(EvaluatorSpec { name: restarts::NAME.to_owned(), threshold: None });
     }
     let summary = format!(
-        "Analyzing {}{}{}",
+        "{SUMMARY_START} {}{}{}",
         names.join(", "),
         advisory_note.unwrap_or_default(),
         source_note.unwrap_or_default()

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluators::memory_headroom;
+use crate::core::analysis::evaluators::{memory_headroom, restarts};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::{RunStarted, StepRecord};
@@ -83,16 +83,26 @@ impl CheckScope {
         *self == Self::default()
     }
 
+    /// Whether an evaluator has passed that can find more than restarts and OOM kills.
+    pub(crate) fn has_judged_metrics(&self) -> bool {
+        let is_kills_only = |name: &str| name == memory_headroom::NAME && self.remarks.contains(&kills_only_remark());
+        self.evaluators.iter().any(|name| name != restarts::NAME && !is_kills_only(name))
+    }
+
     /// Whether it says why there was no startup check.
     pub(crate) fn explains_startup(&self) -> bool {
         self.not_checked.iter().any(|gap| gap.check == OptionalCheck::Startup && gap.subject.is_empty())
     }
 }
 
+fn kills_only_remark() -> String {
+    format!("{} checked only for OOM kills", memory_headroom::NAME)
+}
+
 /// Everything that qualifies a pass.
 fn remarks(measurement: &Measurement) -> Vec<String> {
     let is_kills_only = measurement.evaluator == memory_headroom::NAME && measurement.threshold >= Decimal::ONE;
-    let scope = is_kills_only.then(|| format!("{} checked only for OOM kills", memory_headroom::NAME));
+    let scope = is_kills_only.then(kills_only_remark);
     scope.into_iter().chain(measurement.remarks.iter().cloned()).collect()
 }
 

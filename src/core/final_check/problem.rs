@@ -74,10 +74,11 @@ impl Problem {
 
 /// `2 pods are not ready: web-0, web-1`.
 fn write_pods(f: &mut fmt::Formatter<'_>, pods: &[NamedPod], [one, several]: [&str; 2], rest: &str) -> fmt::Result {
-    let names = pods.iter().take(MAX_LISTED_PODS).map(|pod| &*pod.name).collect::<Vec<_>>().join(", ");
+    let listed = if pods.len() == MAX_LISTED_PODS + 1 { pods.len() } else { MAX_LISTED_PODS };
+    let names = pods.iter().take(listed).map(|pod| &*pod.name).collect::<Vec<_>>().join(", ");
     match pods.len() {
         1 => write!(f, "1 pod {one} {rest}: {names}"),
-        count @ ..=MAX_LISTED_PODS => write!(f, "{count} pods {several} {rest}: {names}"),
+        count if count <= listed => write!(f, "{count} pods {several} {rest}: {names}"),
         count => write!(f, "{count} pods {several} {rest}: {names} and {} more", count - MAX_LISTED_PODS),
     }
 }
@@ -97,7 +98,7 @@ impl fmt::Display for Problem {
             }
             Self::TemplateKeepsValues { run, source } => {
                 write!(f, "the template still has the values of run {run}, so new pods get them again")?;
-                source.as_ref().map_or(Ok(()), |source| write!(f, " until you revert them in {source}"))
+                source.as_ref().map_or(Ok(()), |source| write!(f, " until the old ones are deployed from {source}"))
             }
             Self::UpdateBringsValues => f.write_str("an unfinished update is creating pods with the run's values"),
             Self::ResizePending { pods } => write_pods(f, pods, ["still has", "still have"], "a pending resize"),

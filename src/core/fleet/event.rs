@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
 use super::MaxFailed;
+use crate::core::analysis::auto;
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::{CheckScope, PlannedChecks};
 use crate::core::exit::Exit;
@@ -39,6 +40,12 @@ pub(crate) struct FleetMember {
     pub short_changes: Vec<String>,
     #[serde(rename = "plannedChecks", skip_serializing_if = "PlannedChecks::is_empty")]
     pub checks: PlannedChecks,
+    /// It has one eligible pod.
+    #[serde(skip)]
+    pub is_single: bool,
+    /// The planned analysis can find more than restarts and OOM kills.
+    #[serde(skip)]
+    pub is_judged_by_metrics: bool,
     #[serde(skip)]
     pub min_duration: Duration,
     /// What preflight chose, such as the evaluators.
@@ -85,6 +92,8 @@ impl FleetMember {
             changes: Vec::new(),
             short_changes: Vec::new(),
             checks: PlannedChecks::default(),
+            is_single: false,
+            is_judged_by_metrics: false,
             min_duration: Duration::ZERO,
             notices: Vec::new(),
             notes: Vec::new(),
@@ -129,7 +138,8 @@ impl FleetMember {
                 && !preflight.workload.new_pods_have(requested)
         });
         let shortage = preflight.shortages().first().map(ToString::to_string);
-        let (policy, not_checked) = preflight.effective_checks(spec);
+        let ((policy, not_checked), is_single) =
+            (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
         Self {
             workload: preflight.workload.reference.clone(),
             context,
@@ -137,6 +147,8 @@ impl FleetMember {
             changes,
             short_changes,
             checks: PlannedChecks::of(&policy, not_checked),
+            is_single,
+            is_judged_by_metrics: auto::judges_metrics(&policy.analysis.evaluators, is_single),
             min_duration: preflight.plan.min_duration(&policy),
             notices: preflight.notices.clone(),
             notes: preflight.input_warnings.iter().cloned().chain(preflight.prompt_warnings(spec)).collect(),
@@ -290,6 +302,8 @@ pub(crate) struct WorkloadOutcome {
     pub next: Option<Suggestion>,
     /// The custom resource that controls the workload, as `Kind name`.
     pub owner: Option<String>,
+    /// The number of the run, if one ended.
+    pub run: Option<u32>,
     /// Only if a run ended.
     pub checks: Option<Box<(Checks, CheckScope)>>,
 }
@@ -316,7 +330,7 @@ struct Fields<'a> {
 
 impl WorkloadOutcome {
     pub(crate) fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
-        Self { outcome, reason: reason.into(), next: None, owner: None, checks: None }
+        Self { outcome, reason: reason.into(), next: None, owner: None, run: None, checks: None }
     }
 
     pub(crate) fn of(result: &RunResult) -> Self {
@@ -360,6 +374,7 @@ impl WorkloadOutcome {
             reason,
             next: result.next.first().cloned(),
             owner: result.owner.clone(),
+            run: Some(result.run),
             checks,
         }
     }
@@ -380,6 +395,9 @@ pub(crate) struct FleetTotals {
     /// Only for a plan: how long the run would take at least.
     #[serde(skip)]
     pub planned_duration: Option<Duration>,
+    /// The flags that select the same workloads by their files.
+    #[serde(skip)]
+    pub files: Option<String>,
     /// Summed over the workloads that have the new values.
     #[serde(rename = "asks")]
     pub requests_delta: RequestsDelta,

@@ -5,6 +5,9 @@ use std::fmt;
 
 use serde_json::Value;
 
+use super::recommendation::is_valid_name;
+use crate::core::digest::MAX_NAME_LEN;
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ManagedBy {
     Flux,
@@ -47,6 +50,54 @@ impl ManagedBy {
             Self::Flux | Self::ArgoCd => "git",
             Self::Helm => "the chart",
         }
+    }
+}
+
+/// The Argo CD Application, Flux object or Helm release that deploys an object.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Deployer {
+    pub tool: ManagedBy,
+    /// `Application`, `Kustomization`, `HelmRelease` or `release`.
+    pub kind: &'static str,
+    /// `None` if the object does not say.
+    pub name: Option<String>,
+    pub namespace: Option<String>,
+}
+
+impl Deployer {
+    /// From an object's `metadata`. Invalid names are dropped, because they end up in suggested commands.
+    pub fn of(meta: &Value) -> Option<Self> {
+        let (tool, label) = (ManagedBy::of(meta)?, |key: &str| meta["labels"][key].as_str());
+        let annotation = |key: &str| meta["annotations"][key].as_str();
+        let flux = |group| {
+            (label(&format!("{group}.toolkit.fluxcd.io/namespace")), label(&format!("{group}.toolkit.fluxcd.io/name")))
+        };
+        let (kind, (namespace, name)) = match tool {
+            ManagedBy::Flux if flux("helm").1.is_some() => ("HelmRelease", flux("helm")),
+            ManagedBy::Flux => ("Kustomization", flux("kustomize")),
+            ManagedBy::ArgoCd => {
+                let instance = label("argocd.argoproj.io/instance").or_else(|| label("app.kubernetes.io/instance"));
+                let id = annotation("argocd.argoproj.io/tracking-id").or(instance).and_then(|id| id.split(':').next());
+                // An Application outside Argo CD's own namespace is tracked as NAMESPACE_NAME.
+                (
+                    "Application",
+                    id.and_then(|id| id.split_once('_'))
+                        .map_or((None, id), |(namespace, name)| (Some(namespace), Some(name))),
+                )
+            }
+            ManagedBy::Helm => {
+                ("release", (annotation("meta.helm.sh/release-namespace"), annotation("meta.helm.sh/release-name")))
+            }
+        };
+        let valid = |name: Option<&str>| name.filter(|name| is_valid_name(name, MAX_NAME_LEN)).map(str::to_owned);
+        Some(Self { tool, kind, name: valid(name), namespace: valid(namespace) })
+    }
+}
+
+impl fmt::Display for Deployer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.tool)?;
+        self.name.iter().try_for_each(|name| write!(f, " {} {name}", self.kind))
     }
 }
 

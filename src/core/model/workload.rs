@@ -10,7 +10,7 @@ use super::resources::{ContainerResources, Resources, contains_values};
 pub(crate) use super::workload_kind::HoldMethod;
 pub use super::workload_kind::WorkloadKind;
 use crate::core::model::hpa::Hpa;
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::operator_owner::OperatorOwner;
 
 /// A workload by kind, namespace and name. It has no UID, because a recommendation file has none.
@@ -64,6 +64,8 @@ pub struct WorkloadView {
     pub update_scope: UpdateScope,
     /// The tool that manages its manifest, such as Flux, Argo CD or Helm.
     pub managed_by: Option<ManagedBy>,
+    /// That tool's object for it.
+    pub deployer: Option<Box<Deployer>>,
 }
 
 impl WorkloadView {

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::block::{ResourceBlock, ResourceBlocks};
 use super::{OPT_OUT, REVISION};
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::resources::ContainerResources;
 
@@ -37,7 +37,7 @@ pub struct TemplateResources {
     /// The blocks of the last applied manifest; `None` if `kubectl apply` was never used.
     pub manifest: Option<ResourceBlocks>,
     /// The tool that manages the manifest.
-    pub managed_by: Option<ManagedBy>,
+    pub deployer: Option<Deployer>,
     /// The operator resource that owns the workload.
     pub owner: Option<OperatorOwner>,
 }
@@ -60,7 +60,7 @@ impl TemplateResources {
             has_annotations: template["metadata"]["annotations"].is_object(),
             opted_out: annotation(meta, OPT_OUT).as_deref() == Some("off"),
             manifest: manifest.as_ref().and_then(blocks_of),
-            managed_by: ManagedBy::of(meta),
+            deployer: Deployer::of(meta),
             owner: OperatorOwner::of(meta),
         })
     }

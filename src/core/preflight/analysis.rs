@@ -39,11 +39,6 @@ impl PreflightReport {
         }
     }
 
-    /// The warnings of preflight's reads, and what the run cannot check.
-    pub(crate) fn check_warnings(&self) -> Vec<String> {
-        self.input_warnings.iter().cloned().chain(self.not_checked.iter().map(ToString::to_string)).collect()
-    }
-
     /// The analysis settings. A resumed run keeps its recorded settings, but this invocation's Prometheus flags
     /// override the recorded ones.
     pub fn analysis(&self, spec: &RunSpec) -> AnalysisPolicy {

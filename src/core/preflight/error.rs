@@ -8,7 +8,7 @@ use super::runtime;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::journal::Denial;
 use crate::core::model::ineligible::IneligibleReason;
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::ResourceSource;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
@@ -115,7 +115,7 @@ pub enum AdoptionError {
         is_managed: bool,
     },
     /// The next sync or upgrade would revert an adoption.
-    ManagedByTool { workload: WorkloadRef, managed_by: ManagedBy, owner: Option<String> },
+    ManagedByTool { workload: WorkloadRef, deployer: Box<Deployer>, owner: Option<String> },
     /// Applying the manifest would overwrite `field`, which keeps pods from being replaced.
     ManifestSetsHoldField { workload: WorkloadRef, field: &'static str },
     /// `reason` continues a sentence that starts with the workload. It is also the warning of a run whose adoption is

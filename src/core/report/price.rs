@@ -10,13 +10,18 @@ pub(crate) struct Prices {
     pub cpu: Option<Decimal>,
     /// Per GiB.
     pub memory: Option<Decimal>,
-    pub currency: String,
+    pub currency: Option<String>,
 }
 
 const MILLICORES_PER_CORE: i128 = 1000;
 const GIB: i128 = 1 << 30;
 
 impl Prices {
+    /// What follows an amount: the currency with a leading space, or nothing.
+    pub(crate) fn unit(&self) -> String {
+        self.currency.as_ref().map_or_else(String::new, |currency| format!(" {currency}"))
+    }
+
     /// The monthly saving, negative for an increase. `None` if no priced resource is requested.
     pub(crate) fn saved(&self, change: &RequestsChange) -> Option<Decimal> {
         let saving = |price: Option<Decimal>, delta: Option<i64>, unit: i128| {

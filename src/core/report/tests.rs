@@ -195,7 +195,7 @@ fn savings_are_priced(
     #[case] want: Option<&str>,
 ) {
     let price = |text: Option<&str>| text.map(|text| text.parse::<Decimal>().unwrap());
-    let prices = Prices { cpu: price(cpu), memory: price(memory), currency: "EUR".into() };
+    let prices = Prices { cpu: price(cpu), memory: price(memory), currency: None };
     let amounts = |cpu: u64| testing::parse_resources(&format!("requests.cpu={cpu}m,requests.memory=1Gi")).requests;
     let delta = delta.trim_end_matches('m').parse::<i64>().unwrap();
     let change =

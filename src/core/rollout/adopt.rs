@@ -207,8 +207,12 @@ impl Rollout {
                 self.end_undo(patched_by_kapr, out);
             }
             AdoptionOutcome::Refused(message) => {
-                out.warn(format!("the template is unchanged: {message}"));
-                self.end_undo(Some(&adoption).filter(|_| observation.workload.managed_by().is_none()), out);
+                // The result says what to do about a template that comes from a manifest.
+                let is_ours = observation.workload.managed_by().is_none();
+                if is_ours {
+                    out.warn(format!("the template is unchanged: {message}"));
+                }
+                self.end_undo(Some(&adoption).filter(|_| is_ours), out);
             }
         }
         if let Some(stop) = self.adopting.deferred_stop.take() {

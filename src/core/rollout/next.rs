@@ -2,7 +2,7 @@
 
 use super::pods::selection;
 use super::reconciler::Rollout;
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
 use crate::core::run::cause::Cause;
 use crate::core::run::observation::Observation;
@@ -52,7 +52,7 @@ pub(super) fn next_commands(
         }
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
         Conclusion::Ended(RunOutcome::RolledBack { cause }) => {
-            after_rollback(rollout, cause, &todo, new_pod_values, managed_by)
+            after_rollback(rollout, cause, &todo, new_pod_values, observation.workload.deployer())
         }
         Conclusion::Ended(RunOutcome::Superseded { .. }) => vec![history(rollout)],
         Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
@@ -98,7 +98,7 @@ fn after_rollback(
     cause: &Cause,
     todo: &Todo,
     new_pod_values: &ContainerResources,
-    managed_by: Option<ManagedBy>,
+    deployer: Option<&Deployer>,
 ) -> Vec<Suggestion> {
     let (workload, run, history) = (&rollout.workload, &rollout.run, history(rollout));
     let with_values = |subcommand, values| command(subcommand, workload).with_flags(&format_set_flags(values));
@@ -106,8 +106,8 @@ fn after_rollback(
         // In-place resize is impossible, so only new pods can get the values.
         vec![with_values("export", &run.started.target), history]
     } else if *todo == Todo::Restore && run.unrestored_template.is_empty() {
-        let subcommands = status::restore_subcommands(workload, managed_by).into_iter();
-        subcommands.map(|subcommand| status::suggestion(subcommand, workload, managed_by)).chain([history]).collect()
+        let subcommands = status::restore_subcommands(workload, deployer.map(|deployer| deployer.tool)).into_iter();
+        subcommands.map(|subcommand| status::suggestion(subcommand, workload, deployer)).chain([history]).collect()
     } else if cause.denies_revision() {
         // The same values would fail again, so suggest planning others first.
         let plan = command("plan", workload).with_flags(&placeholder_flags(rollout, cause));

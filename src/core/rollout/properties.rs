@@ -72,6 +72,7 @@ impl FakeCluster {
             is_paused: false,
             update_scope: UpdateScope::All,
             managed_by: None,
+            deployer: None,
         };
         let mut cluster = Self {
             pods: (0..pods).map(|n| (PodUid::new(&format!("uid-{n}")), new_pod(n))).collect(),

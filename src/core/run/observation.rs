@@ -11,7 +11,7 @@ use super::wait_reason::{WaitReason, WaitingOn};
 use crate::core::adopt::AdoptionResponse;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::analysis::series::QueryResult;
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadView;
@@ -106,6 +106,10 @@ impl ObservedWorkload {
     /// The custom resource that controls the workload, as `Kind name`.
     pub(crate) fn owner(&self) -> Option<String> {
         if let Self::Present(view) = self { view.owner() } else { None }
+    }
+
+    pub fn deployer(&self) -> Option<&Deployer> {
+        if let Self::Present(view) = self { view.deployer.as_deref() } else { None }
     }
 
     pub fn managed_by(&self) -> Option<ManagedBy> {

@@ -41,13 +41,13 @@ pub(super) fn pods_blocker(
 impl Status {
     /// The suggested commands, most likely first. An `adopt` that would be refused is replaced by a command that works.
     pub(crate) fn next_commands(&self) -> Vec<Suggestion> {
-        let suggest = |subcommand| suggestion(subcommand, &self.workload, self.managed_by);
+        let suggest = |subcommand| suggestion(subcommand, &self.workload, self.deployer.as_ref());
         let rollout = |values: &ContainerResources| suggest("rollout").with_flags(&format_set_flags(values));
         let resolve = |subcommand: &&'static str| match (*subcommand, &self.adoption_blocker, &self.standing.todo) {
             ("rollout", _, Todo::Accept(values)) => rollout(values),
             ("rollout", ..) => rollout(&self.standing.values()),
             ("adopt", Some(AdoptionBlocker::Pods(values)), _) => {
-                rollout(values).with_flags(if self.managed_by.is_none() { " --persist=adopt" } else { "" })
+                rollout(values).with_flags(if self.deployer.is_none() { " --persist=adopt" } else { "" })
             }
             ("adopt", Some(_), _) => suggest("export"),
             (subcommand, ..) => suggest(subcommand),
@@ -60,7 +60,7 @@ impl Status {
     pub(crate) fn values_to_adopt(&self, template: &ContainerResources) -> Option<ContainerResources> {
         let mut values = self.standing.values();
         values.retain(|name, _| template.contains_key(name));
-        (self.managed_by.is_none() && self.subcommands.contains(&"adopt") && !values.is_empty()).then_some(values)
+        (self.deployer.is_none() && self.subcommands.contains(&"adopt") && !values.is_empty()).then_some(values)
     }
 
     /// Sets the blocker if the workload itself prevents an adoption. This replaces any `AdoptionBlocker::Pods`.

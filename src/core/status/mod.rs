@@ -24,7 +24,7 @@ use super::exit::Exit;
 use super::final_check::{FinalCheck, Problem};
 use super::journal::{Record, Run, Stage, outcome_name};
 use super::lease::LeaseView;
-use super::model::managed_by::ManagedBy;
+use super::model::managed_by::Deployer;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
 use super::model::workload::WorkloadRef;
@@ -44,7 +44,7 @@ pub struct Status {
     /// The owner of a ReplicaSet.
     pub parent: Option<WorkloadRef>,
     /// The tool that manages its manifest.
-    pub managed_by: Option<ManagedBy>,
+    pub deployer: Option<Deployer>,
     /// The custom resource that controls it, as `Kind name`.
     pub owner: Option<String>,
     /// Rules out that an adoption still pauses the workload: it is deleted, or is a Deployment or Rollout that is not
@@ -250,7 +250,7 @@ pub fn status(
         workload,
         gone,
         parent: parent.map(|parent| parent.reference.clone()),
-        managed_by: observation.workload.managed_by(),
+        deployer: observation.workload.deployer().cloned(),
         owner: observation.workload.owner(),
         holder,
         foreign_record: false,

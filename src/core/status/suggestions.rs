@@ -3,7 +3,7 @@
 use super::LeaseHolder;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Run, Stage};
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
@@ -39,8 +39,8 @@ pub(crate) fn restore_subcommands(workload: &WorkloadRef, managed_by: Option<Man
 }
 
 /// A subcommand for the workload. Where a tool manages the manifest, `adopt` needs that tool's deploy command.
-pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> Suggestion {
-    command(subcommand, workload).deploying_with(managed_by.filter(|_| subcommand == "adopt"))
+pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, deployer: Option<&Deployer>) -> Suggestion {
+    command(subcommand, workload).deploying_with(deployer.filter(|_| subcommand == "adopt"))
 }
 
 /// The subcommands to suggest, most likely first. `rollout` is for the values to accept, or else those that stand.

@@ -155,6 +155,9 @@ impl PreflightRunner<'_> {
                     results.push((candidate.clone(), strictness.availability(checked)));
                 }
             }
+            if report.plan.eligible().count() == 1 {
+                auto::for_one_replica(&mut results);
+            }
             let selection = auto::select(&policy, results);
             if strictness == Strictness::Required {
                 selection.refusal().map_or(Ok(()), |reason| Err(unusable(reason)))?;

@@ -5,6 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::run::event::Event as RunEvent;
+use crate::core::run::wait_reason::WaitingOn;
 use crate::core::time::elapsed;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::{state_style, wording};
@@ -35,7 +36,7 @@ struct Row {
     /// The phase of the current step, or the cause of the rollback.
     status: String,
     /// The current wait, which is shown instead of `status`.
-    wait: Option<String>,
+    wait: Option<WaitingOn>,
     is_rolling_back: bool,
     ended: Option<(Timestamp, WorkloadOutcome)>,
 }
@@ -62,7 +63,7 @@ impl Row {
                 self.set_status(&text::sanitize(&cause.to_string()));
             }
             RunEvent::Waiting { on } if !self.is_rolling_back => {
-                self.wait = on.as_ref().map(|on| format!("waiting {}", wording::waiting_for(on)));
+                self.wait.clone_from(on);
             }
             RunEvent::Waiting { .. }
             | RunEvent::Pod(_)
@@ -90,7 +91,12 @@ impl Row {
         };
         let age = self.started_at.map_or(String::new(), |at| text::age_at(at, now));
         let step = format!("step {}/{}", self.step, self.step_count);
-        let status = self.wait.as_ref().unwrap_or(&self.status);
+        // The time comes first, because a long line is cut at its end.
+        let wait = self.wait.as_ref().map(|on| {
+            let left = wording::time_left(on, now).map_or_else(String::new, |left| format!("{left}: "));
+            format!("{left}waiting {}", wording::waiting_for(on))
+        });
+        let status = wait.as_ref().unwrap_or(&self.status);
         let pods = format!("{}/{} pods", self.selected_pods, self.eligible_pods);
         let details = format!(" {name}  {age:>5}  {step:<8}  {pods}");
         let (line, whole) = (Line::new().with(style, symbol), format!("{details}  {status}"));

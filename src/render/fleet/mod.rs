@@ -2,9 +2,12 @@
 
 mod board;
 mod json;
+#[cfg(test)]
+mod narrow_tests;
 mod plain;
 mod plan;
 mod summary;
+mod table;
 
 #[cfg(test)]
 mod tests;
@@ -19,15 +22,16 @@ use super::term::text;
 use super::{Reporter, Streams, select_reporter};
 use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted, RequestsDelta, WorkloadOutcome};
 use crate::core::model::resources::ResourceKey;
+use crate::core::outcome::{Goal, Outcome};
 
 const BUDGET_EXCEEDED: &str = "--max-failed exceeded: not starting more workloads";
 
 /// The reporter of a fleet.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
     let terminal_width = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
-    let flags = streams.flags.clone();
+    let (flags, is_wide) = (streams.flags.clone(), streams.is_wide);
     let plain = |sink| Plain::new(sink, flags.clone());
-    let summary = |sink| Summary::new(sink, terminal_width, mode.color_stdout, flags.clone());
+    let summary = |sink| Summary::new(sink, terminal_width, mode.color_stdout, flags.clone()).wide(is_wide);
     select_reporter(mode, streams, Board::new(flags.clone()), plain, Json::new, summary)
 }
 
@@ -42,6 +46,11 @@ fn member_name(member: &FleetMember, with_context: bool) -> String {
 fn outcome_text(WorkloadOutcome { outcome, reason, .. }: &WorkloadOutcome) -> String {
     let separator = if reason.is_empty() { "" } else { ": " };
     text::sanitize(&format!("{}{separator}{reason}", outcome.label())).into_owned()
+}
+
+/// Whether the pods keep the values that the run's checks have passed.
+const fn keeps_values(WorkloadOutcome { outcome, .. }: &WorkloadOutcome) -> bool {
+    outcome.awaits_approval() || (outcome.is_success() && !matches!(outcome, Outcome::Done(Goal::Undone)))
 }
 
 fn is_multi_context(members: &[FleetMember]) -> bool {

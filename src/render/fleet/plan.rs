@@ -1,35 +1,18 @@
 //! The plan for several workloads: one table, what will not be checked, refusals, warnings and totals.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{delta_cells, member_name, outcome_text, requests_delta_text};
+use super::table::table;
+use super::{member_name, outcome_text, requests_delta_text};
+use crate::core::analysis::auto;
 use crate::core::fleet::{FleetItem, FleetMember, RequestsDelta};
 use crate::core::outcome::Outcome;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::checks::grouped_by_text;
 use crate::render::rollout::state_style;
-use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text::{self, plural, sanitize, wrap_hanging};
-
-const COLUMNS: &[Column] = &[
-    Column::non_empty("CONTEXT"),
-    Column::non_empty("NAMESPACE"),
-    Column::new("WORKLOAD"),
-    Column::new("PODS"),
-    Column::new("CHANGE"),
-    Column::non_empty("CPU"),
-    Column::non_empty("MEMORY"),
-    Column::non_empty("CHECKS"),
-    Column::new("OUTCOME"),
-];
-
-const CHANGE: usize = 4;
-
-/// Below this, the names are shortened instead.
-const MIN_CHANGE_WIDTH: usize = 20;
-
-/// A narrower terminal shows the values at the expense of each workload's sums and of a common namespace.
-const MIN_WIDTH_FOR_SUMS: usize = 120;
 
 /// The most workloads that a table before a prompt lists.
 const MAX_PROMPT_ROWS: usize = 40;
@@ -42,6 +25,8 @@ pub(crate) struct PlanTable<'a> {
     pub min_duration: Duration,
     /// Whether a prompt follows, which a long table would push off the screen.
     pub is_abridged: bool,
+    /// Whether to name the evaluators, and each caveat with its workloads.
+    pub is_wide: bool,
     pub flags: &'a ConnectionFlags,
 }
 
@@ -58,42 +43,20 @@ impl PlanTable<'_> {
         let limit = if self.is_abridged { MAX_PROMPT_ROWS } else { usize::MAX };
         let hidden = self.items.len().saturating_sub(limit);
         let more = (hidden > 0).then(|| format!("{} {hidden} more: `plan` lists all", text::ELLIPSIS));
-        let lines = more.into_iter().chain([String::new()]).chain(self.notes()).chain(self.totals());
+        let lines = more.into_iter().chain([String::new()]).chain(self.notes(columns)).chain(self.totals());
         let lines = lines.map(|line| wrap_hanging(&sanitize(&line), columns) + "\n");
-        format!("{}{}", self.table(&self.items[..self.items.len() - hidden], columns), lines.collect::<String>())
+        format!(
+            "{}{}",
+            table(&self.items[..self.items.len() - hidden].iter().collect::<Vec<_>>(), columns),
+            lines.collect::<String>()
+        )
     }
 
     fn differs<T: PartialEq>(&self, field: impl Fn(&FleetMember) -> &T) -> bool {
         self.items.iter().any(|item| field(&item.member) != field(&self.items[0].member))
     }
 
-    /// Values that do not fit continue on the next lines.
-    fn table(&self, items: &[FleetItem], columns: usize) -> Table {
-        let is_wide = columns >= MIN_WIDTH_FOR_SUMS;
-        let shown = (
-            self.differs(|member| &member.context),
-            is_wide || self.differs(|member| &member.workload.namespace),
-            is_wide,
-        );
-        let mut unwrapped = Table::new(COLUMNS, false);
-        for item in items {
-            unwrapped.row(row(item, String::new(), shown));
-        }
-        let room = columns.saturating_sub(unwrapped.width_without(CHANGE)).max(MIN_CHANGE_WIDTH);
-        let mut table = Table::new(COLUMNS, false);
-        for item in items {
-            let mut lines = pack(&item.member.short_changes, room).into_iter();
-            table.row(row(item, lines.next().unwrap_or_else(|| "-".to_owned()), shown));
-            for line in lines {
-                table
-                    .row::<9>(std::array::from_fn(|index| if index == CHANGE { line.clone() } else { " ".to_owned() }));
-            }
-        }
-        table.fit(columns, &[(2, TruncateAt::Middle), (0, TruncateAt::Middle), (1, TruncateAt::Middle)]);
-        table
-    }
-
-    fn notes(&self) -> Vec<String> {
+    fn notes(&self, columns: usize) -> Vec<String> {
         let with_flags =
             |member: &FleetMember, text: &str| self.flags.for_member(member.context.as_deref()).add_to(text);
         let is_multi_context = self.differs(|member| &member.context);
@@ -113,10 +76,20 @@ impl PlanTable<'_> {
         let warnings = grouped_by_text(warnings).into_iter().map(|warning| format!("Warning: {warning}"));
         let notices = planned()
             .flat_map(|FleetItem { member, .. }| member.notices.iter().map(move |notice| (member, notice.clone())));
-        [reasons.collect(), grouped_by_text(notices), grouped_by_text(gaps), warnings.collect()]
-            .into_iter()
-            .flat_map(abridged)
-            .collect()
+        let caveats = Caveats {
+            gaps: planned().flat_map(|item| &item.member.checks.not_checked).collect(),
+            single_replicas: planned().filter(|item| item.member.is_single).count(),
+            workloads: self.items.len(),
+            ..Caveats::default()
+        };
+        let caveats = if self.is_wide {
+            [grouped_by_text(notices), Vec::from_iter(caveats.single_replica_line()), grouped_by_text(gaps)].concat()
+        } else {
+            // The source of the metrics is no caveat, and is the same for all.
+            let source = notices.map(|(_, notice)| notice).filter(|notice| !notice.starts_with(auto::SUMMARY_START));
+            source.collect::<BTreeSet<_>>().into_iter().chain(caveats.brief(columns)).collect()
+        };
+        [reasons.collect(), caveats, warnings.collect()].into_iter().flat_map(abridged).collect()
     }
 
     fn totals(&self) -> Vec<String> {
@@ -145,41 +118,6 @@ fn abridged(mut lines: Vec<String>) -> Vec<String> {
     lines
 }
 
-/// Joins the texts into lines of at most `room` columns. Only a text that is too long for a line is split.
-fn pack(texts: &[String], room: usize) -> Vec<String> {
-    let mut lines = Vec::<String>::new();
-    for next in texts {
-        match lines.last_mut() {
-            Some(line) if text::width(line) + 2 + text::width(next) <= room => line.extend([", ", next]),
-            Some(_) | None => lines.extend(text::wrap(next, room, usize::MAX).into_iter().map(String::from)),
-        }
-    }
-    lines
-}
-
-fn row(item: &FleetItem, change: String, (context, namespace, sums): (bool, bool, bool)) -> [String; 9] {
-    let member = &item.member;
-    let cell = |text: &str, is_shown: bool| if is_shown && !text.is_empty() { text.to_owned() } else { "-".to_owned() };
-    let [cpu, memory] = delta_cells(member.requests_delta);
-    let checks = match (!member.checks.evaluators.is_empty(), member.checks.startup) {
-        (true, true) => "metrics,startup",
-        (true, false) => "metrics",
-        (false, true) => "startup",
-        (false, false) => "",
-    };
-    [
-        cell(member.context.as_deref().unwrap_or_default(), context),
-        cell(&member.workload.namespace, namespace),
-        member.workload.to_string(),
-        member.pods.to_string(),
-        change,
-        cell(&cpu, sums),
-        cell(&memory, sums),
-        cell(checks, is_planned(item)),
-        item.outcome.outcome.label().to_owned(),
-    ]
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,6 +131,7 @@ mod tests {
         let gap = Gap::whole(OptionalCheck::Startup, "no node has room");
         let member = FleetMember {
             pods: 2,
+            is_judged_by_metrics: true,
             short_changes: vec!["cpu 1500m→250m".to_owned(), "memory limit 512Mi→256Mi".to_owned()],
             checks: PlannedChecks { evaluators: vec!["latency".to_owned()], startup: false, not_checked: vec![gap] },
             requests_delta: RequestsDelta { millicores: -2500, bytes: 0 },
@@ -203,7 +142,8 @@ mod tests {
 
     fn render(items: &[FleetItem]) -> String {
         let flags = ConnectionFlags::default();
-        PlanTable { items, min_duration: Duration::from_mins(12), is_abridged: true, flags: &flags }.text(80)
+        PlanTable { items, min_duration: Duration::from_mins(12), is_abridged: true, is_wide: false, flags: &flags }
+            .text(80)
     }
 
     #[test]
@@ -216,7 +156,7 @@ mod tests {
                                 memory limit 512Mi→256Mi
 
         deployment/web-2 in shop: refused: denied
-        web-1: cannot check startup: no node has room
+        not checked: startup (no room)
         ⚠ 2 workloads checked, 1 refused, 1 to change (2 pods), requests -2500m CPU
           The rollout takes at least 12m.
         ");

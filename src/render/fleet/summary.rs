@@ -5,40 +5,25 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{PlanTable, delta_cells, member_name, outcome_text, requests_delta_text};
+use super::table::table;
+use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_text};
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::exit::Exit;
 use crate::core::fleet::approval::Incomplete;
 use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
-use crate::core::model::resources::ResourceKey;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::outcome::StopReason;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::core::suggestion::{Suggestion, command};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::checks::{self, fleet_warnings, grouped_by_text};
-use crate::render::rollout::{change, state_style};
+use crate::render::rollout::state_style;
 use crate::render::term::sink::Sink;
 use crate::render::term::style::{Line, TextStyle};
-use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text;
-
-const COLUMNS: &[Column] = &[
-    Column::non_empty("CONTEXT"),
-    Column::new("NAMESPACE"),
-    Column::new("WORKLOAD"),
-    Column::new("PODS"),
-    Column::new("CHANGE"),
-    Column::non_empty("CPU"),
-    Column::non_empty("MEMORY"),
-    Column::new("OUTCOME"),
-];
-
-/// The order in which columns are truncated on a narrow terminal: CHANGE, WORKLOAD, CONTEXT.
-const TRUNCATION_ORDER: [(usize, TruncateAt); 3] =
-    [(4, TruncateAt::End), (2, TruncateAt::Middle), (0, TruncateAt::Middle)];
 
 /// Maximum reasons listed individually.
 const MAX_REASONS: usize = 20;
@@ -48,43 +33,62 @@ pub(crate) struct Summary {
     terminal_width: usize,
     colored: bool,
     flags: ConnectionFlags,
+    is_wide: bool,
 }
 
 impl Summary {
     pub(crate) fn new(sink: Sink, terminal_width: usize, colored: bool, flags: ConnectionFlags) -> Self {
-        Self { sink, terminal_width, colored, flags }
+        Self { sink, terminal_width, colored, flags, is_wide: false }
+    }
+
+    /// With `-o wide`, each check and caveat is listed with its workloads.
+    pub(crate) fn wide(self, is_wide: bool) -> Self {
+        Self { is_wide, ..self }
     }
 
     fn text(&self, totals: &FleetTotals) -> String {
         if let Some(min_duration) = totals.planned_duration {
-            let plan = PlanTable { items: &totals.items, min_duration, is_abridged: false, flags: &self.flags };
+            let plan = PlanTable {
+                items: &totals.items,
+                min_duration,
+                is_abridged: false,
+                is_wide: self.is_wide,
+                flags: &self.flags,
+            };
             return plan.text(self.terminal_width);
         }
-        let mut table = Table::new(COLUMNS, false);
         let mut items = totals.items.iter().collect::<Vec<_>>();
         items.sort_by_key(|item| (!item.outcome.is_success(), item.member.context.as_deref()));
         let is_multi_context = items.iter().any(|item| item.member.context != items[0].member.context);
-        for item in items {
-            table.row(row(item, is_multi_context));
-        }
-        table.fit(self.terminal_width, &TRUNCATION_ORDER);
         let items_with_reason = totals.items.iter().filter(|item| !item.outcome.reason.is_empty());
-        let mut text = format!("{table}\n");
+        let mut text = table(&items, self.terminal_width) + "\n";
         for item in items_with_reason.clone().take(MAX_REASONS) {
             let outcome = self.flags.for_member(item.member.context.as_deref()).add_to(&outcome_text(&item.outcome));
-            let _ = writeln!(text, "{}: {outcome}", member_name(&item.member, is_multi_context));
+            let line = format!("{}: {outcome}", member_name(&item.member, is_multi_context));
+            let _ = writeln!(text, "{}", text::wrap_hanging(&line, self.terminal_width));
         }
         let more = items_with_reason.count().saturating_sub(MAX_REASONS);
         if more > 0 {
             let _ = writeln!(text, "and {more} more: see -o json or `history` for all reasons");
         }
-        for line in check_lines(&totals.items) {
+        items.retain(|item| keeps_values(&item.outcome) && !item.member.restores && item.outcome.checks.is_some());
+        let is_untested = |item: &&&FleetItem| item.member.startup_warning.as_deref() == Some(NOT_TESTED);
+        let untested = fleet_warnings(items.iter().filter(is_untested).map(|item| &item.member));
+        let scopes = || items.iter().filter_map(|item| Some(&item.outcome.checks.as_deref()?.1));
+        let caveats = Caveats {
+            gaps: scopes().flat_map(|scope| &scope.not_checked).collect(),
+            remarks: scopes().flat_map(|scope| &scope.remarks).map(String::as_str).collect(),
+            unrequested: Vec::from_iter((!untested.is_empty()).then_some("startup with a lower limit")),
+            single_replicas: items.iter().filter(|item| item.member.is_single).count(),
+            workloads: totals.items.len(),
+        };
+        let lines = if self.is_wide {
+            [check_lines(&items), Vec::from_iter(caveats.single_replica_line()), untested].concat()
+        } else {
+            caveats.brief(self.terminal_width)
+        };
+        for line in lines {
             let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
-        }
-        let is_startup_untested =
-            |item: &&FleetItem| item.outcome.is_success() && item.member.startup_warning.as_deref() == Some(NOT_TESTED);
-        for warning in fleet_warnings(totals.items.iter().filter(is_startup_untested).map(|item| &item.member)) {
-            let _ = writeln!(text, "Warning: {warning}");
         }
         text + &self.totals_line(totals) + "\n" + &next_commands(totals, &self.flags)
     }
@@ -97,7 +101,9 @@ impl Summary {
             Exit::PartiallyDone | Exit::Paused => (state_style::WARNING, TextStyle::Attention),
             _ => (state_style::BAD, TextStyle::Bad),
         };
-        let mut message = if succeeded == totals.items.len() {
+        let mut message = if totals.items.iter().all(|item| item.outcome.outcome == Outcome::Unchanged) {
+            format!("{workloads} unchanged")
+        } else if succeeded == totals.items.len() {
             format!("{workloads} done")
         } else {
             format!("{succeeded} of {workloads} done")
@@ -119,7 +125,7 @@ impl Summary {
 
 /// The results of the metrics and startup checks, with the workloads that share them. A check that was neither made nor
 /// impossible is omitted.
-fn check_lines(items: &[FleetItem]) -> Vec<String> {
+fn check_lines(items: &[&FleetItem]) -> Vec<String> {
     let unrequested = checks::lines(Checks::default(), &CheckScope::default());
     let checked = || items.iter().filter_map(|item| Some((&item.member, item.outcome.checks.as_deref()?)));
     let results = checked().flat_map(|(member, (results, scope))| {
@@ -202,46 +208,30 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
                 merged.push((item, next));
             }
         }
+        // The files select the same workloads only if one command covers them all.
+        // `commit -f` also takes the values of a failed workload out of a pull request.
+        let is_covered = |item: &FleetItem| {
+            let is_taken_out = item.outcome.outcome == Outcome::Failed && merged[0].1.verb == "commit";
+            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none())
+        };
+        let is_whole = merged.len() == 1 && totals.items.len() > 1 && totals.items.iter().all(is_covered);
+        let files = totals.files.as_ref().filter(|_| is_whole);
         for (item, suggestion) in merged {
-            add(label, &with_flags(suggestion, item));
+            add(
+                label,
+                &with_flags(if let Some(files) = files { suggestion.selecting(files) } else { suggestion }, item),
+            );
         }
     }
     if let Some(item) = first_with(is_explained_by_history) {
-        add("to see why", &with_flags(command("history", &item.member.workload), item));
+        let run = item.outcome.run.map_or_else(String::new, |run| format!(" --run {run}"));
+        add("to see why", &with_flags(command("history", &item.member.workload).with_flags(&run), item));
     }
     if first_with(needs_rerun).is_some() {
         let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };
         add(label, "rerun the same command");
     }
     text
-}
-
-/// Abbreviates changes for the table: `cpu 200m→100m`. The container is named only if there are several.
-fn abbreviate_changes(changes: &[String]) -> String {
-    let abbreviate = |change: &String| {
-        let shorten_key = |text: String, key: ResourceKey| text.replace(key.path(), change::key_label(key));
-        ResourceKey::ALL.into_iter().fold(change.replace(" → ", "→"), shorten_key)
-    };
-    match changes {
-        [one] => abbreviate(one).split_once(": ").map_or_else(|| abbreviate(one), |(_, values)| values.to_owned()),
-        _ => changes.iter().map(abbreviate).collect::<Vec<_>>().join("; "),
-    }
-}
-
-fn row(item: &FleetItem, is_multi_context: bool) -> [String; 8] {
-    let member = &item.member;
-    let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
-    let [cpu, memory] = delta_cells(member.requests_delta);
-    [
-        or_dash(member.context.as_deref().filter(|_| is_multi_context).unwrap_or_default()),
-        member.workload.namespace.clone(),
-        member.workload.to_string(),
-        member.pods.to_string(),
-        or_dash(&abbreviate_changes(&member.changes)),
-        cpu,
-        memory,
-        item.outcome.outcome.label().to_owned(),
-    ]
 }
 
 impl Reporter<FleetEvent> for Summary {

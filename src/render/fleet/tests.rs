@@ -83,6 +83,7 @@ fn totals_event(count: usize) -> (i64, FleetEvent) {
             began: Timestamp::UNIX_EPOCH,
             items,
             planned_duration: None,
+            files: None,
             requests_delta,
         }),
     )

@@ -115,10 +115,7 @@ pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
     if let [workload] = &view.workloads[..] {
         add_details(view, workload, &mut page);
     } else {
-        let table = table(view, wide, columns);
-        if !table.is_empty() {
-            page.table(&table);
-        }
+        page.table(&table(view, wide, columns));
     }
     page.gap();
     add_findings(view, wide, &mut page);

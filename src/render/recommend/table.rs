@@ -1,9 +1,11 @@
-//! The table of recommended values. It gives up detail until it fits the terminal.
+//! The table of recommended values. In a narrow terminal, it drops the totals, or lists the values below each row.
 
 use super::{KEYS, RecommendView, change, marker};
+use crate::core::recommend::WorkloadRecommendation;
 use crate::core::usage::short_duration;
 use crate::render::fleet::delta_cells;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::rollout::change::key_label;
+use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use crate::render::term::text;
 
 const fn columns(total_cpu: Column, total_memory: Column) -> [Column; 11] {
@@ -22,47 +24,56 @@ const fn columns(total_cpu: Column, total_memory: Column) -> [Column; 11] {
     ]
 }
 
+/// Enough for the longest value with its label.
+const MIN_VALUE_WIDTH: usize = 32;
+
 const WITH_TOTALS: &[Column] = &columns(Column::new("TOTAL-CPU"), Column::new("TOTAL-MEM"));
 const WITHOUT_TOTALS: &[Column] = &columns(Column::wide("TOTAL-CPU"), Column::wide("TOTAL-MEM"));
-
-/// The container, namespace and workload columns, in the order in which they are shortened.
-const NAMES: [(usize, TruncateAt); 3] = [(2, TruncateAt::Middle), (0, TruncateAt::Middle), (1, TruncateAt::Middle)];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
     Full,
     NoTotals,
-    OnlyNewValues,
+    /// A row for each workload, without its values.
+    OnlyTotals,
 }
 
-pub(crate) fn table(view: &RecommendView, wide: bool, line_width: usize) -> Table {
-    for detail in [Detail::Full, Detail::NoTotals] {
-        let mut table = build(view, wide, detail);
-        table.fit(line_width, &NAMES[..1]);
-        if wide || line_width == usize::MAX || table.to_string().lines().all(|line| text::width(line) <= line_width) {
-            return table;
+/// Empty if nothing is to change.
+pub(crate) fn table(view: &RecommendView, wide: bool, line_width: usize) -> String {
+    for table in [Detail::Full, Detail::NoTotals].map(|detail| build(view, wide, detail)) {
+        if wide || table.is_empty() || table.width() <= line_width {
+            return if table.is_empty() { String::new() } else { table.to_string() };
         }
     }
-    let mut table = build(view, wide, Detail::OnlyNewValues);
-    table.fit(line_width, &NAMES);
-    table
+    let mut table = build(view, wide, Detail::OnlyTotals);
+    table.fit(line_width, &[(0, TruncateAt::Middle), (1, TruncateAt::Middle)]);
+    let values = |workload: &WorkloadRecommendation| {
+        let lines = workload.containers.iter().flat_map(|container| {
+            let value = |key| {
+                Some(format!("{} {}{}", key_label(key), change(container, key, "→")?, marker(workload, container, key)))
+            };
+            let prefix = if workload.containers.len() > 1 { format!("{}: ", container.name) } else { String::new() };
+            let room = line_width.saturating_sub(DETAIL_INDENT.len() + text::width(&prefix)).max(MIN_VALUE_WIDTH);
+            let lines = text::pack(&KEYS.into_iter().filter_map(value).collect::<Vec<_>>(), room);
+            lines.into_iter().map(move |line| format!("{prefix}{line}"))
+        });
+        lines.collect::<Vec<_>>()
+    };
+    table.with_details(view.workloads.iter().map(values).filter(|lines| !lines.is_empty()))
 }
 
 fn build(view: &RecommendView, wide: bool, detail: Detail) -> Table {
-    let mut table = Table::new(if detail == Detail::Full { WITH_TOTALS } else { WITHOUT_TOTALS }, wide);
+    let mut table = Table::new(if detail == Detail::NoTotals { WITHOUT_TOTALS } else { WITH_TOTALS }, wide);
     let shown_if = |is_shown: bool, text: &str| if is_shown { text.to_owned() } else { "-".to_owned() };
-    let shows_containers = wide || view.workloads.iter().any(|workload| workload.containers.len() > 1);
+    let has_values = detail != Detail::OnlyTotals;
+    let shows_containers = has_values && (wide || view.workloads.iter().any(|workload| workload.containers.len() > 1));
     for workload in &view.workloads {
         // The total of the whole workload goes into its first row only; `take` leaves zero for the others.
         let mut delta = workload.requests_delta.plus(workload.not_resizable_delta);
-        for container in workload.containers.iter().filter(|container| !container.changes().is_empty()) {
+        let changed = workload.containers.iter().filter(|container| !container.changes().is_empty());
+        for container in changed.take(if has_values { usize::MAX } else { 1 }) {
             let [cpu_request, cpu_limit, memory_request, memory_limit] = KEYS.map(|key| {
-                let value = match detail {
-                    Detail::OnlyNewValues => {
-                        container.changes().get(key).map(|value| format!("→{}", key.display(value)))
-                    }
-                    Detail::Full | Detail::NoTotals => change(container, key, "→"),
-                };
+                let value = change(container, key, "→").filter(|_| has_values);
                 value.map_or_else(|| "-".to_owned(), |value| value + marker(workload, container, key))
             });
             let [cpu, memory] = delta_cells(std::mem::take(&mut delta));

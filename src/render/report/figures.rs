@@ -100,8 +100,8 @@ pub(crate) fn cost_change(prices: Option<&Prices>, change: &RequestsChange) -> O
     let amount = if saved < Decimal::ZERO { Decimal::ZERO.minus(saved) } else { saved };
     Some(match saved.cmp(&Decimal::ZERO) {
         std::cmp::Ordering::Equal => "the same".to_owned(),
-        std::cmp::Ordering::Greater => format!("{amount:.2} {} less", prices.currency),
-        std::cmp::Ordering::Less => format!("{amount:.2} {} more", prices.currency),
+        std::cmp::Ordering::Greater => format!("{amount:.2}{} less", prices.unit()),
+        std::cmp::Ordering::Less => format!("{amount:.2}{} more", prices.unit()),
     })
 }
 

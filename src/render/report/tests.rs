@@ -113,7 +113,7 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
         generated_at: record_fixtures::at(builder.now + 60),
         context: Some(name.to_owned()),
         scope,
-        prices: Some(Prices { cpu: Some(Decimal::from_integer(25)), memory: None, currency: "EUR".to_owned() }),
+        prices: Some(Prices { cpu: Some(Decimal::from_integer(25)), memory: None, currency: Some("EUR".to_owned()) }),
         runs: vec![RunReport::of(inputs, None, record_fixtures::at(builder.now)).unwrap()],
         unread: vec![(workload, name.to_owned())],
     }

@@ -319,7 +319,7 @@ pub(crate) fn undo_advice(option: &RollbackOption) -> Advice {
 
 /// The note on the prices used.
 pub(crate) fn prices_note(prices: &Prices) -> String {
-    let describe = |price: Option<_>, unit| price.map(|price| format!("{price} {} for {unit}", prices.currency));
+    let describe = |price: Option<_>, unit| price.map(|price| format!("{price}{} for {unit}", prices.unit()));
     let list = [describe(prices.cpu, "a core"), describe(prices.memory, "a GiB of memory")];
     let list = list.into_iter().flatten().collect::<Vec<_>>().join(" and ");
     format!(

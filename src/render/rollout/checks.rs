@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use super::caveats::{Caveats, Detail};
 use super::wording;
 use crate::core::evidence::scope::{CheckScope, OptionalCheck};
 use crate::core::evidence::{CheckResult, Checks};
 use crate::core::fleet::FleetMember;
-use crate::core::run::outcome::RunResult;
+use crate::core::preflight::PreflightReport;
+use crate::core::run::outcome::{Conclusion, RunResult, StopReason};
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::render::term::text;
 
@@ -46,6 +48,61 @@ pub(crate) fn quoted_lines(checks: Checks, scope: &CheckScope, quote: impl Fn(&s
     metrics.extend(scope.remarks.iter().filter(|_| has_passed).map(|remark| format!("; {}", quote(remark))));
     let startup = line("startup", checks.startup) + &gaps(OptionalCheck::Startup, checks.startup);
     [line("resize applied", checks.resize_applied), line("readiness", checks.readiness), metrics, startup]
+}
+
+/// The checks of a result and their caveats. A check that has passed vouches for nothing once the values are rejected, and
+/// one that had no pod to judge is not worth a mention.
+pub(crate) fn of_result(result: &RunResult, is_single: bool, detail: Detail) -> Vec<String> {
+    let is_approval = matches!(result.conclusion, Conclusion::Stopped(StopReason::AwaitingApproval { .. }));
+    let has_judged = !result.pods.is_empty() || result.checks != Checks::default();
+    if has_judged && (result.conclusion.is_validated() || is_approval) {
+        return of_run(result.checks, &result.check_scope, is_single, detail);
+    }
+    let all = results(result.checks).into_iter().zip(lines(result.checks, &CheckScope::default()));
+    all.filter(|(result, _)| matches!(result, CheckResult::Failed | CheckResult::Inconclusive))
+        .map(|(_, line)| line)
+        .collect()
+}
+
+/// The checks of values that are kept, and then their caveats.
+pub(crate) fn of_run(checks: Checks, scope: &CheckScope, is_single: bool, detail: Detail) -> Vec<String> {
+    let unrequested = [("metrics", checks.metrics), ("startup", checks.startup)];
+    let caveats = Caveats {
+        gaps: scope.not_checked.iter().collect(),
+        remarks: scope.remarks.iter().map(String::as_str).collect(),
+        unrequested: unrequested
+            .iter()
+            .filter(|(_, result)| *result == CheckResult::NotChecked)
+            .map(|(name, _)| *name)
+            .collect(),
+        single_replicas: is_single.into(),
+        workloads: 1,
+    };
+    let Detail::Brief(columns) = detail else {
+        return lines(checks, scope).into_iter().chain(caveats.single_replica_line()).collect();
+    };
+    // Readiness implies the resize.
+    let all = results(checks).into_iter().zip(lines(checks, &CheckScope::default())).skip(1);
+    let made = all.filter(|(result, _)| *result != CheckResult::NotChecked).map(|(_, line)| line).collect::<Vec<_>>();
+    (!made.is_empty()).then(|| made.join(", ")).into_iter().chain(caveats.brief(columns)).collect()
+}
+
+/// In the order of [`lines`].
+const fn results(checks: Checks) -> [CheckResult; 4] {
+    [checks.resize_applied, checks.readiness, checks.metrics, checks.startup]
+}
+
+/// What the run of a plan would not check.
+pub(crate) fn of_plan(report: &PreflightReport, detail: Detail) -> Vec<String> {
+    let single_replicas = (report.plan.eligible().count() == 1 && report.plan.to_resize_count() == 1).into();
+    let caveats =
+        Caveats { gaps: report.not_checked.iter().collect(), single_replicas, workloads: 1, ..Caveats::default() };
+    match detail {
+        Detail::Brief(columns) => caveats.brief(columns),
+        Detail::Full => {
+            caveats.single_replica_line().into_iter().chain(caveats.gaps.iter().map(ToString::to_string)).collect()
+        }
+    }
 }
 
 /// The warning that startup was not tested, or that it failed and the manifest must be reverted.

@@ -1,6 +1,7 @@
 //! Output of a run: the live view, plain lines and the summary.
 
 pub(crate) mod analysis;
+pub(crate) mod caveats;
 pub(crate) mod change;
 pub(crate) mod checks;
 pub(crate) mod layout;

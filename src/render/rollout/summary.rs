@@ -8,6 +8,7 @@ use std::io;
 
 use jiff::Timestamp;
 
+use super::caveats::Detail;
 use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
 use crate::core::model::resources::restrict_to_keys;
@@ -26,6 +27,7 @@ pub(crate) struct Summary {
     sink: Sink,
     colored: bool,
     flags: ConnectionFlags,
+    detail: Detail,
     /// The start event and its time, for the data that the result lacks.
     started: Option<(Timestamp, Box<Started>)>,
     /// The last values of each evaluator in the current step.
@@ -39,8 +41,8 @@ const PROBLEM_POD_LIMIT: usize = 20;
 const LABEL_WIDTH: usize = 16;
 
 impl Summary {
-    pub(crate) fn new(sink: Sink, colored: bool, flags: ConnectionFlags) -> Self {
-        Self { sink, colored, flags, started: None, measured: BTreeMap::new() }
+    pub(crate) fn new(sink: Sink, colored: bool, flags: ConnectionFlags, detail: Detail) -> Self {
+        Self { sink, colored, flags, detail, started: None, measured: BTreeMap::new() }
     }
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
@@ -55,13 +57,15 @@ impl Summary {
             lines.push(field("pods", pod_counts(result)));
         }
         lines.extend(pod_lines(result));
+        let is_single = self.started.as_ref().is_some_and(|(_, started)| started.eligible == 1);
+        let detail = if let Detail::Brief(columns) = self.detail {
+            Detail::Brief(columns.saturating_sub(LABEL_WIDTH))
+        } else {
+            self.detail
+        };
         // Only the first line has the label.
-        lines.extend(
-            ["checks", "", "", ""]
-                .into_iter()
-                .zip(checks::lines(result.checks, &result.check_scope))
-                .map(|(name, line)| field(name, line)),
-        );
+        let labels = std::iter::once("checks").chain(std::iter::repeat(""));
+        lines.extend(labels.zip(checks::of_result(result, is_single, detail)).map(|(name, line)| field(name, line)));
         let labels = std::iter::once("measured").chain(std::iter::repeat(""));
         let measured = self.measured.values().filter(|_| is_held(result));
         lines.extend(labels.zip(measured).map(|(name, values)| field(name, values.clone())));
@@ -70,8 +74,10 @@ impl Summary {
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
         let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
         lines.push(field("workload", text::sanitize(&location).into_owned()));
-        lines.push(field("run", self.run_summary(at, result)));
-        for command in &result.next {
+        // A success has one next step. `status` has the others, and the run.
+        let is_brief = self.detail != Detail::Full && result.outcome.is_success() && result.conclusion.is_validated();
+        lines.extend((!is_brief).then(|| field("run", self.run_summary(at, result))));
+        for command in result.next.iter().take(if is_brief { 1 } else { usize::MAX }) {
             lines.push(field(wording::command_label(command), self.flags.show(command.clone())));
         }
         lines.iter().fold(String::new(), |mut out, line| {

@@ -392,6 +392,7 @@ pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
 /// The label for a suggested `kubectl kapr VERB …` command, chosen by its verb.
 pub(crate) fn command_label(command: &Suggestion) -> &'static str {
     match command.verb.as_str() {
+        "adopt" if command.deploys() => "to deploy it",
         "adopt" | "export" => "to keep it",
         "commit" => "to commit it",
         "status" => "to inspect",

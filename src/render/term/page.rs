@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::fmt::{Display, Write as _};
 
-use super::table::Table;
 use super::text;
 use crate::core::suggestion::Hint;
 use crate::render::connection_flags::ConnectionFlags;
@@ -78,7 +77,7 @@ impl Page {
         }
     }
 
-    pub(crate) fn table(&mut self, table: &Table) {
+    pub(crate) fn table(&mut self, table: &impl Display) {
         let _ = write!(self.text, "{table}");
     }
 

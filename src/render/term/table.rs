@@ -51,6 +51,7 @@ pub(crate) enum TruncateAt {
     Middle,
 }
 
+pub(crate) const DETAIL_INDENT: &str = "  ";
 /// The spaces between columns.
 const GAP: u16 = 2;
 /// Rows formatted at a time. comfy-table formats a whole table in memory, which takes 25 MB for 10,000 rows.
@@ -108,6 +109,20 @@ impl Table {
     fn column_width(&self, index: usize) -> usize {
         let cells = self.rows.iter().map(|row| text::width(&row[index]));
         cells.max().unwrap_or(0).max(text::width(self.columns[index].header))
+    }
+
+    pub(crate) fn width(&self) -> usize {
+        self.width_without(usize::MAX).saturating_sub(usize::from(GAP))
+    }
+
+    /// The table, with each row's `details` on indented lines below it.
+    pub(crate) fn with_details(&self, details: impl IntoIterator<Item = Vec<String>>) -> String {
+        let (table, mut text) = (self.to_string(), String::new());
+        for (row, details) in table.lines().zip([Vec::new()].into_iter().chain(details)) {
+            text.extend([row, "\n"]);
+            text.extend(details.iter().map(|line| format!("{DETAIL_INDENT}{}\n", text::sanitize(line))));
+        }
+        text
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -266,10 +266,23 @@ pub(crate) fn plural(count: usize, noun: &str) -> String {
 pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> String {
     let mut names = names.into_iter();
     let listed = names.by_ref().take(limit).map(sanitize).collect::<Vec<_>>().join(", ");
-    match names.count() {
-        0 => listed,
-        more => format!("{listed} and {more} more"),
+    match (names.next(), names.count()) {
+        (None, _) => listed,
+        (Some(last), 0) => format!("{listed}, {}", sanitize(last)),
+        (Some(_), more) => format!("{listed} and {} more", more + 1),
     }
+}
+
+/// Joins the texts into lines of at most `room` columns. Only a text that is too long for a line is split.
+pub(crate) fn pack(texts: &[String], room: usize) -> Vec<String> {
+    let mut lines = Vec::<String>::new();
+    for next in texts {
+        match lines.last_mut() {
+            Some(line) if width(line) + 2 + width(next) <= room => line.extend([", ", next]),
+            Some(_) | None => lines.extend(wrap(next, room, usize::MAX).into_iter().map(String::from)),
+        }
+    }
+    lines
 }
 
 /// One line of a plain log. `message` must be sanitized; it is truncated, since cluster and hook messages are

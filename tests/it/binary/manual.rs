@@ -59,7 +59,7 @@ fn the_tutorial_ends_with_committed_and_adopted_values() {
     let script = blocks.collect::<String>().replace("# exit code 3", "&& exit 1 || [ $? = 3 ]");
     let output = CommandOutput::from(shell(&directory, &script).output().unwrap());
     assert_eq!(output.code, Some(0), "{}\n{}", output.stdout, output.stderr);
-    for expected in ["- metrics: passed (", "startup: failed", "+          requests: {cpu: 50m, memory: 72Mi}"] {
+    for expected in ["metrics: passed", "startup: failed", "+          requests: {cpu: 50m, memory: 72Mi}"] {
         assert!(output.stdout.contains(expected), "no {expected:?} in {}", output.stdout);
     }
     let print_state = "-o=jsonpath={.run.state}";

@@ -87,7 +87,7 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     notes      deployment/web, deployment/api: the data covers 7d of 14d
                deployment/web, deployment/api: without kube-state-metrics, OOM kills of deleted pods are unknown
     next       add `-o yaml > FILE` to save the values, then run with the same Prometheus flags:
-               kubectl kapr rollout -f FILE --verify
+               kubectl kapr rollout -n shop -f FILE --verify
     ");
     shop.cluster.assert_untouched();
 

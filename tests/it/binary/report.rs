@@ -115,7 +115,6 @@ async fn invalid_report_requests_get_clear_errors() {
     refused(&["report"], 7, &["no runs are recorded in namespace \"shop\"", "-A"]);
     refused(&["report", "--run=1"], 2, &["--run requires a workload"]);
     refused(&["report", "-A", "deploy/web"], 2, &["-A cannot be used with a workload name"]);
-    refused(&["report", "--cpu-price=25"], 2, &["--currency"]);
     refused(&["report", "--currency=EUR"], 2, &["--cpu-price"]);
     refused(&["report", "--cpu-price=-1", "--currency=EUR"], 2, &["--cpu-price", "expected an amount of money"]);
     refused(&["report", "-o", "wide"], 2, &["\"wide\", allowed formats are: html,markdown,json,yaml"]);

@@ -32,6 +32,10 @@ fn deployment(name: &str, replicas: u32) -> String {
     )
 }
 
+fn crashing(name: &str) -> String {
+    deployment(name, 1).replace("annotations: {", "annotations: {sandbox.kapr.dev/crash-after-resize: 200ms, ")
+}
+
 /// `web` and `api` in the cluster and in a clone, and `other` only in the cluster.
 struct Team {
     home: TestDir,
@@ -41,7 +45,7 @@ struct Team {
 
 impl Team {
     async fn start() -> Self {
-        let (home, [web, api]) = (TestDir::new(), [deployment("web", 3), deployment("api", 1)]);
+        let (home, [web, api]) = (TestDir::new(), [deployment("web", 3), crashing("api")]);
         let all = ["{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n", &api, &deployment("other", 1), &web];
         let cluster = Cluster::with_manifest(&home, |_| all.join("---\n")).await;
         let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 5);
@@ -177,21 +181,19 @@ async fn the_example_workflow_merges_the_values_that_pass() {
     assert!(log.matches("pr create").count() == 1 && log.contains("pr edit 7"), "{log}");
     assert!(body.contains("deployment/api in shop") && body.contains("No canary has validated"), "{body}");
 
-    // As in the workflow, the approved commit is checked out. `api` has failed meanwhile.
+    // As in the workflow, the approved commit is checked out.
     team.tree.git(&["switch", "--quiet", "--detach"]);
-    team.kapr(&format!("rollout -f .kapr/shop.yaml deployment/api --yes {PACE}"), 0);
-    team.kapr("rollback deployment/api -n shop --yes", 0);
-    let mut apply = team.script(&format!("apply {PACE}"));
+    let mut apply = team.script("apply --steps=100% --pause=0s --min-ready=3s --max-failed=1");
     let mut applying = tokio::task::spawn_blocking(move || CommandOutput::from(apply.output().unwrap()));
     tokio::select! {
         output = &mut applying => panic!("nothing was merged: {output:?}"),
         () = eventually("the merge", async || home.join("merged").exists().then_some(())) => {}
     }
     let merged = |name: &str| team.tree.git(&["-C", "../remote.git", "show", &format!("main:{name}.yaml")]);
-    assert_eq!(merged("api"), deployment("api", 1));
     team.cluster.sandbox.apply_yaml(&merged("web")).await.unwrap();
     let output = applying.await.unwrap();
-    assert!(output.code == Some(0) && team.has("web", "25m"), "{output:?}");
+    assert!(output.code == Some(8) && team.has("web", "25m"), "{output:?}");
+    assert_eq!(merged("api"), crashing("api"));
     assert_eq!(team.pod_uids(), pods);
     assert!(team.kapr("status -n shop", 0).lines().all(|line| !line.contains("other")));
 }

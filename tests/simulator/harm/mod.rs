@@ -229,7 +229,7 @@ async fn a_heap_that_shrinks_at_the_next_start_is_not_checked(#[values("", "--ve
     assert_eq!(exit_code, 0, "{output:?}");
     for text in [output.stdout, cluster.run("status deployment/web").await.1.stdout] {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(text.contains("cannot check the smaller heap of container app"), "{text}");
+        assert!(text.contains("the smaller heap of container app"), "{text}");
     }
 }
 

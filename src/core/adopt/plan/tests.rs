@@ -108,9 +108,7 @@ fn undo_requires_the_adopted_values_in_the_template() {
         "paused by the user after the adoption"
     );
     adopted.workload["metadata"]["labels"] = json!({"argocd.argoproj.io/instance": "shop"});
-    let reason =
-        "is managed by Argo CD: revert the change in git and apply it under `kubectl kapr adopt`, which keeps the pods"
-            .to_owned();
+    let reason = "is managed by Argo CD".to_owned();
     assert_eq!(plan_undo(&adoption, &adopted), Some(AdoptionPlan::Refused(reason)));
 }
 

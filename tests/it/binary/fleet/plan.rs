@@ -48,8 +48,8 @@ async fn verify_runs_the_possible_checks_and_names_the_others() {
     );
     let output = workdir.run(&[&["rollout", "-n=shop", "-f=all.yaml", "--verify"], &QUICK[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
-    assert!(output.stderr.contains("cannot check metrics: no Prometheus"), "{output:?}");
-    for expected in ["metrics: not checked (no Prometheus", "web: startup: passed"] {
+    assert!(output.stderr.contains("not checked: metrics (no Prometheus)"), "{output:?}");
+    for expected in ["not checked: metrics (no Prometheus)", "startup         validated", "readiness-only  validated"] {
         assert!(output.stdout.contains(expected), "{output:?}");
     }
     let status = workdir.run(&["status", "deployment/w0", "-n=shop"]);
@@ -94,7 +94,7 @@ async fn verify_resizes_on_a_full_node_without_a_trial_pod() {
     let _cluster = fleet_on(config, &workdir, 0, &[]).await;
     let start = ["rollout", "-n=shop", "deployment/web", "--set=requests.cpu=50m,limits.memory=100Mi", "--verify"];
     let output = workdir.run(&[&start[..], &QUICK[..]].concat());
-    assert!(output.code == Some(0) && output.stdout.contains("startup: not checked (no node has room"), "{output:?}");
+    assert!(output.code == Some(0) && output.stdout.contains("startup (no room)"), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
