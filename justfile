@@ -14,9 +14,9 @@ lint:
 reference:
     cargo run -q -- reference
 
-# Run the tests on real clusters. Requires root and ../shared/kube (or KAPR_KUBE_DIR).
+# Run the cluster tests on a real node. Requires root and the programs that tests/cluster names.
 e2e *arguments:
-    tests/e2e.sh {{arguments}}
+    tests/cluster test {{arguments}}
 
 demo:
     cargo run -- demo

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the end-to-end and contract tests on real clusters, and always removes the clusters. Requires root and the cluster
-# scripts in KAPR_KUBE_DIR (default: ../shared/kube). For a cluster of your own, use tests/e2e-context.sh.
+# scripts in KAPR_KUBE_DIR. Without them, use tests/cluster or tests/e2e-context.sh.
 #
 #   tests/e2e.sh [--quick] [PART…] [-- NEXTEST ARGUMENTS]
 #
@@ -18,8 +18,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-kube=${KAPR_KUBE_DIR:-$PWD/../shared/kube}
-export KAPR_KUBE_DIR=$kube CARGO_TERM_COLOR=never
+kube=${KAPR_KUBE_DIR:-}
+export CARGO_TERM_COLOR=never
 parts=()
 quick=false
 while [ $# -gt 0 ]; do
@@ -36,7 +36,7 @@ if [ ${#parts[@]} = 0 ]; then
 fi
 
 if [ ! -x "$kube/cluster" ] || [ "$(id -u)" != 0 ]; then
-  echo "tests/e2e.sh: no cluster (needs root and $kube/cluster; KAPR_KUBE_DIR names another folder)" >&2
+  echo "tests/e2e.sh: needs root, and the cluster scripts in KAPR_KUBE_DIR; without them, run: tests/cluster test" >&2
   exit 2
 fi
 if ! cargo nextest --version >/dev/null 2>&1; then
