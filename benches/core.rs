@@ -109,6 +109,7 @@ fn workload() -> WorkloadView {
         is_paused: false,
         update_scope: UpdateScope::All,
         managed_by: None,
+        deployer: None,
     }
 }
 

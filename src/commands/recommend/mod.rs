@@ -92,7 +92,7 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
         }
         // Scripts read stdout, so it has only the rows.
         write_findings();
-        session.output.apply_no_headers(recommend::table(view, wide, columns).to_string())
+        session.output.apply_no_headers(recommend::table(view, wide, columns))
     };
     show(session, || recommend::json(view), text)
 }

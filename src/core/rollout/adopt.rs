@@ -176,17 +176,8 @@ impl Rollout {
             AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_desired_values: true, .. } => {
                 self.track_written_values();
                 self.end_undo(None, out);
-                let workload = &self.workload;
-                let message = if patched_by_kapr.is_none() {
-                    format!("{workload} is released")
-                } else {
-                    self.adopting.is_restored = true;
-                    format!(
-                        "the template of {workload} is back at its old values. If the manifest has the new values, \
-                         revert it: applying it would replace the pods"
-                    )
-                };
-                out.info(message);
+                self.adopting.is_restored |= patched_by_kapr.is_some();
+                out.info(undo_notice(&self.workload, patched_by_kapr.is_some()));
                 self.roll_back_new_pods(&adoption, observation, out);
             }
             // A stopping process does not retry failed requests, so it leaves the undo to the next process.
@@ -331,6 +322,17 @@ fn values_without_adoption(pod: &PodView, undo: &Adoption) -> ContainerResources
         }
     }
     baseline
+}
+
+fn undo_notice(workload: &WorkloadRef, is_template_restored: bool) -> String {
+    if is_template_restored {
+        format!(
+            "the template of {workload} is back at its old values. If the manifest has the new values, \
+             revert it: applying it would replace the pods"
+        )
+    } else {
+        format!("{workload} is released")
+    }
 }
 
 fn forced_release_warning(workload: &WorkloadRef, why: &str) -> String {

@@ -133,17 +133,10 @@ impl PreflightRunner<'_> {
         if policy.selects(auto::NAME) || policy.uses_request_metrics() {
             policy.http_metrics = probe.http_source(&policy).await.map_err(query_failed)?.map(HttpSource::to_stored);
         }
-        let mut merge_result = |checked: &MetricsPreflight, warnings: &mut Vec<String>| {
-            timing.interval = timing.interval.max(checked.server.interval);
-            timing.delay = timing.delay.max(checked.server.delay);
-            let new =
-                checked.warnings.iter().filter(|warning| !warnings.contains(warning)).cloned().collect::<Vec<_>>();
-            warnings.extend(new);
-        };
         for evaluator in &policy.evaluators {
             for checked in probe.check(&policy, evaluator).await.map_err(query_failed)? {
                 let checked = checked.map_err(unusable)?;
-                merge_result(&checked, &mut report.input_warnings);
+                merge_result(&checked, &mut timing, &mut report.input_warnings);
                 report.input_warnings.extend(checked.availability_warning(&evaluator.name));
             }
         }
@@ -151,7 +144,8 @@ impl PreflightRunner<'_> {
             let mut results = Vec::new();
             for candidate in auto::candidates(&policy, &report.lowered_values(spec)) {
                 for checked in probe.check(&policy, &candidate.spec).await.map_err(query_failed)? {
-                    let checked = checked.inspect(|checked| merge_result(checked, &mut report.input_warnings));
+                    let checked =
+                        checked.inspect(|checked| merge_result(checked, &mut timing, &mut report.input_warnings));
                     results.push((candidate.clone(), strictness.availability(checked)));
                 }
             }
@@ -176,6 +170,14 @@ impl PreflightRunner<'_> {
         report.resolved_analysis = Some(policy);
         Ok(Some(timing))
     }
+}
+
+/// Keeps the longest interval and delay, and adds the warnings that are new.
+fn merge_result(checked: &MetricsPreflight, timing: &mut ServerTiming, warnings: &mut Vec<String>) {
+    timing.interval = timing.interval.max(checked.server.interval);
+    timing.delay = timing.delay.max(checked.server.delay);
+    let new = checked.warnings.iter().filter(|warning| !warnings.contains(warning)).cloned().collect::<Vec<_>>();
+    warnings.extend(new);
 }
 
 /// The pods that need metrics: all eligible ones, since each will be a canary or a control.

@@ -67,7 +67,7 @@ fn item((name, pods, changes): (&str, usize, &str), outcome: &Outcome) -> FleetI
     let checks = (*outcome != Outcome::Planned)
         .then(|| Box::new((checks, CheckScope { evaluators, not_checked: gaps(), remarks })));
     let next = Some(command("commit", &workload));
-    FleetItem { member, outcome: WorkloadOutcome { checks, next, ..WorkloadOutcome::new(outcome.clone(), "") } }
+    FleetItem { member, outcome: WorkloadOutcome { next, checks, ..WorkloadOutcome::new(outcome.clone(), "") } }
 }
 
 #[rstest]

@@ -40,9 +40,13 @@ enum Detail {
 
 /// Empty if nothing is to change.
 pub(crate) fn table(view: &RecommendView, wide: bool, line_width: usize) -> String {
-    for table in [Detail::Full, Detail::NoTotals].map(|detail| build(view, wide, detail)) {
-        if wide || table.is_empty() || table.width() <= line_width {
-            return if table.is_empty() { String::new() } else { table.to_string() };
+    for detail in [Detail::Full, Detail::NoTotals] {
+        let table = build(view, wide, detail);
+        if table.is_empty() {
+            return String::new();
+        }
+        if wide || table.width() <= line_width {
+            return table.to_string();
         }
     }
     let mut table = build(view, wide, Detail::OnlyTotals);
@@ -138,7 +142,7 @@ mod tests {
             all_namespaces: true,
             has_prometheus_flags: false,
         };
-        let table = table(&view, false, line_width).to_string();
+        let table = table(&view, false, line_width);
         assert!(table.contains(want) && table.lines().all(|line| text::width(line) <= line_width), "{table}");
     }
 }
