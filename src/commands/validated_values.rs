@@ -12,6 +12,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::drop_injected;
+use crate::core::preflight::recommender;
 use crate::core::standing::Standing;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 
@@ -67,6 +68,16 @@ impl Present {
         let run = run.ok_or_else(|| self.standing.refusal(&self.reference))?;
         self.warn(self.standing.notes());
         Ok((recommendation_of(&self.reference, self.standing.values())?, run))
+    }
+
+    /// Like [`drop_injected_sidecars`], with the workload and the pods that have been read.
+    pub(crate) fn drop_injected(&self, values: &mut ContainerResources) -> CommandResult<()> {
+        let Some(live) = &self.workload else { return Ok(()) };
+        let injected = recommender::injected(&live.template, self.pods.iter());
+        if let Some(note) = drop_injected(&live.reference, values, &injected)? {
+            write_stderr(&format!("{note}\n"));
+        }
+        Ok(())
     }
 
     pub(crate) fn warn(&self, warnings: impl IntoIterator<Item = String>) {

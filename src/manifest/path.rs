@@ -14,7 +14,7 @@ use super::edit::{
     reject_alias, uses_json_style,
 };
 use super::embedded::EmbeddedYaml;
-use super::tree::{Node, Quotes, Value, parse};
+use super::tree::{Document, Node, Quotes, Value, parse};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::source::diagnostic::{InputError, quote};
 use crate::source::text::documents;
@@ -76,14 +76,18 @@ pub(crate) fn json_documents(text: &str) -> Vec<Json> {
     documents(text).iter().map(|document| read(document.text)).collect()
 }
 
+/// `parse` omits empty documents, so this matches by byte offset instead of by index.
+fn document_at<'a>(text: &str, parsed: &'a [Document], index: usize) -> Option<&'a Document> {
+    let range = documents(text).get(index).map(|document| document.start..=document.start + document.text.len())?;
+    parsed.iter().find(|document| range.contains(&document.root.bytes.start))
+}
+
 /// The edits that write `values` at `path`, which starts with a [`Segment::Document`]. Missing maps are created.
 pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, InputError> {
     let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
     let parsed = parse(text)?;
-    // `parse` omits empty documents, so match by byte offset instead of by index.
-    let range = documents(text).get(*index).map(|document| document.start..=document.start + document.text.len());
-    let document = range.and_then(|range| parsed.iter().find(|document| range.contains(&document.root.bytes.start)));
+    let document = document_at(text, &parsed, *index);
     // The first `required_len` segments must exist. Only the keys after the last list or block scalar can be
     // created, and a container never is.
     let required_len = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);

@@ -74,12 +74,18 @@ impl CommitEvidence {
         self.validated.last().or(self.undone.as_ref()).map(|run| &run.started)
     }
 
+    pub(crate) fn is_proposal(&self) -> bool {
+        self.review.as_ref().is_some_and(|review| review.is_proposal)
+    }
+
     /// What the values are, as an adjective.
-    pub(crate) const fn kind(&self) -> &'static str {
-        match &self.review {
-            Some(review) if review.is_proposal => "proposed",
-            _ if self.validated.is_empty() => "restored",
-            _ => "validated",
+    pub(crate) fn kind(&self) -> &'static str {
+        if self.is_proposal() {
+            "proposed"
+        } else if self.validated.is_empty() {
+            "restored"
+        } else {
+            "validated"
         }
     }
 

@@ -5,7 +5,7 @@
 use super::CommitArgs;
 use super::output::CommitItem;
 use super::planner::{Planner, Refusal};
-use crate::commands::session::{Session, write_stderr};
+use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
 use crate::commands::validated_values::{Present, recommendation_of};
 use crate::core::adopt::with_live_requests;
@@ -13,8 +13,6 @@ use crate::core::model::resources::{
     ContainerResources, entries, format_values, from_entries, restrict_to_keys, value_of,
 };
 use crate::core::model::workload::WorkloadView;
-use crate::core::persist::drop_injected;
-use crate::core::preflight::recommender::injected;
 use crate::core::standing::{Restored, Standing, foreign_values};
 use crate::error::CommandResult;
 use crate::render::commit_message::{CommitEvidence, run_marker, undo_marker};
@@ -40,28 +38,26 @@ pub(super) struct Chooser<'a> {
 impl Chooser<'_> {
     pub(super) async fn choose(&self, present: &Present) -> CommandResult<Choice> {
         let mut standing = present.standing.clone();
-        let mut values = standing.values_with(standing.restored_in(None).as_ref());
+        let mut values = standing.values_with_all_restored();
         let (mut reason, mut restored) = (standing.last_lapse().map(ToString::to_string), standing.restored.clone());
         if values.is_empty() {
             return Ok(Choice::Nothing(reason));
         }
-        if let Some(live) = &present.workload {
-            let note = drop_injected(&live.reference, &mut values, &injected(&live.template, present.pods.iter()))?;
-            write_stderr(&note.map_or_else(String::new, |note| note + "\n"));
-        }
+        present.drop_injected(&mut values)?;
         let first = self.place(present, values.clone(), evidence(present, &standing, restored.as_ref())).await?;
         let mut replaced = Vec::new();
+        let with_hint = |how: String| format!("{how}; to commit them anyway, name the workload");
         if let Choice::Placed(item) = &first {
             let in_git = git_values(item);
             restored = standing.restored_in(Some(&in_git));
             if let Some(how) = self.undo_replaced_in_git(present, item, restored.as_ref()).await {
                 restored = None;
-                replaced.push(format!("{how}; to commit them anyway, name the workload"));
+                replaced.push(with_hint(how));
             }
             for run in present.standing.validated.keys().filter(|_| self.args.workloads.is_empty()) {
                 if let Some(how) = self.replaced_in_git(present, *run, item, restored.as_ref()).await {
                     standing.validated.remove(run);
-                    replaced.push(format!("{how}; to commit them anyway, name the workload"));
+                    replaced.push(with_hint(how));
                 }
             }
         }

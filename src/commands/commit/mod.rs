@@ -150,8 +150,7 @@ async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> 
     let files = (!args.filename.is_empty()).then(|| file_flags(&args.filename, args.recursive, &args.workloads));
     let checkout = Checkout::read(git, session.connection_flags.clone(), files).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
-    let mut unvalidated =
-        changed.iter().filter(|item| item.evidence.review.as_ref().is_some_and(|review| review.is_proposal));
+    let mut unvalidated = changed.iter().filter(|item| item.evidence.is_proposal());
     if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {
         let message = format!("no canary has validated these values, and branch {branch} is deployed");
         return Err(

@@ -46,7 +46,7 @@ impl<'a> Committed<'a> {
         let review = item.evidence.review.as_ref();
         // The values of an earlier `commit -f` are deployed with this one.
         let commit = item.short_commit().or(review.map(|_| ""))?;
-        let is_proposal = review.is_some_and(|review| review.is_proposal);
+        let is_proposal = item.evidence.is_proposal();
         Some(Self { workload, commit, deploy: &item.placement.deploy, needs_adopt, is_proposal })
     }
 }

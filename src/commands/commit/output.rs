@@ -49,7 +49,7 @@ impl CommitItem {
             "workload": self.recommendation.workload,
             "run": self.evidence.run().map(|run| run.run),
             "revision": self.evidence.run().map(|run| run.revision.to_string()),
-            "proposed": self.evidence.review.as_ref().is_some_and(|review| review.is_proposal),
+            "proposed": self.evidence.is_proposal(),
             "changes": changes.collect::<Vec<_>>(),
             "files": self.placement.files.keys().collect::<Vec<_>>(),
             "verified": self.placement.unverified.is_none(),

@@ -7,15 +7,13 @@ use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
 use super::proposal::{Proposal, file_name};
 use crate::commands::args::recommendation::SourceArgs;
-use crate::commands::session::{Session, write_stderr};
+use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::resources::{
     ContainerResources, ResourceKey, entries, format_values, from_entries, restrict_to_keys, value_of,
 };
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::drop_injected;
-use crate::core::preflight::recommender::injected;
 use crate::core::standing::Verdict;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::InjectedChange;
@@ -62,8 +60,7 @@ impl Chooser<'_> {
         let Some(live) = &present.workload else { return Ok(Choice::Nothing(None)) };
         let mut values = loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default();
         if loaded.is_some() {
-            let note = drop_injected(&live.reference, &mut values, &injected(&live.template, present.pods.iter()))?;
-            write_stderr(&note.map_or_else(String::new, |note| note + "\n"));
+            present.drop_injected(&mut values)?;
         }
         let (mut review, mut left_out) = (Review::default(), None);
         match present.standing.verdict(&present.record, &live.template, &values) {

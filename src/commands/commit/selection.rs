@@ -32,7 +32,7 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
     let (mut selected, mut some_not_loaded) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let present = read(&workload, read_workload_record(session, &workload).await?.record).await?;
-        if present.standing.values_with(present.standing.restored_in(None).as_ref()).is_empty() {
+        if present.standing.values_with_all_restored().is_empty() {
             return Err(present.standing.refusal(&workload).into());
         }
         reject_unhealthy(args, &present)?;
@@ -111,10 +111,9 @@ pub(super) async fn plan_edits(
         let item = match choice {
             Ok(Choice::Placed(item)) => {
                 // A named workload has been checked, even if git has its values.
-                let is_unchecked =
-                    (args.workloads.is_empty() || proposed.is_some()) && !item.placement.changes.is_empty();
-                let is_unchecked = is_unchecked && !item.evidence.validated.is_empty();
-                let health = if is_unchecked { reject_unhealthy(args, present) } else { Ok(()) };
+                let is_unchecked = args.workloads.is_empty() || proposed.is_some();
+                let writes_validated = !item.placement.changes.is_empty() && !item.evidence.validated.is_empty();
+                let health = if is_unchecked && writes_validated { reject_unhealthy(args, present) } else { Ok(()) };
                 health.and(reject_dirty(git, &planner.dirty, &item.placement)).map(|()| *item)
             }
             Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || proposed.is_some() => {

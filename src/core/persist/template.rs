@@ -36,7 +36,7 @@ pub struct TemplateResources {
     pub opted_out: bool,
     /// The blocks of the last applied manifest; `None` if `kubectl apply` was never used.
     pub manifest: Option<ResourceBlocks>,
-    /// The tool that manages the manifest.
+    /// The tool that manages the manifest, and its object for the workload.
     pub deployer: Option<Deployer>,
     /// The operator resource that owns the workload.
     pub owner: Option<OperatorOwner>,

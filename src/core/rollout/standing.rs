@@ -8,7 +8,7 @@ use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, entries, from_entries};
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::RunOutcome;
-use crate::core::standing::{Facts, Standing};
+use crate::core::standing::{Facts, Standing, pod_has};
 
 impl Rollout {
     /// Which values stand if the run ends with this outcome.
@@ -22,10 +22,8 @@ impl Rollout {
     /// The run's target, and the other values that stand with it and that the pods have.
     pub(super) fn kept_values(&self, observation: &Observation<'_>) -> ContainerResources {
         let standing = self.standing(&RunOutcome::ValidatedWithoutPersistence, observation).values();
-        let on_pods = entries(&standing).filter(|(name, key, value)| {
-            let mut containers = observation.pods.values().filter_map(|pod| pod.containers.get(name.as_str()));
-            observation.pods.is_empty() || containers.any(|container| container.desired.get(*key) == Some(*value))
-        });
+        let on_pods = entries(&standing)
+            .filter(|value| observation.pods.is_empty() || observation.pods.values().any(|pod| pod_has(pod, *value)));
         from_entries(on_pods.chain(entries(&self.run.started.target)))
     }
 

@@ -102,18 +102,18 @@ impl ObservedWorkload {
         if let Self::Present(view) = self { Some(view) } else { None }
     }
 
-    /// The tool that manages the workload's manifest.
     /// The custom resource that controls the workload, as `Kind name`.
     pub(crate) fn owner(&self) -> Option<String> {
-        if let Self::Present(view) = self { view.owner() } else { None }
+        self.view()?.owner()
     }
 
     pub fn deployer(&self) -> Option<&Deployer> {
-        if let Self::Present(view) = self { view.deployer.as_deref() } else { None }
+        self.view()?.deployer.as_deref()
     }
 
+    /// The tool that manages the workload's manifest.
     pub fn managed_by(&self) -> Option<ManagedBy> {
-        if let Self::Present(view) = self { view.managed_by } else { None }
+        self.view()?.managed_by
     }
 
     /// The pod-level resources of the pod template.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::is_target_of;
 use crate::core::journal::RunSummary;
 use crate::core::model::resources::{
     ContainerResources, ResourceKey, contains_values, entries, from_entries, value_of,
@@ -60,9 +61,9 @@ impl Ledger {
             for key in ResourceKey::ALL {
                 let (slot, olds) = ((name.clone(), key), baselines(run, name, key).collect::<Vec<_>>());
                 let inherited = |value: u64| {
-                    let source = earlier.iter().rfind(|source| {
-                        source.leaves_values() && value_of(&source.started.target, name, key) == Some(value)
-                    })?;
+                    let source = earlier
+                        .iter()
+                        .rfind(|source| source.leaves_values() && is_target_of(source, (name, key, value)))?;
                     let is_on_all = olds.iter().all(|old| *old == Some(value));
                     let run = if source.is_validated() { Some(source) } else { is_on_all.then_some(run) };
                     Some((value, run?.started.run))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ledger::baselines;
-use super::{LapseReason, had_before};
+use super::{LapseReason, had_before, is_target_of};
 use crate::core::journal::{Denial, RunSummary};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, entries, from_entries, value_of};
@@ -22,7 +22,7 @@ pub(crate) struct Facts<'a> {
     pub pods: &'a [&'a PodView],
 }
 
-pub(super) fn has(pod: &PodView, (name, key, value): Value<'_>) -> bool {
+pub(crate) fn pod_has(pod: &PodView, (name, key, value): Value<'_>) -> bool {
     pod.containers.get(name.as_str()).is_some_and(|container| container.desired.get(key) == Some(value))
 }
 
@@ -32,7 +32,7 @@ impl Facts<'_> {
     }
 
     fn is_on_a_pod(&self, value: Value<'_>) -> bool {
-        self.pods.iter().any(|pod| has(pod, value))
+        self.pods.iter().any(|pod| pod_has(pod, value))
     }
 
     /// Why a value that run `number` has validated does not stand. `is_restored` says that the template has the value
@@ -74,8 +74,7 @@ impl Facts<'_> {
     fn explains(&self, index: usize, (name, key, value): Value<'_>) -> bool {
         let (run, earlier) = (&self.runs[index], &self.runs[..index]);
         let had_it = |run: &RunSummary| baselines(run, name, key).any(|old| old == Some(value));
-        let was_rejected =
-            |run: &RunSummary| run.outcome.cause().is_some() && value_of(&run.started.target, name, key) == Some(value);
+        let was_rejected = |run: &RunSummary| run.outcome.cause().is_some() && is_target_of(run, (name, key, value));
         had_before(run, (name, key, value))
             // The run's start has taken back the adoption of the run that it supersedes.
             || (run.started.supersedes.is_some() && earlier.last().is_some_and(|run| had_before(run, (name, key, value))))

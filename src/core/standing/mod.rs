@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::lapse::{Lapse, LapseReason};
 use self::ledger::Ledger;
 pub use self::ledger::Restored;
-pub(crate) use self::live::Facts;
+pub(crate) use self::live::{Facts, pod_has};
 pub(crate) use self::proposal::Verdict;
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;
@@ -223,6 +223,11 @@ impl Standing {
         from_entries(restored.into_iter().chain(self.validated.values()).flat_map(entries))
     }
 
+    /// The values to write to a manifest that has every rejected value.
+    pub(crate) fn values_with_all_restored(&self) -> ContainerResources {
+        self.values_with(self.restored_in(None).as_ref())
+    }
+
     /// The values that rollbacks have restored, where a manifest has the rejected ones, or everywhere.
     pub(crate) fn restored_in(&self, manifest: Option<&ContainerResources>) -> Option<Restored> {
         self.ledger.restored(manifest)
@@ -243,7 +248,7 @@ impl Standing {
                 && resize::gone_reason(pod).is_none()
                 && !has_older_template(pod, workload.template_hash.as_deref())
         };
-        pods.iter().filter(stays).any(|pod| entries(&missing).any(|value| live::has(pod, value)))
+        pods.iter().filter(stays).any(|pod| entries(&missing).any(|value| pod_has(pod, value)))
     }
 
     /// Why no values stand: the reason of the last run. `None` if there has been no run.

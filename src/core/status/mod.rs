@@ -43,7 +43,7 @@ pub struct Status {
     pub gone: Option<String>,
     /// The owner of a ReplicaSet.
     pub parent: Option<WorkloadRef>,
-    /// The tool that manages its manifest.
+    /// The tool that manages its manifest, and that tool's object for it.
     pub deployer: Option<Deployer>,
     /// The custom resource that controls it, as `Kind name`.
     pub owner: Option<String>,

@@ -2,13 +2,12 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{Segment, dotted};
+use super::{Segment, document_at, dotted};
 use crate::manifest::edit::{Edit, Writer, apply, key_indent, newline, reject_alias, uses_json_style};
 use crate::manifest::embedded::EmbeddedYaml;
 use crate::manifest::export::yaml;
 use crate::manifest::tree::{Node, Value, parse};
 use crate::source::diagnostic::InputError;
-use crate::source::text::documents;
 
 /// The text with `items` at the end of the list at `path`. The list and the maps that lead to it are created.
 pub(crate) fn append(text: &str, path: &[Segment], items: &[Json]) -> Result<String, InputError> {
@@ -25,9 +24,7 @@ fn edit(text: &str, path: &[Segment], items: &[Json]) -> Result<Edit, InputError
     if parsed.is_empty() {
         return Ok(Edit { bytes: text.len()..text.len(), text: yaml(&nested(path)).replace('\n', newline(text)) });
     }
-    let range = documents(text).get(*index).map(|document| document.start..=document.start + document.text.len());
-    let document = range.and_then(|range| parsed.iter().find(|document| range.contains(&document.root.bytes.start)));
-    let document = document.ok_or_else(missing)?;
+    let document = document_at(text, &parsed, *index).ok_or_else(missing)?;
     let (writer, mut node) = (Writer { text, document }, &document.root);
     for (at, segment) in path.iter().enumerate() {
         writer.reject_referenced_anchor(node)?;

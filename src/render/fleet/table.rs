@@ -31,11 +31,11 @@ pub(super) fn table(items: &[&FleetItem], columns: usize) -> String {
     let differs = |field: fn(&FleetMember) -> Option<&String>| {
         items.iter().any(|item| field(&item.member) != field(&items[0].member))
     };
-    let is_wide = columns >= MIN_WIDTH_FOR_SUMS;
+    let has_room = columns >= MIN_WIDTH_FOR_SUMS;
     let shown = (
         differs(|member| member.context.as_ref()),
-        is_wide || differs(|member| Some(&member.workload.namespace)),
-        is_wide,
+        has_room || differs(|member| Some(&member.workload.namespace)),
+        has_room,
     );
     let changes = items.iter().map(|item| changes(&item.member)).collect::<Vec<_>>();
     let mut table = Table::new(COLUMNS, false);

@@ -43,7 +43,7 @@ impl Detail {
 pub(crate) struct Caveats<'a> {
     pub gaps: Vec<&'a Gap>,
     pub remarks: Vec<&'a str>,
-    /// The checks that nobody asked for.
+    /// The checks that were not requested.
     pub unrequested: Vec<&'static str>,
     /// How many of the workloads have one replica.
     pub single_replicas: usize,
@@ -96,8 +96,8 @@ impl Caveats<'_> {
         groups
     }
 
-    /// Sanitized lines that take at most [`MAX_LINES`] when they are wrapped to `columns`. The causes go first, and then the
-    /// last lines.
+    /// Sanitized lines that take at most [`MAX_LINES`] when they are wrapped to `columns`. If they need more, the causes are
+    /// dropped, and then the last lines.
     pub(crate) fn brief(&self, columns: usize) -> Vec<String> {
         let mut remarks = self.remarks.clone();
         remarks.retain(|remark| SUBJECTS.iter().all(|(phrase, _)| !remark.contains(phrase)));

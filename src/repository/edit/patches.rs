@@ -171,8 +171,8 @@ pub(super) fn for_container(
             }
         }
         // Kustomize moves the containers of a strategic merge patch to the front, which would change the template.
-        let needs_more = lookup.desired.len() > 1 && !is_prefix(workload, lookup);
-        let (addition, new) = if is_first && !needs_more {
+        let would_reorder = lookup.desired.len() > 1 && !is_prefix(workload, lookup);
+        let (addition, new) = if is_first && !would_reorder {
             (Addition::Container, overlay.new_merge_patches(&[]))
         } else {
             let kind = workload["kind"].as_str();
