@@ -101,21 +101,14 @@ impl Git {
         Ok(split_nul(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
     }
 
-    /// Whether a commit of the current branch has this text in its message, and has changed one of the files.
-    pub(crate) async fn has_commit(&self, text: &str, files: impl Iterator<Item = &str>) -> bool {
-        let options = [
-            "-1",
-            "--format=%H",
-            "--no-show-signature",
-            "--full-history",
-            "--fixed-strings",
-            &format!("--grep={text}"),
-        ];
-        self.run("log", &options, files, "").await.is_ok_and(|found| !found.is_empty())
-    }
-
-    /// The short ID and the message of each commit in `range` that has this text in its message, newest first.
-    pub(crate) async fn messages(&self, range: &str, text: &str) -> Result<Vec<(String, String)>, GitError> {
+    /// The short ID and the message of each commit in `range` that has this text in its message, newest first. If there
+    /// are `files`, the commit must have changed one of them.
+    pub(crate) async fn messages(
+        &self,
+        range: &str,
+        text: &str,
+        files: &[&str],
+    ) -> Result<Vec<(String, String)>, GitError> {
         let options = [
             "-z",
             "--format=%h %B",
@@ -123,10 +116,12 @@ impl Git {
             "--topo-order",
             "--fixed-strings",
             &format!("--grep={text}"),
+            "--full-history",
             range,
-            "--",
         ];
-        let log = self.query("log", &options).await?;
+        // `run` adds the separator only before files.
+        let options = options.into_iter().chain(files.is_empty().then_some("--")).collect::<Vec<_>>();
+        let log = self.run("log", &options, files.iter().copied(), "").await?;
         Ok(split_nul(&log)
             .filter_map(|entry| entry.split_once(' '))
             .map(|(id, message)| (id.into(), message.into()))

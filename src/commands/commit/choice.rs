@@ -3,19 +3,18 @@
 //! The record does not see git, so the values are placed once to learn what git has, and again if that changes them.
 
 use super::CommitArgs;
+use super::history::History;
 use super::output::CommitItem;
 use super::planner::{Planner, Refusal};
 use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
 use crate::commands::validated_values::{Present, recommendation_of};
 use crate::core::adopt::with_live_requests;
-use crate::core::model::resources::{
-    ContainerResources, entries, format_values, from_entries, restrict_to_keys, value_of,
-};
+use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
-use crate::core::standing::{Restored, Standing, foreign_values};
+use crate::core::standing::{Restored, Standing};
 use crate::error::CommandResult;
-use crate::render::commit_message::{CommitEvidence, run_marker, undo_marker};
+use crate::render::commit_message::CommitEvidence;
 use crate::repository::Placement;
 use crate::repository::git::Git;
 
@@ -48,14 +47,14 @@ impl Chooser<'_> {
         let mut replaced = Vec::new();
         let with_hint = |how: String| format!("{how}; to commit them anyway, name the workload");
         if let Choice::Placed(item) = &first {
-            let in_git = git_values(item);
-            restored = standing.restored_in(Some(&in_git));
-            if let Some(how) = self.undo_replaced_in_git(present, item, restored.as_ref()).await {
+            let history = History::read(self.git, present, item).await;
+            restored = history.restored();
+            if let Some(how) = history.undo_replaced(restored.as_ref()).filter(|_| self.args.workloads.is_empty()) {
                 restored = None;
                 replaced.push(with_hint(how));
             }
             for run in present.standing.validated.keys().filter(|_| self.args.workloads.is_empty()) {
-                if let Some(how) = self.replaced_in_git(present, *run, item, restored.as_ref()).await {
+                if let Some(how) = history.replaced(*run, restored.as_ref()).await {
                     standing.validated.remove(run);
                     replaced.push(with_hint(how));
                 }
@@ -109,55 +108,6 @@ impl Chooser<'_> {
             Err(refusal) => Choice::Refused(Box::new(item), refusal),
         })
     }
-
-    /// The team has put rejected values back after the commit that took them out.
-    async fn undo_replaced_in_git(
-        &self,
-        present: &Present,
-        item: &CommitItem,
-        restored: Option<&Restored>,
-    ) -> Option<String> {
-        let run = present.record.summary_of(restored.filter(|_| self.args.workloads.is_empty())?.run)?.started;
-        let was_committed =
-            self.git.has_commit(&undo_marker(&run), item.placement.files.keys().map(String::as_str)).await;
-        was_committed
-            .then(|| format!("the values from before run {} were committed, and git has replaced them since", run.run))
-    }
-
-    /// How the team has replaced the run's values in git, which the cluster may not show yet, or any more.
-    async fn replaced_in_git(
-        &self,
-        present: &Present,
-        run: u32,
-        item: &CommitItem,
-        restored: Option<&Restored>,
-    ) -> Option<String> {
-        let in_git = git_values(item);
-        let is_missing = |(name, key, value): &(&String, _, u64)| {
-            let is_rejected = restored.is_some_and(|restored| value_of(&restored.values, name, *key).is_some());
-            in_git.get(*name).is_some_and(|own| own.get(*key) != Some(*value)) && !is_rejected
-        };
-        let missing = from_entries(entries(&present.standing.validated[&run]).filter(is_missing));
-        let summary = present.record.summary_of(run).filter(|_| !missing.is_empty())?;
-        if self.git.has_commit(&run_marker(&summary.started), item.placement.files.keys().map(String::as_str)).await {
-            return Some(format!("the values of run {run} were committed, and git has replaced them since"));
-        }
-        let foreign = foreign_values(&present.record, &summary, &restrict_to_keys(&in_git, &missing));
-        for (file, before) in item.placement.original_files.iter().filter(|_| !foreign.is_empty()) {
-            let changed = self.git.last_change(file, before, &item.placement.files[file]).await;
-            if changed.is_some_and(|second| second > summary.at.as_second()) {
-                return Some(format!("git has changed since run {run}, and now sets {}", format_values(&foreign)));
-            }
-        }
-        None
-    }
-}
-
-/// What git has for the containers of a placement.
-fn git_values(item: &CommitItem) -> ContainerResources {
-    let mut values = item.recommendation.containers().clone();
-    values.extend(item.placement.changes.iter().map(|change| (change.container.clone(), change.before)));
-    values
 }
 
 pub(super) fn evidence(present: &Present, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {

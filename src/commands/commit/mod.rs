@@ -2,6 +2,7 @@
 
 mod choice;
 pub(super) mod guard;
+mod history;
 mod next_steps;
 mod output;
 mod planner;

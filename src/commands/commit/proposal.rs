@@ -55,12 +55,12 @@ impl Proposal {
 
     /// Those of the commits in `range`, newest first.
     pub(super) async fn all(git: &Git, range: &str) -> Result<Vec<Self>, GitError> {
-        let messages = git.messages(range, WORKLOAD).await?;
+        let messages = git.messages(range, WORKLOAD, &[]).await?;
         Ok(messages.iter().flat_map(|(commit, message)| Self::in_message(commit, message)).collect())
     }
 
     /// A squashed commit has several, oldest first, and may indent them.
-    fn in_message(commit: &str, message: &str) -> Vec<Self> {
+    pub(super) fn in_message(commit: &str, message: &str) -> Vec<Self> {
         let lines = message.lines().map(str::trim).collect::<Vec<_>>();
         let read = |block: &[&str]| {
             let field = |name| block.iter().filter_map(move |line| line.strip_prefix(name)).map(str::to_owned);

@@ -153,8 +153,7 @@ impl AdoptableValues {
 
 /// What the rollback of `run` has restored on its pods, unless a release has replaced it. The template usually has it.
 fn restored_by(run: &Run, standing: &Standing, workload: &WorkloadView) -> ContainerResources {
-    let restored =
-        standing.restored_in(None).filter(|restored| restored.run == run.started.run && !run.pods.is_empty());
+    let restored = standing.all_restored().filter(|restored| restored.run == run.started.run && !run.pods.is_empty());
     let values = restored.map(|restored| restored.values).unwrap_or_default();
     from_entries(entries(&values).filter(|(name, key, value)| {
         [Some(*value), value_of(&run.started.template, name, *key)].contains(&value_of(&workload.template, name, *key))

@@ -58,7 +58,8 @@ pub struct Run {
     pub has_trial_pod: bool,
     /// Pods preempted for this run, as `namespace/name`.
     pub preempted: Vec<String>,
-    /// It was aborted after every step had passed, while its values were being persisted.
+    /// It was aborted after every step had passed, while its values were being persisted. A summary also has this if the
+    /// run was superseded then.
     pub keeps_validation: bool,
 }
 
@@ -214,7 +215,7 @@ impl Run {
             baselines: self.baselines(),
             startup: self.startup.clone(),
             preempted: self.preempted.clone(),
-            keeps_validation: self.keeps_validation,
+            keeps_validation: self.keeps_validation || matches!(self.stage, Stage::Persisting { .. }),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What the runs of a record say about each request and limit, without regard to the cluster.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::is_target_of;
 use crate::core::journal::RunSummary;
@@ -20,7 +21,7 @@ pub(super) struct Ledger {
     undone: Vec<Undone>,
 }
 
-/// A run whose values did not last, without the slots that a later run has validated.
+/// A run whose values did not last, without those that a later run has validated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Undone {
     run: u32,
@@ -34,6 +35,8 @@ struct Change {
     tried: u64,
     /// The value before it, or before the undone runs that led to it.
     old: u64,
+    /// The first later run that has validated another value. From then on, `tried` may be a deliberate release.
+    replaced_by: Option<u32>,
 }
 
 /// The values that a rollback has restored.
@@ -61,9 +64,9 @@ impl Ledger {
             for key in ResourceKey::ALL {
                 let (slot, olds) = ((name.clone(), key), baselines(run, name, key).collect::<Vec<_>>());
                 let inherited = |value: u64| {
-                    let source = earlier
-                        .iter()
-                        .rfind(|source| source.leaves_values() && is_target_of(source, (name, key, value)))?;
+                    let source = earlier.iter().rfind(|source| {
+                        (source.is_validated() || source.leaves_values()) && is_target_of(source, (name, key, value))
+                    })?;
                     let is_on_all = olds.iter().all(|old| *old == Some(value));
                     let run = if source.is_validated() { Some(source) } else { is_on_all.then_some(run) };
                     Some((value, run?.started.run))
@@ -78,7 +81,10 @@ impl Ledger {
                 if let Some(claim) = claim {
                     // A rejection outlasts the earlier value that its rollback has restored.
                     for undone in self.undone.iter_mut().filter(|_| claim.1 == run.started.run) {
-                        undone.changes.remove(&slot);
+                        undone.changes.retain(|other, change| *other != slot || change.tried != claim.0);
+                        if let Some(change) = undone.changes.get_mut(&slot) {
+                            change.replaced_by.get_or_insert(claim.1);
+                        }
                     }
                     self.validated.insert(slot, claim);
                 }
@@ -112,7 +118,7 @@ impl Ledger {
             } else if earlier == Some(tried) {
                 continue;
             }
-            changes.insert(slot, Change { tried, old: kept.unwrap_or(*usual) });
+            changes.insert(slot, Change { tried, old: kept.unwrap_or(*usual), replaced_by: None });
         }
         self.undone.push(Undone { run: run.started.run, is_rejected, changes });
     }
@@ -120,17 +126,27 @@ impl Ledger {
     /// What `value` has replaced, if it is only that of an undone run.
     fn trace_back(&self, slot: &Slot, value: u64) -> u64 {
         let mut changes = self.undone.iter().rev().filter_map(|undone| undone.changes.get(slot));
-        changes.find(|change| change.tried == value).map_or(value, |change| change.old)
+        changes.find(|change| change.tried == value && change.replaced_by.is_none()).map_or(value, |change| change.old)
     }
 
     /// The old values for the rejected ones that a template or manifest has, or for all of them. A source that has some
     /// of a run's values and the old ones for others was edited on purpose.
-    pub(super) fn restored(&self, source: Option<&ContainerResources>) -> Option<Restored> {
+    ///
+    /// A value that a later run has replaced counts only if the source `is_stale`: it dates from this range of runs.
+    pub(super) fn restored(
+        &self,
+        source: Option<&ContainerResources>,
+        is_stale: impl Fn(&Slot, Range<u32>) -> bool,
+    ) -> Option<Restored> {
         let current = |(name, key): &Slot| source?.get(name)?.with_implied_requests().get(*key);
-        let is_edited = |undone: &Undone| undone.changes.iter().any(|(slot, change)| current(slot) == Some(change.old));
-        let rejected = self.undone.iter().filter(|undone| undone.is_rejected && !is_edited(undone));
-        let changes =
-            rejected.flat_map(|undone| undone.changes.iter().map(|(slot, change)| (undone.run, slot, change)));
+        let is_stale = &is_stale;
+        let by_run = self.undone.iter().filter(|undone| undone.is_rejected).map(|undone| {
+            let changes = undone.changes.iter().map(|(slot, change)| (undone.run, slot, change));
+            changes.filter(move |(run, slot, change)| change.replaced_by.is_none_or(|by| is_stale(slot, *run..by)))
+        });
+        let changes = by_run
+            .filter(|changes| changes.clone().all(|(_, slot, change)| current(slot) != Some(change.old)))
+            .flatten();
         let changes = changes.filter(|(_, slot, change)| source.is_none() || current(slot) == Some(change.tried));
         let run = changes.clone().map(|(run, ..)| run).max()?;
         Some(Restored { run, values: from_entries(changes.map(|(_, (name, key), change)| (name, *key, change.old))) })

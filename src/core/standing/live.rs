@@ -67,7 +67,8 @@ impl Facts<'_> {
             let is_present = |value| self.is_in_template(value) || self.is_on_a_pod(value);
             run.outcome == RunOutcome::Persisted || entries(&run.started.target).any(is_present)
         });
-        (!has_container || (has_moved_on && !self.is_on_a_pod(value))).then_some(LapseReason::Lost)
+        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
+        (!has_container || ((has_moved_on || is_superseded) && !self.is_on_a_pod(value))).then_some(LapseReason::Lost)
     }
 
     /// Whether this value of the template predates the run. A manifest that was not updated yet brings it back.

@@ -116,7 +116,8 @@ impl Standing {
 
     pub(crate) fn of_facts(facts: &Facts<'_>) -> Self {
         let ledger = Ledger::of(facts.runs);
-        let mut standing = Self { restored: ledger.restored(Some(facts.template)), ledger, ..Self::default() };
+        let mut standing =
+            Self { restored: ledger.restored(Some(facts.template), |_, _| false), ledger, ..Self::default() };
         let names = standing.ledger.validated.keys().map(|(name, _)| name.clone()).collect::<BTreeSet<_>>();
         for name in &names {
             standing.judge_container(name, facts);
@@ -225,12 +226,21 @@ impl Standing {
 
     /// The values to write to a manifest that has every rejected value.
     pub(crate) fn values_with_all_restored(&self) -> ContainerResources {
-        self.values_with(self.restored_in(None).as_ref())
+        self.values_with(self.ledger.restored(None, |_, _| true).as_ref())
     }
 
-    /// The values that rollbacks have restored, where a manifest has the rejected ones, or everywhere.
-    pub(crate) fn restored_in(&self, manifest: Option<&ContainerResources>) -> Option<Restored> {
-        self.ledger.restored(manifest)
+    /// The values that rollbacks have restored, and that no later run has replaced.
+    pub(crate) fn all_restored(&self) -> Option<Restored> {
+        self.ledger.restored(None, |_, _| false)
+    }
+
+    /// The values that rollbacks have restored, where a manifest has the rejected ones. `committed` is the last run whose
+    /// values were written to it.
+    pub(crate) fn restored_in(&self, manifest: &ContainerResources, committed: Option<u32>) -> Option<Restored> {
+        let validated = self.values_with(None);
+        self.ledger.restored(Some(manifest), |(name, key), runs| {
+            committed.is_some_and(|run| runs.contains(&run)) && value_of(&validated, name, *key).is_none()
+        })
     }
 
     /// The values that the template lacks. An injected container is in no template.

@@ -106,6 +106,35 @@ async fn a_revert_stands_unless_the_workload_is_named(
     assert!(team.cpu(ASH).starts_with("50m"));
 }
 
+#[rstest::rstest]
+#[tokio::test(start_paused = true)]
+async fn the_revert_of_a_reviewed_commit_stands(#[values(false, true)] is_deployed: bool) {
+    let mut team = Simulation::after(&[cpu_file(&[(ASH, 50)])]).await;
+    team.world.git(&["switch", "--quiet", "--create", "review"]);
+    team.expect("commit -f - --yes", 0).await;
+    team.then(&[kapr(Verb::Rollout), Step::Sync]).await;
+    team.world.git(&["revert", "--no-edit", "HEAD"]);
+    team.then(is_deployed.then_some(Step::Sync).as_slice()).await;
+    assert!(team.expect("commit --yes", 0).await.contains("deployment/ash in shop is left out"));
+    assert!(team.cpu(ASH).starts_with("100m"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_may_repeat_a_value_that_was_rolled_back_before_a_later_run() {
+    let mut team = right_sized().await;
+    team.then(&[
+        kapr(Verb::Rollback),
+        cpu_file(&[(ASH, 40)]),
+        kapr(Verb::Rollout),
+        kapr(Verb::Commit),
+        kapr(Verb::Deploy),
+    ])
+    .await;
+    team.then(&[Step::Release { workload: ASH, value: Some((0, 50)), is_broken: false }]).await;
+    team.expect("commit --yes", 0).await;
+    assert_eq!(team.cpu(ASH), "50m 50m 50m");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_rollout_of_the_templates_values_accepts_a_release() {
     let mut team = right_sized().await;

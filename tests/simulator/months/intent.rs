@@ -16,8 +16,8 @@ pub type Values = BTreeMap<usize, String>;
 pub struct Intent {
     /// What git must have after `commit`. A slot is absent where more than one answer is right.
     wanted: Values,
-    /// Quantities that were rolled back or reverted.
-    rejected: BTreeSet<String>,
+    /// Slots and quantities that were rolled back or reverted.
+    rejected: BTreeSet<(usize, String)>,
     last: Option<Run>,
     /// What git had before kapr's last commit, for the slots that it changed, and what that wrote.
     pub last_commit: Option<(Values, Values)>,
@@ -94,10 +94,10 @@ impl Intent {
     fn note_result(&mut self, was_validated_before: bool, before: &State, after: &State) {
         let run = self.last.as_ref().unwrap();
         if run.is_validated() {
-            self.rejected.retain(|quantity| !run.values.values().any(|value| value == quantity));
+            self.rejected.retain(|(slot, quantity)| run.values.get(slot) != Some(quantity));
             // Pods that were replaced since a rollback have run with the rejected values again.
             self.rejected
-                .retain(|quantity| !before.pods.iter().chain(&after.pods).flatten().any(|value| value == quantity));
+                .retain(|(slot, quantity)| before.pods.iter().chain(&after.pods).all(|pod| pod[*slot] != *quantity));
             // A release may have come between a killed command and this one.
             self.wanted.retain(|slot, quantity| run.values.get(slot).is_none_or(|value| value == quantity));
             self.wanted.extend(
@@ -107,12 +107,14 @@ impl Intent {
         }
         for (slot, quantity) in &run.values {
             // The team has gone back to what the pods had, even if git had reverted that meanwhile.
-            self.rejected.retain(|rejected| after.pods.iter().all(|pod| pod[*slot] != *rejected));
+            self.rejected
+                .retain(|(other, rejected)| other != slot || after.pods.iter().all(|pod| pod[*slot] != *rejected));
             let earlier = run.wanted_before.get(slot);
             let was_restored = run.outcome == "RolledBack" && !run.is_from_adopt && earlier != Some(quantity);
             // A run that changed no pod has nothing to restore.
             if was_restored && before.pods.iter().any(|pod| pod[*slot] == *quantity) && !after.pods.is_empty() {
-                self.rejected.extend(after.pods.iter().all(|pod| pod[*slot] != *quantity).then(|| quantity.clone()));
+                self.rejected
+                    .extend(after.pods.iter().all(|pod| pod[*slot] != *quantity).then(|| (*slot, quantity.clone())));
             }
             self.wanted.remove(slot);
             let is_back =
@@ -149,11 +151,14 @@ impl Intent {
     pub fn revert(&mut self, now: &State) -> Option<Values> {
         let (old, new) = self.last_commit.take()?;
         let is_unfinished = self.last.as_ref().is_some_and(|run| run.outcome.is_empty());
-        if is_unfinished || !has(&now.git, &new) || old.values().any(|quantity| self.rejected.contains(quantity)) {
+        if is_unfinished
+            || !has(&now.git, &new)
+            || self.rejected.iter().any(|(slot, quantity)| old.get(slot) == Some(quantity))
+        {
             return None;
         }
         self.note_edit(&old);
-        self.rejected.extend(new.into_values());
+        self.rejected.extend(new);
         Some(old)
     }
 
@@ -178,9 +183,9 @@ impl Intent {
         if self.last.as_ref().is_some_and(|run| run.outcome.is_empty()) {
             return None;
         }
-        let rejected = git.iter().find(|quantity| self.rejected.contains(*quantity));
+        let rejected = self.rejected.iter().find(|(slot, quantity)| git[*slot] == *quantity);
         let missing = || (!has(git, &self.wanted)).then(|| format!("git has {git:?} instead of {:?}", self.wanted));
-        rejected.map(|quantity| format!("git has {quantity}, which was rolled back or reverted")).or_else(missing)
+        rejected.map(|(_, quantity)| format!("git has {quantity}, which was rolled back or reverted")).or_else(missing)
     }
 
     /// Whether the last run is in the template, and has other values than these.

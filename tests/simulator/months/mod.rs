@@ -182,11 +182,13 @@ impl Simulation {
         if line.starts_with("commit") {
             tokio::task::spawn_blocking(move || waiting.recv());
         }
+        let before = self.world.states();
         let mut process = self.launch(program).start(&line);
         let exit_code = tokio::select! { biased; () = killed.notified() => None, code = &mut process => Some(code) };
         let output = process.handle.output();
         drop((process, git_is_done));
         self.world.sandbox.intercept(None);
+        self.world.redate(before.iter().zip(self.world.states()).filter(|(old, new)| old.git != new.git).count());
         if exit_code.is_none() {
             sleep(LEASE_EXPIRY).await;
         }

@@ -107,7 +107,7 @@ impl World {
         world
     }
 
-    fn git(&self, arguments: &[&str]) {
+    pub fn git(&self, arguments: &[&str]) {
         let now = format!("{} +0000", self.clock.now().as_second());
         let output = Command::new("git")
             .env("GIT_COMMITTER_DATE", now)
@@ -117,6 +117,13 @@ impl World {
             .output()
             .unwrap();
         assert!(output.status.success(), "{output:?}");
+    }
+
+    /// Gives the last commits the simulated time. Those of kapr have the real one.
+    pub fn redate(&self, commits: usize) {
+        if commits > 0 {
+            self.git(&["rebase", "--quiet", "--force-rebase", &format!("HEAD~{commits}")]);
+        }
     }
 
     fn path(&self, workload: usize) -> PathBuf {
