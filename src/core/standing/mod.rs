@@ -31,6 +31,8 @@ pub struct Standing {
     pub restored: Option<Restored>,
     /// The containers that a run was for, and that have no validated values that stand.
     pub lapsed: BTreeMap<String, Lapse>,
+    /// The values that stand, and that a pod does not have.
+    pub lacking: ContainerResources,
     pub todo: Todo,
     ledger: Ledger,
 }
@@ -127,6 +129,8 @@ impl Standing {
                 if run.outcome.cause().is_some() { LapseReason::RolledBack } else { LapseReason::NeverValidated };
             standing.add_lapses(&run.started.target, run.started.run, &reason, |earlier| !earlier.was_validated());
         }
+        let is_lacking = |value: &live::Value<'_>| facts.pods.iter().any(|pod| !pod_has(pod, *value));
+        standing.lacking = from_entries(entries(&standing.values()).filter(is_lacking));
         standing.todo = standing.find_todo(facts);
         standing
     }

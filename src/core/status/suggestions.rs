@@ -4,6 +4,7 @@ use super::LeaseHolder;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Run, Stage};
 use crate::core::model::managed_by::{Deployer, ManagedBy};
+use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
@@ -59,6 +60,12 @@ pub(crate) fn next_subcommands(
         _ if check.has_unhealthy_pods() => undo.into_iter().chain(["history"]).collect(),
         _ if check.keeps_values() && is_rolled_back => vec!["rollback", "history"],
         _ if !run.is_validated() && !is_rolled_back => recorded_subcommands(reference, managed_by, run, holder),
+        // `adopt` gives a pod only the values of the last run.
+        (Some(RunOutcome::ValidatedWithoutPersistence | RunOutcome::Persisted), Todo::Restore | Todo::Keep)
+            if !contains_values(&run.started.target, &standing.lacking) =>
+        {
+            vec!["rollout", "history"]
+        }
         (_, Todo::Restore) => [restore_subcommands(reference, managed_by), vec!["history"]].concat(),
         // A stale manifest reverts values by accident.
         (Some(RunOutcome::Persisted), Todo::Accept(_))
