@@ -42,9 +42,14 @@ propose() {
 apply() {
   # A workload that is not in the pull request would lose its values at the next sync, so it gets no canary.
   local listed workloads status=0
-  listed=$(commit --dry-run -o 'jsonpath={range .items[*]}{.workload.kind}/{.workload.name}{"\n"}{end}')
+  listed=$(commit --dry-run -o 'jsonpath={range .items[*]}{.workload.kind}/{.workload.name} {.proposed} {.files[*]}{"\n"}{end}')
   [ -n "$listed" ] || { echo "the branch has no values to roll out" >&2 && return 1; }
-  mapfile -t workloads <<<"$listed"
+  # The canary must test what was approved.
+  if grep ' true .' <<<"$listed" | cut -d' ' -f1 >&2; then
+    echo "these manifests differ from $file: change or remove their values in that file too" >&2
+    return 1
+  fi
+  mapfile -t workloads < <(cut -d' ' -f1 <<<"$listed")
   kubectl-kapr rollout -f "$file" "${workloads[@]}" --yes "$@" || status=$?
   # Takes out the values that have failed. adopt refuses to merge while any others are not validated.
   commit

@@ -47,9 +47,10 @@ impl Chooser<'_> {
         let mut replaced = Vec::new();
         let with_hint = |how: String| format!("{how}; to commit them anyway, name the workload");
         if let Choice::Placed(item) = &first {
-            let history = History::read(self.git, present, item).await;
+            let history = History::read(self.git, present, item).await?;
             restored = history.restored();
-            if let Some(how) = history.undo_replaced(restored.as_ref()).filter(|_| self.args.workloads.is_empty()) {
+            if let Some(how) = history.undo_replaced(restored.as_ref().filter(|_| self.args.workloads.is_empty())).await
+            {
                 restored = None;
                 replaced.push(with_hint(how));
             }

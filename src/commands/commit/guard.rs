@@ -29,9 +29,11 @@ pub(crate) async fn check_deploy(
     // Outside a work tree, or in one without commits, there are no proposals.
     if let Ok(git) = Git::open(Path::new(".")).await {
         let mut proposals = Proposal::all(&git, "HEAD").await.unwrap_or_default();
-        if git.is_shallow().await {
-            proposals.extend(loaded.iter().map(Proposal::of));
-        }
+        // A reviewer may have edited the values of a proposal, and a shallow clone may lack its commit.
+        let is_shallow = git.is_shallow().await;
+        let is_reviewed = |own: &Proposal| is_shallow || proposals.iter().any(|other| other.workload == own.workload);
+        let of_files = loaded.iter().map(Proposal::of).filter(is_reviewed).collect::<Vec<_>>();
+        proposals.extend(of_files);
         let problems = unvalidated(session, &git, &proposals, loaded).await?;
         if !problems.is_empty() {
             let suggest = |verb| Suggestion::kapr(verb).with_flags(files);

@@ -1,16 +1,18 @@
 //! What the history of an edit's files says about a workload's runs, which the cluster may not show yet, or any more.
 
+use jiff::Timestamp;
+
 use super::output::CommitItem;
 use super::proposal::Proposal;
 use crate::commands::validated_values::Present;
-use crate::core::journal::RunStarted;
+use crate::core::journal::{RunStarted, RunSummary};
 use crate::core::model::resources::{
     ContainerResources, contains_values, entries, format_values, from_entries, restrict_to_keys, value_of,
 };
 use crate::core::standing::{Restored, foreign_values};
 use crate::render::commit_message::{run_marker, undo_marker};
 use crate::repository::Placement;
-use crate::repository::git::Git;
+use crate::repository::git::{Git, GitError};
 
 pub(super) struct History<'a> {
     git: &'a Git,
@@ -25,17 +27,16 @@ pub(super) struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    pub(super) async fn read(git: &'a Git, present: &'a Present, item: &'a CommitItem) -> Self {
+    pub(super) async fn read(git: &'a Git, present: &'a Present, item: &'a CommitItem) -> Result<Self, GitError> {
         let (placement, mut in_git) = (&item.placement, item.recommendation.containers().clone());
         in_git.extend(placement.changes.iter().map(|change| (change.container.clone(), change.before)));
         let files = placement.files.keys().map(String::as_str).collect::<Vec<_>>();
-        let commits =
-            if files.is_empty() { Vec::new() } else { git.messages("HEAD", "", &files).await.unwrap_or_default() };
+        let commits = if files.is_empty() { Vec::new() } else { git.messages("HEAD", "", &files).await? };
         let is_own = |proposal: &Proposal| present.workload.as_ref().is_some_and(|live| live.uid == proposal.uid);
         let proposal = commits.iter().flat_map(|(id, message)| Proposal::in_message(id, message)).find(is_own);
         let proposed = proposal.map(|proposal| proposal.values).unwrap_or_default();
         let messages = commits.into_iter().map(|(_, message)| message).collect();
-        Self { git, present, placement, in_git, messages, proposed }
+        Ok(Self { git, present, placement, in_git, messages, proposed })
     }
 
     fn mentions(&self, marker: &str) -> bool {
@@ -47,22 +48,44 @@ impl<'a> History<'a> {
         self.mentions(&run_marker(run)) || contains_values(&self.proposed, &run.template_target())
     }
 
+    /// Whether one of the values was committed for any run. A run that `adopt` starts has those of earlier ones.
+    fn has_had(&self, values: &ContainerResources) -> bool {
+        self.present.record.all_runs().iter().any(|RunSummary { started, .. }| {
+            entries(values).any(|(name, key, value)| value_of(&started.target, name, key) == Some(value))
+                && self.has_values_of(started)
+        })
+    }
+
     /// The restored values for the rejected ones that git has.
     pub(super) fn restored(&self) -> Option<Restored> {
         let last = self.present.record.all_runs().into_iter().rfind(|run| self.has_values_of(&run.started));
         self.present.standing.restored_in(&self.in_git, last.map(|run| run.started.run))
     }
 
-    /// The team has put rejected values back after the commit that took them out.
-    pub(super) fn undo_replaced(&self, restored: Option<&Restored>) -> Option<String> {
-        let run = self.present.record.summary_of(restored?.run)?.started;
-        self.mentions(&undo_marker(&run))
-            .then(|| format!("the values from before run {} were committed, and git has replaced them since", run.run))
+    /// Whether the lines that the edit replaces were committed after this time.
+    async fn has_changed_since(&self, time: Timestamp) -> bool {
+        for (file, before) in &self.placement.original_files {
+            if self.git.last_change(file, before, &self.placement.files[file]).await > Some(time.as_second()) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// How the team has put rejected values into git on purpose.
+    pub(super) async fn undo_replaced(&self, restored: Option<&Restored>) -> Option<String> {
+        let RunSummary { started, ended, .. } = self.present.record.summary_of(restored?.run)?;
+        let run = started.run;
+        if self.mentions(&undo_marker(&started)) {
+            return Some(format!("the values from before run {run} were committed, and git has replaced them since"));
+        }
+        (!self.has_had(&started.target) && self.has_changed_since(ended).await)
+            .then(|| format!("git has replaced the values from before run {run} since its rollback"))
     }
 
     /// How the team has replaced the run's values in git.
     pub(super) async fn replaced(&self, run: u32, restored: Option<&Restored>) -> Option<String> {
-        let Present { record, standing, workload, .. } = self.present;
+        let Present { record, standing, .. } = self.present;
         let is_missing = |(name, key, value): &(&String, _, u64)| {
             let is_rejected = restored.is_some_and(|restored| value_of(&restored.values, name, *key).is_some());
             self.in_git.get(*name).is_some_and(|own| own.get(*key) != Some(*value)) && !is_rejected
@@ -72,17 +95,12 @@ impl<'a> History<'a> {
         if self.has_values_of(&summary.started) {
             return Some(format!("the values of run {run} were committed, and git has replaced them since"));
         }
-        // Until the values are deployed, an old value on a new line is more likely a moved line than a revert.
+        // Unless git has had the values, an old value on a new line is a moved or reformatted line, not a revert.
         let mut changed = restrict_to_keys(&self.in_git, &missing);
-        if !workload.as_ref().is_some_and(|live| contains_values(&live.template, &missing)) {
+        if !self.has_had(&missing) {
             changed = foreign_values(record, &summary, &changed);
         }
-        for (file, before) in self.placement.original_files.iter().filter(|_| !changed.is_empty()) {
-            let at = self.git.last_change(file, before, &self.placement.files[file]).await;
-            if at.is_some_and(|second| second > summary.at.as_second()) {
-                return Some(format!("git has changed since run {run}, and now sets {}", format_values(&changed)));
-            }
-        }
-        None
+        (!changed.is_empty() && self.has_changed_since(summary.at).await)
+            .then(|| format!("git has changed since run {run}, and now sets {}", format_values(&changed)))
     }
 }

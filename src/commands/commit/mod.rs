@@ -134,6 +134,12 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     if selected.is_empty() {
         write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
     }
+    let writes_run = |item: &CommitItem| item.evidence.run().is_some() && !item.placement.changes.is_empty();
+    if args.workloads.is_empty() && items.iter().any(writes_run) && git.is_shallow().await {
+        let warning =
+            "a shallow clone may hide that these values were reverted; to check, run `git fetch --unshallow` first";
+        session.warn(&[warning.to_owned()]);
+    }
     let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
         output::print(session, &git, &items, || output::diff(&git, &items))?;

@@ -14,7 +14,7 @@ use crate::core::model::resources::{
     ContainerResources, ResourceKey, entries, format_values, from_entries, restrict_to_keys, value_of,
 };
 use crate::core::model::workload::WorkloadRef;
-use crate::core::standing::Verdict;
+use crate::core::standing::{Standing, Verdict};
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::InjectedChange;
 use crate::render::commit_message::Review;
@@ -67,15 +67,23 @@ impl Chooser<'_> {
             Verdict::Failed(reason) => (values, left_out) = (ContainerResources::new(), Some(reason)),
             verdict => review.is_proposal = verdict == Verdict::Open,
         }
+        let (standing, replaced) = self.standing_beside(present, &values).await?;
+        let validated = present.standing.values_with(None);
+        let kept = standing.values_with(None);
+        let is_replaced = |(name, key, value): &(&String, ResourceKey, u64)| {
+            value_of(&validated, name, *key) == Some(*value) && value_of(&kept, name, *key).is_none()
+        };
+        let values = from_entries(entries(&values).filter(|value| review.is_proposal || !is_replaced(value)));
         let (old, file) = self.take_out(present, proposed, &values, &mut review.taken_out).await?;
         if values.is_empty() && old.is_empty() {
-            return Ok(Choice::Nothing(left_out));
+            return Ok(Choice::Nothing(left_out.or(replaced)));
         }
-        let mut evidence = evidence(present, &present.standing, None);
-        if review.is_proposal || values.is_empty() {
+        let mut evidence = evidence(present, &standing, None);
+        if review.is_proposal {
             evidence.validated.clear();
         }
-        let all = from_entries(entries(&old).chain(entries(&values)));
+        let kept = entries(&kept).filter(|(name, ..)| live.template.contains_key(*name));
+        let all = from_entries(entries(&old).chain(kept).chain(entries(&values)));
         let (from, workload) = (loaded.map(file_name).unwrap_or_default(), present.reference.clone());
         let file = self.planner.options().file.clone().or(file);
         review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
@@ -92,6 +100,27 @@ impl Chooser<'_> {
             item.evidence.review = Some(review);
         }
         Ok(choice)
+    }
+
+    /// The validated values that are written with the file's: those that `commit` would write without a file. If git has
+    /// replaced all of them, also how.
+    async fn standing_beside(
+        &self,
+        present: &Present,
+        values: &ContainerResources,
+    ) -> CommandResult<(Standing, Option<String>)> {
+        let (mut standing, mut kept, mut replaced) = (present.standing.clone(), Vec::new(), None);
+        let stays = |(name, key, value): (&String, ResourceKey, u64)| {
+            value_of(values, name, key).is_none_or(|own| own == value)
+        };
+        if !values.is_empty() && entries(&standing.values_with(None)).any(stays) {
+            match self.choose(present).await? {
+                Choice::Placed(item) | Choice::Refused(item, _) => kept = item.evidence.validated,
+                Choice::Nothing(reason) => replaced = reason,
+            }
+        }
+        standing.validated.retain(|run, _| kept.iter().any(|kept| kept.started.run == *run));
+        Ok((standing, replaced))
     }
 
     /// The values to write where git still has those of a proposal that has failed, or that its file no longer makes, and

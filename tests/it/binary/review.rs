@@ -183,6 +183,11 @@ async fn the_example_workflow_merges_the_values_that_pass() {
 
     // As in the workflow, the approved commit is checked out.
     team.tree.git(&["switch", "--quiet", "--detach"]);
+    team.tree.git(&["revert", "--no-edit", "HEAD~"]);
+    let edited = CommandOutput::from(team.script("apply").output().unwrap());
+    assert!(edited.code == Some(1) && edited.stderr.contains("these manifests differ"), "{edited:?}");
+    team.cluster.assert_untouched();
+    team.tree.git(&["reset", "--quiet", "--hard", "HEAD~"]);
     let mut apply = team.script("apply --steps=100% --pause=0s --min-ready=3s --max-failed=1");
     let mut applying = tokio::task::spawn_blocking(move || CommandOutput::from(apply.output().unwrap()));
     tokio::select! {
@@ -210,6 +215,19 @@ async fn failed_values_are_found_without_their_commit_in_a_shallow_clone() {
     team.kapr(&format!("rollout -f ../shop.yaml --yes {PACE}"), 0);
     team.kapr("rollback deployment/web -n shop --yes", 0);
     team.kapr("adopt -f ../shop.yaml --yes -- true", 7);
+    assert!(team.kapr("commit -n shop --dry-run", 0).contains("git fetch --unshallow"));
     team.kapr("commit -f ../shop.yaml --yes", 0);
     assert!(team.has("web", "100m"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_that_a_reviewer_has_edited_need_a_canary_too() {
+    let team = Team::start().await;
+    team.recommend(&[("web", "50m")]);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    team.recommend(&[("web", "55m")]);
+    team.home.put("clone/web.yaml", team.tree.text("web.yaml").replace("50m", "55m"));
+    team.tree.git(&["commit", "--quiet", "--all", "--message=Leave more room"]);
+    assert!(team.kapr("adopt -f ../shop.yaml --yes -- true", 7).contains("no run has validated the values"));
 }

@@ -101,6 +101,7 @@ async fn a_revert_stands_unless_the_workload_is_named(
     ];
     let mut team = Simulation::after(&steps).await;
     assert!(team.expect("commit --yes", 0).await.contains("deployment/ash in shop is left out"));
+    team.run("commit -f - --yes", None).await;
     assert!(team.cpu(ASH).starts_with("100m"));
     team.expect("commit deployment/ash --yes", 0).await;
     assert!(team.cpu(ASH).starts_with("50m"));
@@ -133,6 +134,23 @@ async fn a_release_may_repeat_a_value_that_was_rolled_back_before_a_later_run() 
     team.then(&[Step::Release { workload: ASH, value: Some((0, 50)), is_broken: false }]).await;
     team.expect("commit --yes", 0).await;
     assert_eq!(team.cpu(ASH), "50m 50m 50m");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_may_repeat_a_rolled_back_value_that_was_never_committed() {
+    let release = Step::Release { workload: ASH, value: Some((0, 500)), is_broken: false };
+    let mut team =
+        Simulation::after(&[cpu_file(&[(ASH, 500)]), kapr(Verb::Rollout), kapr(Verb::Rollback), release]).await;
+    assert!(team.expect("commit --yes", 0).await.contains("since its rollback"));
+    assert_eq!(team.cpu(ASH), "500m 500m 500m");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_is_committed_with_the_values_of_earlier_runs() {
+    let memory = Step::Recommend(vec![(ASH, vec![(1, 256)])]);
+    let mut team = Simulation::after(&[memory, kapr(Verb::Rollout), cpu_file(&[(ASH, 50)]), kapr(Verb::Rollout)]).await;
+    team.expect("commit -f - --yes", 0).await;
+    assert_eq!(team.world.states()[ASH].git, ["50m", "256Mi", "100m"]);
 }
 
 #[tokio::test(start_paused = true)]
