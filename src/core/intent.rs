@@ -1,5 +1,7 @@
 //! The operation that a command requests for one workload, and the entries that record it before anything else happens.
 
+use jiff::Timestamp;
+
 use super::adopt::AdoptableValues;
 use super::adopt::options::AdoptOptions;
 use super::control::{ControlAction, ControlError, ControlIntent};
@@ -51,7 +53,13 @@ impl From<PreflightError> for Declined {
 impl RunIntent {
     /// Decided under the lease, because the record may have changed since preflight. `by` is the `user@host` that
     /// requests the operation.
-    pub fn first_entries(&self, record: &Record, workload: &WorkloadRef, by: &str) -> Result<Vec<Entry>, Declined> {
+    pub fn first_entries(
+        &self,
+        record: &Record,
+        workload: &WorkloadRef,
+        by: &str,
+        now: Timestamp,
+    ) -> Result<Vec<Entry>, Declined> {
         match self {
             Self::Start(start) => match overruled_run(record, start, by) {
                 Some(run) => Err(Declined::JobOverruled { run }),
@@ -64,7 +72,7 @@ impl RunIntent {
                 if !confirmed.is_current(record) {
                     return Err(Declined::ValuesChanged);
                 }
-                Ok(options.entries(record, (**confirmed).clone(), *is_in_template, startup_gap.clone()))
+                Ok(options.entries(record, (**confirmed).clone(), *is_in_template, startup_gap.clone(), now))
             }
         }
     }

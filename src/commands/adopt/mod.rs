@@ -10,7 +10,6 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
-use jiff::{SignedDuration, Timestamp};
 use tokio::sync::Semaphore;
 
 use self::deploy_command::{DeployCommand, Unchanged};
@@ -122,10 +121,9 @@ impl AdoptArgs {
         self.hold || !self.command.is_empty()
     }
 
-    fn options(&self, now: Timestamp) -> AdoptOptions {
-        let until = now.checked_add(SignedDuration::try_from(self.hold_timeout).unwrap_or(SignedDuration::MAX));
+    fn options(&self) -> AdoptOptions {
         AdoptOptions {
-            manifest_deadline: self.waits_for_manifest().then(|| until.unwrap_or(Timestamp::MAX)),
+            hold_timeout: self.waits_for_manifest().then_some(self.hold_timeout),
             verify_startup: self.verify_startup,
             allow_unhealthy: self.allow_unhealthy,
         }
@@ -238,7 +236,7 @@ async fn check_all<'a>(
     how: Selected,
 ) -> CommandResult<Checked<'a>> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let result = session.preflight().check_adoption(&reference, args.options(session.clock.now()), how).await;
+        let result = session.preflight().check_adoption(&reference, args.options(), how).await;
         if result.is_err() {
             fail_if_locked(session, &reference).await?;
         }
@@ -352,7 +350,7 @@ async fn adopt(
         deploy_gate.resolve(false);
         return Ok(Outcome::NotTried);
     }
-    let options = args.options(session.clock.now());
+    let options = args.options();
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
         OutputFlag::Text => Screen::new(

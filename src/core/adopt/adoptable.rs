@@ -61,7 +61,7 @@ impl Adoptable {
             .chain(startup_warning)
             .chain(recheck::describe(&unhealthy))
             .collect::<Vec<_>>();
-        let waits_for_external_apply = options.manifest_deadline.is_some();
+        let waits_for_external_apply = options.hold_timeout.is_some();
         if waits_for_external_apply {
             warnings.extend(hold_warnings(&workload, target, pods));
         }

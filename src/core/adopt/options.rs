@@ -1,5 +1,7 @@
 //! The options of the `adopt` command, and the entries with which it reopens a run.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use super::{AdoptableValues, AdoptionState};
@@ -9,13 +11,17 @@ use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AdoptOptions {
-    /// The deadline for another tool to apply the manifest; `None` if kapr patches the template itself.
-    pub manifest_deadline: Option<Timestamp>,
+    /// How long another tool may take to apply the manifest; `None` if kapr patches the template itself.
+    pub hold_timeout: Option<Duration>,
     pub verify_startup: Option<StartupMode>,
     pub allow_unhealthy: bool,
 }
 
 impl AdoptOptions {
+    pub(crate) fn manifest_deadline(self, now: Timestamp) -> Option<Timestamp> {
+        self.hold_timeout.map(|timeout| now.checked_add(timeout).unwrap_or(Timestamp::MAX))
+    }
+
     /// The entries that reopen the run. `gap` is what the startup check cannot cover.
     pub fn entries(
         self,
@@ -23,6 +29,7 @@ impl AdoptOptions {
         adoptable: AdoptableValues,
         new_pods_have_values: bool,
         gap: Option<Gap>,
+        now: Timestamp,
     ) -> Vec<Entry> {
         let check = self.verify_startup.map(|mode| Entry::Startup { check: StartupCheck::Pending { mode }, gap });
         let has_finished_adoption =
@@ -31,7 +38,7 @@ impl AdoptOptions {
         // Repeating an adoption would overwrite the recorded old template, which a rollback needs.
         let is_repeat = has_finished_adoption && is_still_in_effect;
         let adopt = (!is_repeat)
-            .then_some(Entry::Adopt { until: self.manifest_deadline, allow_unhealthy: self.allow_unhealthy });
+            .then_some(Entry::Adopt { until: self.manifest_deadline(now), allow_unhealthy: self.allow_unhealthy });
         [adoptable.new_run.map(Entry::RunStarted), adopt, check].into_iter().flatten().collect()
     }
 }

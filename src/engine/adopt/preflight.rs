@@ -60,7 +60,7 @@ impl PreflightRunner<'_> {
             });
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
-        let is_deploy = options.manifest_deadline.is_some() && options.verify_startup.is_none();
+        let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
         let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values));
         let checked =
             Adoptable::check(workload, &record, &standing, &pods, options, self.version.minor, self.clock.now());
@@ -83,7 +83,7 @@ impl PreflightRunner<'_> {
         options: AdoptOptions,
     ) -> Result<Adoptable, PreflightFailure> {
         let (reference, target) = (&adoptable.workload.reference.clone(), &adoptable.validated.values);
-        let refusal = self.adoption_refusal(reference, target, options.manifest_deadline).await?;
+        let refusal = self.adoption_refusal(reference, target, options.manifest_deadline(self.clock.now())).await?;
         if let Some(error) =
             refusal.or(self.startup_refusal(&adoptable.workload, target, options.verify_startup).await?)
         {
@@ -94,7 +94,7 @@ impl PreflightRunner<'_> {
             adoptable.warnings.extend(doubt.into_iter().chain(standby.as_ref().map(ToString::to_string)));
             adoptable.startup_gap = standby;
         }
-        let is_held = options.manifest_deadline.is_some() && !adoptable.is_already_adopted(options.verify_startup);
+        let is_held = options.hold_timeout.is_some() && !adoptable.is_already_adopted(options.verify_startup);
         if is_held && adoptable.workload.managed_by.is_some() {
             adoptable.warnings.extend(self.check_chart(reference).await?);
         }

@@ -125,10 +125,7 @@ async fn a_cancelled_hold_is_released_despite_failed_requests() {
     let harness = RunHarness::with_eleven_pods().await;
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let ann = harness.process("ann");
-    let hold = AdoptOptions {
-        manifest_deadline: Some(harness.clock_now() + Duration::from_mins(10)),
-        ..AdoptOptions::default()
-    };
+    let hold = AdoptOptions { hold_timeout: Some(Duration::from_mins(10)), ..AdoptOptions::default() };
     let cancel = async {
         assert!(ann.deploy_gate.ready().await);
         let patches = AtomicU32::new(0);
@@ -147,10 +144,7 @@ async fn a_terminated_hold_has_no_success_mark() {
     let harness = RunHarness::with_eleven_pods().await;
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let ann = harness.process("ann");
-    let hold = AdoptOptions {
-        manifest_deadline: Some(harness.clock_now() + Duration::from_mins(10)),
-        ..AdoptOptions::default()
-    };
+    let hold = AdoptOptions { hold_timeout: Some(Duration::from_mins(10)), ..AdoptOptions::default() };
     let terminate = async {
         assert!(ann.deploy_gate.ready().await);
         ann.shutdown.request(StopReason::Interrupted { signal: 15 });

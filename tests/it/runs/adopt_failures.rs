@@ -27,9 +27,9 @@ fn adopt() -> TestCommand<'static> {
     TestCommand::Adopt(AdoptOptions::default())
 }
 
-fn hold(harness: &RunHarness) -> TestCommand<'static> {
-    let manifest_deadline = Some(harness.clock_now() + Duration::from_mins(10));
-    TestCommand::Adopt(AdoptOptions { manifest_deadline, ..AdoptOptions::default() })
+fn hold() -> TestCommand<'static> {
+    let hold_timeout = Some(Duration::from_mins(10));
+    TestCommand::Adopt(AdoptOptions { hold_timeout, ..AdoptOptions::default() })
 }
 
 /// Holds the workload, and cancels the hold as a failed deploy command does.
@@ -39,7 +39,7 @@ async fn fail_deploy(harness: &RunHarness) -> RunResult {
         assert!(ann.deploy_gate.ready().await);
         ann.deploy_gate.cancel();
     };
-    tokio::join!(ann.execute(hold(harness)), cancel).0.unwrap()
+    tokio::join!(ann.execute(hold()), cancel).0.unwrap()
 }
 
 /// Patches the Deployment, and returns it.
@@ -172,7 +172,7 @@ async fn another_process_settles_a_suspended_policy(#[case] command: TestCommand
     roll_out(&harness, "150m", with_policy()).await;
     let ann = harness.process("ann");
     tokio::select! {
-        result = ann.execute(hold(&harness)) => panic!("the hold ended: {result:?}"),
+        result = ann.execute(hold()) => panic!("the hold ended: {result:?}"),
         is_held = ann.deploy_gate.ready() => assert!(is_held),
     }
     harness.process("bob").execute(command).await.unwrap();
@@ -221,7 +221,7 @@ async fn a_manifest_that_ends_the_hold_is_not_a_success(#[case] delay: Duration)
         patch(&harness, "", json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}}))
             .await;
     };
-    let result = tokio::join!(ann.execute(hold(&harness)), deploy).0.unwrap();
+    let result = tokio::join!(ann.execute(hold()), deploy).0.unwrap();
     assert_eq!((&result.conclusion, result.exit_code()), (&Conclusion::Ended(RunOutcome::Persisted), 8), "{result:?}");
 }
 
@@ -240,7 +240,7 @@ async fn a_signal_restores_the_new_pods(#[case] resized: usize) {
         assert!(resized == 1 || ann.deploy_gate.ready().await);
         ann.shutdown.request(StopReason::Interrupted { signal: 2 });
     };
-    let result = tokio::join!(ann.execute(hold(&harness)), interrupt).0.unwrap();
+    let result = tokio::join!(ann.execute(hold()), interrupt).0.unwrap();
     assert_eq!((&result.conclusion, result.exit_code()), (&NOT_ADOPTED, 130), "{result:?}");
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }

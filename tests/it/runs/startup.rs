@@ -180,7 +180,7 @@ async fn a_failed_check_under_gitops_rolls_back_the_pods_and_asks_to_revert_the_
             .unwrap();
     };
     let options = AdoptOptions {
-        manifest_deadline: Some(harness.clock_now() + Duration::from_mins(10)),
+        hold_timeout: Some(Duration::from_mins(10)),
         verify_startup: Some(Replace),
         allow_unhealthy: false,
     };

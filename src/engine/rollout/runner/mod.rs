@@ -183,7 +183,8 @@ impl<S: Store + Sync> Runner<'_, S> {
 
     #[expect(clippy::result_large_err, reason = "called once or twice for each run")]
     fn first_entries(&self, request: &RunRequest, record: &Record) -> Result<Vec<Entry>, RunError> {
-        let entries = request.intent.first_entries(record, &request.workload.reference, &self.process.operator);
+        let entries =
+            request.intent.first_entries(record, &request.workload.reference, &self.process.operator, self.clock.now());
         entries.map_err(|declined| RunError::Declined(request.workload.reference.clone(), declined))
     }
 
