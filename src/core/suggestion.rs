@@ -17,6 +17,7 @@ pub enum Program {
     ArgoRollouts,
     ArgoCd,
     Flux,
+    Git,
     Helm,
 }
 
@@ -77,10 +78,20 @@ impl Suggestion {
         self
     }
 
-    /// Ends with `-- COMMAND`, which makes the tool apply the manifest now.
+    /// Ends with `-- COMMAND`, which deploys what `commit` has written. A sync would not see an unpushed commit.
     #[must_use]
     pub fn deploying_with(self, deployer: Option<&Deployer>) -> Self {
-        Self { deploys_with: deployer.map(|deployer| Box::new(deploy_command(deployer))), ..self }
+        let command = deployer.map(|deployer| match deployer.tool {
+            ManagedBy::ArgoCd | ManagedBy::Flux => Self::of(Program::Git, "push"),
+            ManagedBy::Helm => deploy_command(deployer),
+        });
+        command.into_iter().fold(self, Self::running)
+    }
+
+    /// Ends with `-- COMMAND`.
+    #[must_use]
+    pub fn running(self, command: Self) -> Self {
+        Self { deploys_with: Some(Box::new(command)), ..self }
     }
 
     pub(crate) const fn deploys(&self) -> bool {
@@ -118,6 +129,7 @@ impl Suggestion {
             Program::Kubectl => format!("kubectl {verb}{flags}"),
             Program::ArgoCd => format!("argocd {verb}{flags}"),
             Program::Flux => format!("flux {verb}{flags}"),
+            Program::Git => format!("git {verb}"),
             Program::Helm => format!("helm {verb}{flags}"),
         };
         line.extend(self.operands.iter().flat_map(|operand| [" ", operand]));

@@ -127,6 +127,7 @@ mod tests {
 
     use super::*;
     use crate::core::model::managed_by::{Deployer, ManagedBy};
+    use crate::core::suggestion::deploy_command;
     use crate::core::suggestion::{Suggestion, hint};
 
     fn flags(context: Option<&str>, others: &[(&'static str, &str)]) -> ConnectionFlags {
@@ -154,7 +155,7 @@ mod tests {
     #[case(ManagedBy::Flux, "flux reconcile --context a kustomization shop --with-source")]
     #[case(ManagedBy::ArgoCd, "argocd app sync shop")]
     fn each_program_gets_its_own_flags(#[case] tool: ManagedBy, #[case] want: &str) {
-        let adopt = Suggestion::kapr("adopt").in_namespace("shop").deploying_with(Some(&deployer(tool)));
+        let adopt = Suggestion::kapr("adopt").in_namespace("shop").running(deploy_command(&deployer(tool)));
         assert_eq!(flags(Some("a"), &[]).show(adopt), format!("kubectl kapr --context a adopt -n shop -- {want}"));
     }
 

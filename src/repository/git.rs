@@ -117,6 +117,7 @@ impl Git {
             "--fixed-strings",
             &format!("--grep={text}"),
             "--full-history",
+            "--ignore-missing",
             range,
         ];
         // `run` adds the separator only before files.

@@ -82,7 +82,10 @@ impl Ledger {
                     // A rejection outlasts the earlier value that its rollback has restored.
                     for undone in self.undone.iter_mut().filter(|_| claim.1 == run.started.run) {
                         undone.changes.retain(|other, change| *other != slot || change.tried != claim.0);
-                        if let Some(change) = undone.changes.get_mut(&slot) {
+                        // The run that adopts the restored value ends the undo only if it succeeds.
+                        let is_replaced =
+                            |change: &&mut Change| change.old != claim.0 || run.outcome == RunOutcome::Persisted;
+                        if let Some(change) = undone.changes.get_mut(&slot).filter(is_replaced) {
                             change.replaced_by.get_or_insert(claim.1);
                         }
                     }

@@ -101,7 +101,11 @@ impl Summary {
             Exit::PartiallyDone | Exit::Paused => (state_style::WARNING, TextStyle::Attention),
             _ => (state_style::BAD, TextStyle::Bad),
         };
-        let mut message = if totals.items.iter().all(|item| item.outcome.outcome == Outcome::Unchanged) {
+        let mut message = if totals
+            .items
+            .iter()
+            .all(|item| matches!(item.outcome.outcome, Outcome::Unchanged | Outcome::NothingToDo))
+        {
             format!("{workloads} unchanged")
         } else if succeeded == totals.items.len() {
             format!("{workloads} done")
@@ -159,6 +163,15 @@ const fn needs_persistence(outcome: &Outcome) -> bool {
     )
 }
 
+const fn is_undone(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Done(Goal::Undone) | Outcome::Partial(Goal::Undone))
+}
+
+/// Whether a rollback has left nothing to restore in the template or in git.
+fn is_fully_undone(FleetItem { outcome, .. }: &FleetItem) -> bool {
+    is_undone(&outcome.outcome) && outcome.next.as_ref().is_none_or(|next| next.verb == "history")
+}
+
 const fn is_held(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Unfinished(StopReason::Inconclusive { .. }))
 }
@@ -188,14 +201,15 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let mut add = |label: &str, suggestion: &str| {
         let _ = writeln!(text, "{label:<19}  {suggestion}");
     };
-    let follow_ups: [(OutcomeFilter, _, _); 3] = [
+    let follow_ups: [(OutcomeFilter, _, _); 4] = [
         (is_held, "to undo held runs", "rollback"),
         (needs_persistence, "to keep the values", "adopt"),
+        (is_undone, "to finish the undo", "commit"),
         (Outcome::awaits_approval, "to approve", "resume"),
     ];
     for (matches, label, default_verb) in follow_ups {
         let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
-        for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome)) {
+        for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome) && !is_fully_undone(item)) {
             if let Some(owner) = item.outcome.owner.as_ref().filter(|_| default_verb == "adopt") {
                 add(label, &text::sanitize(&format!("set those of {} in {owner}", item.member.workload)));
                 continue;
@@ -212,7 +226,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         // `commit -f` also takes the values of a failed workload out of a pull request.
         let is_covered = |item: &FleetItem| {
             let is_taken_out = item.outcome.outcome == Outcome::Failed && merged[0].1.verb == "commit";
-            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none())
+            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && !is_fully_undone(item))
         };
         let is_whole = merged.len() == 1 && totals.items.len() > 1 && totals.items.iter().all(is_covered);
         let files = totals.files.as_ref().filter(|_| is_whole);

@@ -67,14 +67,30 @@ async fn the_undo_is_rollback_commit_and_adopt() {
     let mut team = right_sized().await;
     let text = team.expect("rollback deployment/ash --yes", 0).await;
     assert!(
-        text.contains("kapr commit deployment/ash") && text.contains("kapr adopt deployment/ash -n shop --"),
+        text.contains("kapr commit deployment/ash") && text.contains("kapr adopt deployment/ash -n shop -- git push"),
         "{text}"
     );
     team.expect("status --exit-code", 10).await;
     assert!(team.expect("commit --yes", 0).await.contains("Restore resources of deployment/ash"));
+    team.expect("adopt deployment/ash --yes --hold --hold-timeout 10s", 5).await;
+    team.expect("status --exit-code", 10).await;
     team.expect(&format!("adopt -f - --yes {HOLD}"), 0).await;
     team.expect("status --exit-code", 0).await;
     assert_eq!([team.cpu(ASH), team.cpu(BIRCH)], ["100m 100m 100m", "50m 50m 50m"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_by_file_says_how_to_restore_git() {
+    let text = right_sized().await.expect("rollback -f - --yes", 0).await;
+    assert!(text.contains("kapr commit deployment/ash statefulset/birch -n shop"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_dead_process_does_not_shorten_a_hold() {
+    let steps = [cpu_file(&[(BIRCH, 50)]), Step::Kapr(Verb::Rollout, Some(7)), kapr(Verb::Commit)];
+    let Ran { exit_code, output, .. } =
+        Simulation::after(&steps).await.run(&format!("adopt -f - --yes -o json {HOLD}"), None).await;
+    assert!(exit_code == Some(0) && output.stdout.contains("\"Holder\""), "{output:?}");
 }
 
 #[tokio::test(start_paused = true)]
