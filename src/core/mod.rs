@@ -27,6 +27,7 @@ pub mod intent;
 pub mod journal;
 pub(crate) mod lease;
 pub mod model;
+pub(crate) mod name_list;
 pub mod outcome;
 pub mod persist;
 pub mod preflight;

@@ -2,6 +2,7 @@
 
 use super::consumers::{Consumer, Usage};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::name_list::name_list;
 use crate::source::diagnostic::{Diagnostic, InputError};
 
 /// The most names that a message lists.
@@ -93,8 +94,5 @@ pub(super) fn describe_usage(file: &str, usage: Usage) -> String {
 }
 
 pub(crate) fn list(names: &[String]) -> String {
-    match names.len().saturating_sub(MAX_NAMES) {
-        0 | 1 => names.join(", "),
-        more => format!("{} and {more} more", names[..MAX_NAMES].join(", ")),
-    }
+    name_list(names, MAX_NAMES)
 }

@@ -24,6 +24,7 @@ pub use self::files::Notice;
 pub(crate) use self::url::{UrlError, is_url};
 use crate::core::model::recommendation::{Recommendation, RecommendationError};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::name_list::name_list;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::run::policy::PolicyPatch;
 
@@ -281,18 +282,13 @@ fn summarize(unusable: &[UnusableEntry]) -> String {
     for entry in unusable {
         workloads_by_reason.entry(&entry.error.text).or_default().push(&entry.workload);
     }
-    let and_more = |count: usize, suffix: &str| {
-        if count > MAX_LISTED { format!(" and {} more{suffix}", count - MAX_LISTED) } else { String::new() }
-    };
     let mut reasons = workloads_by_reason.into_iter().collect::<Vec<_>>();
     reasons.sort_by_key(|(_, workloads)| std::cmp::Reverse(workloads.len()));
-    let describe = |(reason, workloads): &(&str, Vec<&str>)| {
-        let names = workloads.iter().take(MAX_LISTED).copied().collect::<Vec<_>>().join(", ");
-        format!("{names}{} ({reason})", and_more(workloads.len(), ""))
-    };
+    let describe = |(reason, workloads): &(&str, Vec<&str>)| format!("{} ({reason})", name_list(workloads, MAX_LISTED));
     let shown = reasons.iter().take(MAX_LISTED).map(describe).collect::<Vec<_>>().join("; ");
     let entries = if unusable.len() == 1 { "entry" } else { "entries" };
-    format!("{} {entries}: {shown}{}", unusable.len(), and_more(reasons.len(), " reasons"))
+    let more = (reasons.len() > MAX_LISTED).then(|| format!(" and {} more reasons", reasons.len() - MAX_LISTED));
+    format!("{} {entries}: {shown}{}", unusable.len(), more.unwrap_or_default())
 }
 
 /// Rejects duplicates, which would make the result depend on file order.

@@ -6,6 +6,7 @@ use super::snapshot::{WorkloadSnapshot, exact_template_digest};
 use super::{Adoption, argo};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
+use crate::core::name_list::name_list;
 use crate::core::persist::ResourceBlocks;
 
 /// The result of planning.
@@ -135,14 +136,13 @@ fn rollout_in_progress(snapshot: &WorkloadSnapshot, adopted: &ResourceBlocks) ->
         }
         WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => {
             let older = snapshot.outdated_pods().map(|pod| &*pod.name).collect::<Vec<_>>();
-            let first = older.first()?;
-            let others = if older.len() > 1 { format!(" and {} more", older.len() - 1) } else { String::new() };
+            let names = (!older.is_empty()).then(|| name_list(older, 1))?;
             let reason = match (snapshot.strategy()["type"].as_str(), snapshot.partition()) {
                 (Some("OnDelete"), _) => "with the OnDelete strategy, they stay until they are deleted",
                 (_, Some(1..)) => "its partition excludes them",
                 _ => "wait for the rollout with `kubectl rollout status`",
             };
-            Some(format!("has pods of an older template ({first}{others}): {reason}"))
+            Some(format!("has pods of an older template ({names}): {reason}"))
         }
         WorkloadKind::ReplicaSet | WorkloadKind::Job => {
             Some("does not roll out template changes: put the values into its manifest".to_owned())

@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::core::journal::{Record, RunSummary};
 use crate::core::model::pod::{ContainerState, ContainerView, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::name_list::name_list;
 use crate::core::time::elapsed;
 
 /// A crash-looping container runs between its crashes. It counts as recovered after running this long.
@@ -127,8 +128,6 @@ pub(crate) fn describe(pods: &[UnhealthyPod]) -> Option<String> {
         1 => "1 pod has".to_owned(),
         count => format!("{count} pods have"),
     };
-    let mut names =
-        pods.iter().take(MAX_LISTED_PODS).map(|pod| format!("{} ({})", pod.pod, pod.reason)).collect::<Vec<_>>();
-    names.extend((pods.len() > MAX_LISTED_PODS).then(|| format!("and {} more", pods.len() - MAX_LISTED_PODS)));
-    Some(format!("{subject} crashed at the validated values: {}", names.join(", ")))
+    let names = name_list(pods.iter().map(|pod| format!("{} ({})", pod.pod, pod.reason)), MAX_LISTED_PODS);
+    Some(format!("{subject} crashed at the validated values: {names}"))
 }

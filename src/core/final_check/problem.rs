@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::model::pod::{PodUid, PodView};
+use crate::core::name_list::name_list;
 
 const MAX_LISTED_PODS: usize = 3;
 
@@ -74,12 +75,10 @@ impl Problem {
 
 /// `2 pods are not ready: web-0, web-1`.
 fn write_pods(f: &mut fmt::Formatter<'_>, pods: &[NamedPod], [one, several]: [&str; 2], rest: &str) -> fmt::Result {
-    let listed = if pods.len() == MAX_LISTED_PODS + 1 { pods.len() } else { MAX_LISTED_PODS };
-    let names = pods.iter().take(listed).map(|pod| &*pod.name).collect::<Vec<_>>().join(", ");
+    let names = name_list(pods.iter().map(|pod| &pod.name), MAX_LISTED_PODS);
     match pods.len() {
         1 => write!(f, "1 pod {one} {rest}: {names}"),
-        count if count <= listed => write!(f, "{count} pods {several} {rest}: {names}"),
-        count => write!(f, "{count} pods {several} {rest}: {names} and {} more", count - MAX_LISTED_PODS),
+        count => write!(f, "{count} pods {several} {rest}: {names}"),
     }
 }
 

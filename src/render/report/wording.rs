@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use super::figures::{Figure, evaluator_description, key_label};
 use crate::core::final_check::FinalCheck;
 use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::name_list::name_list;
 use crate::core::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
     RunReport, TargetValue, UnknownEffect,
@@ -275,9 +276,7 @@ impl Format {
 
     /// The first few names, and a count of the rest.
     fn name_list<'a>(self, names: impl ExactSizeIterator<Item = &'a str>) -> String {
-        let total = names.len();
-        let named = names.take(MAX_PODS).map(|name| self.quote(name)).collect::<Vec<_>>().join(", ");
-        if total > MAX_PODS { format!("{named} and {} more", total - MAX_PODS) } else { named }
+        name_list(names.map(|name| self.quote(name)), MAX_PODS)
     }
 }
 

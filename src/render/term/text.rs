@@ -2,6 +2,7 @@
 //!
 //! Independent of events and styles.
 
+use crate::core::name_list::name_list;
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
@@ -264,13 +265,7 @@ pub(crate) fn plural(count: usize, noun: &str) -> String {
 
 /// The first `limit` of `names`, separated by commas, and how many more there are.
 pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> String {
-    let mut names = names.into_iter();
-    let listed = names.by_ref().take(limit).map(sanitize).collect::<Vec<_>>().join(", ");
-    match (names.next(), names.count()) {
-        (None, _) => listed,
-        (Some(last), 0) => format!("{listed}, {}", sanitize(last)),
-        (Some(_), more) => format!("{listed} and {} more", more + 1),
-    }
+    name_list(names.into_iter().map(sanitize), limit)
 }
 
 /// Joins the texts into lines of at most `room` columns. Only a text that is too long for a line is split.

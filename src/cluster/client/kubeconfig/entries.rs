@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::cluster::client::error::ConnectError;
 use crate::core::did_you_mean::nearest;
+use crate::core::name_list::name_list;
 
 /// An item of a kubeconfig's `contexts`, `clusters` or `users`.
 #[derive(Default, Deserialize)]
@@ -104,7 +105,7 @@ impl KubeconfigEntries {
             _ => {
                 let closest = nearest(requested.unwrap_or_default(), names.iter().copied());
                 names.sort_by_key(|name| Some(*name) != closest);
-                format!("{} and {omitted} more", names[..MAX_LISTED_NAMES].join(", "))
+                name_list(names, MAX_LISTED_NAMES)
             }
         }
     }

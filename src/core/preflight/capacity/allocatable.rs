@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::model::resize_errors::shorten_capacity_error;
+use crate::core::name_list::name_list;
 use crate::core::preflight::plan::PodPlan;
 use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
 use crate::core::run::observation::ResizePatchResult;
@@ -36,12 +37,12 @@ impl PreflightReport {
         };
         let node = self.nodes.iter().find(|node| pod.node.as_ref() == Some(&node.name));
         let reason = node.and_then(|node| node.exceeds_allocatable(&pod.effective.after)).or_else(dry_run_reason)?;
-        let others = if too_large.len() > 1 { format!(" (and {} more)", too_large.len() - 1) } else { String::new() };
+        let names = name_list(too_large.iter().map(|index| &self.plan.pods[*index].name), 1);
         let consequence = match spec.policy.on_infeasible {
             OnInfeasible::Fail => "the run would fail and roll back",
             OnInfeasible::Evict => "it would be evicted",
         };
-        Some(format!("pod {}{others} would be larger than the node ({reason}): {consequence}", pod.name))
+        Some(format!("pod {names} would be larger than the node ({reason}): {consequence}"))
     }
 
     fn node_capacity_rejections(&self) -> impl Iterator<Item = (&DryRunResult, &str)> {

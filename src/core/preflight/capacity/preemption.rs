@@ -6,6 +6,7 @@ use crate::core::journal::{PodDisposition, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{Amounts, Resources};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::name_list::name_list;
 use crate::core::preflight::plan::effective_resources;
 
 /// The first minor version in which a resize preempts pods.
@@ -27,10 +28,10 @@ impl Preemption {
     pub fn message(&self, workload: &WorkloadRef) -> String {
         match self {
             Self::Victims(pods) => {
-                let listed = pods.iter().take(MAX_LISTED_VICTIMS).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
-                let omitted = pods.len().saturating_sub(MAX_LISTED_VICTIMS);
-                let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
-                format!("the scheduler would preempt other pods to resize {workload}: {listed}{suffix}")
+                format!(
+                    "the scheduler would preempt other pods to resize {workload}: {}",
+                    name_list(pods, MAX_LISTED_VICTIMS)
+                )
             }
             Self::Unknown(pods) => {
                 let verbs = if *pods == 1 { "grows and has" } else { "grow and have" };
