@@ -1,24 +1,67 @@
 //! The text output of `adopt`. Workloads are adopted concurrently, so each line starts with the workload's name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::Timestamp;
 
 use super::connection_flags::ConnectionFlags;
-use super::rollout::caveats::Detail;
+use super::rollout::caveats::{Caveats, Detail};
 use super::rollout::state_style::{BAD, GOOD};
 use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
-use crate::core::adopt::summary::label;
+use crate::core::adopt::summary::{CAVEATS, label};
+use crate::core::evidence::Checks;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use crate::core::run::wait_reason::WaitReason;
 use crate::core::suggestion::{Suggestion, command, deploy_command};
+
+const COMMIT_ADVICE: &str =
+    "applying a manifest with the old values would replace the pods. If git does not have the new values yet:";
+
+/// What the reporters of a command with several workloads say only once.
+#[derive(Clone, Default)]
+pub(crate) struct SharedNotes(Arc<Mutex<Notes>>);
+
+#[derive(Default)]
+struct Notes {
+    deployers: BTreeSet<String>,
+    caveats: BTreeSet<String>,
+    checks: Vec<(Checks, CheckScope, bool)>,
+    commits: Vec<(Suggestion, ConnectionFlags)>,
+}
+
+impl Notes {
+    fn add_commit(&mut self, commit: &Suggestion, flags: &ConnectionFlags) {
+        if !self.commits.iter_mut().any(|(known, own)| own == flags && known.merge(commit)) {
+            self.commits.push((commit.clone(), flags.clone()));
+        }
+    }
+}
+
+impl SharedNotes {
+    fn lock(&self) -> MutexGuard<'_, Notes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The caveats of the adopted workloads, and their next step.
+    pub(crate) fn text(&self, columns: usize) -> String {
+        let notes = self.lock();
+        let runs =
+            notes.checks.iter().map(|(checks, scope, is_single)| (*checks, scope, *is_single)).collect::<Vec<_>>();
+        let lines = notes.caveats.iter().cloned().chain(Caveats::of_runs(&runs).brief(columns));
+        let lines = lines.chain(notes.commits.first().map(|_| COMMIT_ADVICE.to_owned()));
+        let commits = notes.commits.iter().map(|(commit, flags)| format!("    {}", flags.show(commit.clone())));
+        lines.map(|line| text::wrap_hanging(&line, columns)).chain(commits).map(|line| line + "\n").collect()
+    }
+}
 
 /// The reporter of one workload. Results go to stdout, everything else to stderr.
 pub(crate) struct AdoptReporter {
@@ -31,12 +74,31 @@ pub(crate) struct AdoptReporter {
     /// The hold is reported only once.
     has_reported_hold: bool,
     deployer: Option<Box<Deployer>>,
+    is_single: bool,
+    /// `None` for a command's only workload.
+    shared: Option<SharedNotes>,
 }
 
 impl AdoptReporter {
-    pub(crate) fn new(workload: String, deployer: Option<Box<Deployer>>, streams: Streams, columns: usize) -> Self {
+    pub(crate) fn new(
+        workload: String,
+        deployer: Option<Box<Deployer>>,
+        shared: Option<SharedNotes>,
+        streams: Streams,
+        columns: usize,
+    ) -> Self {
         let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
-        Self { workload, stdout, stderr, columns, flags: streams.flags, has_reported_hold: false, deployer }
+        Self {
+            workload,
+            stdout,
+            stderr,
+            columns,
+            flags: streams.flags,
+            has_reported_hold: false,
+            deployer,
+            is_single: false,
+            shared,
+        }
     }
 
     fn log(&mut self, message: &str) {
@@ -48,55 +110,74 @@ impl AdoptReporter {
         let command = self.flags.show(command);
         self.stderr.write(&format!("    {command}\n"));
     }
+
+    /// Helm syncs nothing by itself, so the deploy command is the one that applies the manifest.
+    fn sync_command(&self) -> Option<Suggestion> {
+        self.deployer.as_deref().filter(|deployer| deployer.tool != ManagedBy::Helm).map(deploy_command)
+    }
+
+    fn report_hold(&mut self, left: Option<String>) {
+        self.has_reported_hold = true;
+        let by = self.deployer.as_ref().map_or_else(String::new, |deployer| format!(" by {deployer}"));
+        if self.shared.as_ref().is_some_and(|shared| !shared.lock().deployers.insert(by.clone())) {
+            return self.log("held until its manifest is applied");
+        }
+        let left = left.map_or_else(String::new, |left| format!(" ({left})"));
+        self.log(&format!("held until its manifest is applied{by}{left}"));
+        if let Some(sync) = self.sync_command() {
+            self.stderr.write(&format!("  to sync now: {}\n", self.flags.show(sync)));
+        }
+    }
+
+    fn report_result(&mut self, result: &RunResult) {
+        self.stdout.write(&format!("{} {}\n", self.workload, self.flags.add_to(&result_line(result))));
+        let mut lines = wording::cause(result).into_iter().chain(wording::final_notes(result)).collect::<Vec<_>>();
+        match &self.shared {
+            // The checks are those of the run's own pods, and would contradict a failure on newer ones.
+            _ if result.outcome == Outcome::Partial(Goal::Validated) => {}
+            Some(shared) if result.outcome.is_success() => {
+                shared.lock().checks.push((result.checks, result.check_scope.clone(), self.is_single));
+            }
+            _ => lines.extend(checks::of_result(result, self.is_single, Detail::Brief(self.columns))),
+        }
+        lines.extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
+        for line in lines {
+            self.log(&line);
+        }
+        let is_released = result.conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
+        if matches!(result.conclusion, Conclusion::Stopped(_)) {
+            self.log("the template may already have the values. To finish or undo the adoption:");
+            for verb in ["resume", "rollback"] {
+                self.suggest(command(verb, &result.workload));
+            }
+        } else if self.has_reported_hold && is_released && !result.new_pod_values.is_empty() {
+            self.log(
+                "without a hold, a deploy of these values replaces the pods; if they are pushed, run adopt again now",
+            );
+        } else if let Some(commit) = result.next.iter().find(|next| next.verb == "commit") {
+            // `result.next` includes `commit` only if the values did not come from a manifest.
+            if let Some(shared) = &self.shared {
+                return shared.lock().add_commit(commit, &self.flags);
+            }
+            self.log(COMMIT_ADVICE);
+            self.suggest(commit.clone());
+        }
+    }
 }
 
 impl Reporter for AdoptReporter {
     fn event(&mut self, at: Timestamp, event: &Event) {
         match event {
+            Event::Started(started) => self.is_single = started.eligible == 1,
             Event::Notice { level: Level::Warning, message } => self.log(&format!("Warning: {message}")),
-            Event::Notice { level: Level::Info, message } => self.log(message),
+            Event::Notice { level: Level::Info, message } => match &self.shared {
+                Some(shared) if CAVEATS.contains(&message.as_str()) => shared.lock().caveats.extend([message.clone()]),
+                _ => self.log(message),
+            },
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {
-                self.has_reported_hold = true;
-                let left = wording::time_left(on, at).map_or_else(String::new, |left| format!(" ({left})"));
-                let by = self.deployer.as_ref().map_or_else(String::new, |deployer| format!(" by {deployer}"));
-                self.log(&format!("held until its manifest is applied{by}{left}"));
-                // Helm syncs nothing by itself, so the deploy command is the one that applies the manifest.
-                if let Some(deployer) = self.deployer.as_deref().filter(|deployer| deployer.tool != ManagedBy::Helm) {
-                    let sync = self.flags.show(deploy_command(deployer));
-                    self.stderr.write(&format!("  to sync now: {sync}\n"));
-                }
+                self.report_hold(wording::time_left(on, at));
             }
-            Event::Result(result) => {
-                self.stdout.write(&format!("{} {}\n", self.workload, self.flags.add_to(&result_line(result))));
-                if let Some(cause) = wording::cause(result) {
-                    self.log(&cause);
-                }
-                for note in wording::final_notes(result) {
-                    self.log(&note);
-                }
-                // The checks are those of the run's own pods, and would contradict a failure on newer ones.
-                if result.outcome != Outcome::Partial(Goal::Validated) {
-                    for line in checks::of_result(result, false, Detail::Brief(self.columns)) {
-                        self.log(&line);
-                    }
-                }
-                if let Some(warning) = checks::startup_warning(result) {
-                    self.log(&format!("Warning: {warning}"));
-                }
-                if matches!(result.conclusion, Conclusion::Stopped(_)) {
-                    self.log("the template may already have the values. To finish or undo the adoption:");
-                    for verb in ["resume", "rollback"] {
-                        self.suggest(command(verb, &result.workload));
-                    }
-                }
-                // `result.next` includes `commit` only if the values did not come from a manifest.
-                if let Some(commit) = result.next.iter().find(|next| next.verb == "commit") {
-                    self.log(
-                        "applying a manifest with the old values would replace the pods. If git does not have the new values yet:",
-                    );
-                    self.suggest(commit.clone());
-                }
-            }
+            Event::Result(result) => self.report_result(result),
             _ => {}
         }
     }

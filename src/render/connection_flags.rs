@@ -39,7 +39,7 @@ fn flag_name(program: Program, flag: &'static str) -> &'static str {
 }
 
 /// The connection flags that the user passed, without secrets.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConnectionFlags {
     context: Option<String>,
     /// The kubectl name and the value of every other flag.

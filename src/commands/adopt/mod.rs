@@ -21,7 +21,7 @@ use super::args::policy::startup_mode;
 use super::args::workload::full_name;
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
-use super::session::{Session, print_wrapped, shared_flags, stderr_columns};
+use super::session::{Session, print_wrapped, shared_flags, stderr_columns, write_stderr_verbatim};
 use super::ui::confirm::confirm;
 use super::ui::progress;
 use super::ui::screen::Screen;
@@ -43,7 +43,7 @@ use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::adopt::AdoptReporter;
+use crate::render::adopt::{AdoptReporter, SharedNotes};
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
 use crate::render::term::mode::OutputFlag;
@@ -191,6 +191,7 @@ async fn adopt_all(
     deploy: &DeployCommand<'_>,
 ) -> (Vec<CommandResult<Outcome>>, CommandResult<bool>) {
     let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
+    let shared = &(targets.len() > 1).then(SharedNotes::default);
     let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
     // Steps take minutes and may fail. The other workloads are held only afterwards, so that their holds do not time out.
     let has_steps = |target: &AdoptTarget<'_>| args.waits_for_manifest() && target.adoptable.new_pods > 0;
@@ -212,11 +213,15 @@ async fn adopt_all(
                 gate.ready().await;
                 drop(slot);
             };
-            let (outcome, ()) = tokio::join!(Box::pin(adopt(args, target, gate, shutdown)), free_slot);
+            let (outcome, ()) = tokio::join!(Box::pin(adopt(args, target, gate, shutdown, shared.clone())), free_slot);
             outcome
         }
     });
-    deploy.run_alongside(join_all(adoptions), &gates).await
+    let results = deploy.run_alongside(join_all(adoptions), &gates).await;
+    if let Some(shared) = shared {
+        write_stderr_verbatim(&shared.text(stderr_columns()));
+    }
+    results
 }
 
 /// The selected workloads after their preflight.
@@ -343,6 +348,7 @@ async fn adopt(
     target: AdoptTarget<'_>,
     deploy_gate: &DeployGate,
     shutdown: &Shutdown,
+    shared: Option<SharedNotes>,
 ) -> CommandResult<Outcome> {
     let AdoptTarget { session, label, adoptable } = target;
     // Interrupted while it waited for a slot. The exit code comes from the signal.
@@ -357,6 +363,7 @@ async fn adopt(
             Box::new(AdoptReporter::new(
                 label,
                 adoptable.workload.deployer.clone(),
+                shared,
                 session.streams(),
                 stderr_columns(),
             )),

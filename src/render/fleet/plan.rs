@@ -156,7 +156,7 @@ mod tests {
                                 memory limit 512Mi→256Mi
 
         deployment/web-2 in shop: refused: denied
-        not checked: startup (no room)
+        not checked: startup (no room; see --verify-startup=replace)
         ⚠ 2 workloads checked, 1 refused, 1 to change (2 pods), requests -2500m CPU
           The rollout takes at least 12m.
         ");

@@ -1,6 +1,7 @@
 //! What the checks of a plan or result do not cover, in a few plain lines. `-o wide` and `status` have the details.
 
-use crate::core::evidence::scope::{Gap, OptionalCheck};
+use crate::core::evidence::scope::{CheckScope, Gap, OptionalCheck};
+use crate::core::evidence::{CheckResult, Checks};
 use crate::render::term::text;
 
 /// The most lines that caveats take on a terminal.
@@ -15,7 +16,7 @@ const CAUSES: [(&str, &str); 8] = [
     ("no Prometheus is configured", "no Prometheus"),
     ("Prometheus has no", "no metrics"),
     ("applied to no pod", "too little data"),
-    ("no node", "no room"),
+    ("no node", "no room; see --verify-startup=replace"),
 ];
 
 /// A phrase in a remark that only says that something was not checked, and what that is, if it is worth a mention.
@@ -65,7 +66,24 @@ fn subjects_of(gap: &Gap) -> Vec<&str> {
     }
 }
 
-impl Caveats<'_> {
+impl<'a> Caveats<'a> {
+    /// For the checks of each run, their scope, and whether it had a single pod.
+    pub(crate) fn of_runs(runs: &[(Checks, &'a CheckScope, bool)]) -> Self {
+        let unrequested = |result: fn(&Checks) -> CheckResult, of_all, of_some| {
+            let count = runs.iter().filter(|(checks, ..)| result(checks) == CheckResult::NotChecked).count();
+            (count > 0).then_some(if count == runs.len() { of_all } else { of_some })
+        };
+        let metrics = unrequested(|checks| checks.metrics, "metrics", "metrics of some workloads");
+        let startup = unrequested(|checks| checks.startup, "startup", "startup of some workloads");
+        Self {
+            gaps: runs.iter().flat_map(|(_, scope, _)| &scope.not_checked).collect(),
+            remarks: runs.iter().flat_map(|(_, scope, _)| &scope.remarks).map(String::as_str).collect(),
+            unrequested: metrics.into_iter().chain(startup).collect(),
+            single_replicas: runs.iter().filter(|(.., is_single)| *is_single).count(),
+            workloads: runs.len(),
+        }
+    }
+
     pub(crate) fn single_replica_line(&self) -> Option<String> {
         let subject = match (self.single_replicas, self.workloads) {
             (0, _) => return None,

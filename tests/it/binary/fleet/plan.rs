@@ -94,7 +94,7 @@ async fn verify_resizes_on_a_full_node_without_a_trial_pod() {
     let _cluster = fleet_on(config, &workdir, 0, &[]).await;
     let start = ["rollout", "-n=shop", "deployment/web", "--set=requests.cpu=50m,limits.memory=100Mi", "--verify"];
     let output = workdir.run(&[&start[..], &QUICK[..]].concat());
-    assert!(output.code == Some(0) && output.stdout.contains("startup (no room)"), "{output:?}");
+    assert!(output.code == Some(0) && output.stdout.contains("startup (no room; see --verify-startup=replace)"), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
