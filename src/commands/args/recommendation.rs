@@ -4,6 +4,8 @@
 use std::io::{self, Read};
 use std::sync::PoisonError;
 
+use std::path::Path;
+
 use clap::{Args, ValueHint};
 
 use super::policy::PolicyFlags;
@@ -83,10 +85,10 @@ impl SourceArgs {
         self.filename.is_empty() && self.set.is_empty() && self.from.is_none() && !self.resources.is_set()
     }
 
-    /// The flags with which another command reads the same files; `None` for standard input, URLs and other sources.
+    /// The flags with which another command reads the same files; `None` for standard input, pipes, URLs and other sources.
     pub(crate) fn reusable_flags(&self) -> Option<String> {
-        let is_reusable =
-            !self.filename.is_empty() && self.filename.iter().all(|file| file != "-" && !file.contains("://"));
+        let stays = |path: &Path| (path.is_file() || path.is_dir()) && !path.starts_with("/dev/stdin");
+        let is_reusable = !self.filename.is_empty() && self.filename.iter().map(Path::new).all(stays);
         is_reusable.then(|| file_flags(&self.filename, self.recursive, &self.workload))
     }
 

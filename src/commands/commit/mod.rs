@@ -145,17 +145,26 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         output::print(session, &git, &items, || output::diff(&git, &items))?;
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
         output::print(session, &git, &items, String::new)?;
+        // After the rollout, the commits of an earlier `commit -f` still have to be deployed.
+        let waiting = items.iter().filter(|item| !item.is_adopted).filter_map(Committed::of).collect::<Vec<_>>();
+        if !waiting.is_empty() {
+            write_stderr(&checkout(&chooser).await.next_steps(&waiting));
+        }
     } else if !confirm_and_commit(&chooser, &mut items).await? {
         return Ok(Exit::Done);
     }
     Ok(exit)
 }
 
+async fn checkout(Chooser { args, session, git, .. }: &Chooser<'_>) -> Checkout {
+    let files = (!args.filename.is_empty()).then(|| file_flags(&args.filename, args.recursive, &args.workloads));
+    Checkout::read(git, session.connection_flags.clone(), files).await
+}
+
 /// Returns whether the user has agreed.
 async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> CommandResult<bool> {
     let Chooser { args, session, git, planner, signals } = *chooser;
-    let files = (!args.filename.is_empty()).then(|| file_flags(&args.filename, args.recursive, &args.workloads));
-    let checkout = Checkout::read(git, session.connection_flags.clone(), files).await;
+    let checkout = checkout(chooser).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
     let mut unvalidated = changed.iter().filter(|item| item.evidence.is_proposal());
     if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {

@@ -118,7 +118,7 @@ impl Checkout {
 
         // A push alone deploys nothing, so the commits go through a pull request.
         let new_branch =
-            || format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or_default());
+            || format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or("resize"));
         let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
         let push_args = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
         let base = synced.iter().copied().find(|revision| *revision != HEAD);

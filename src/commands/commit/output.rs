@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use similar::TextDiff;
 
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, print as print_text};
+use crate::commands::session::{Session, print as print_text, stderr_columns};
 use crate::commands::ui::printer::document;
 use crate::core::model::recommendation::Recommendation;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
-use crate::render::term::text::sanitize;
+use crate::render::term::text::{sanitize, wrap_hanging};
 use crate::repository::Placement;
 use crate::repository::git::Git;
 
@@ -87,7 +87,9 @@ pub(crate) fn preview(git: &Git, items: &[CommitItem]) -> String {
     for CommitItem { recommendation, placement, .. } in items.iter().filter(|item| !item.placement.changes.is_empty()) {
         let _ = writeln!(text, "\n{} in {}", recommendation.workload, recommendation.workload.namespace);
         for change in &placement.changes {
-            let _ = writeln!(text, "  {}: {}", change.container, change.describe());
+            let line = format!("{}: {}", change.container, change.describe());
+            let _ =
+                writeln!(text, "  {}", wrap_hanging(&line, stderr_columns().saturating_sub(2)).replace('\n', "\n  "));
         }
         for consumer in &placement.unknown_consumers {
             let _ = writeln!(text, "  also used by {}", sanitize(&consumer.to_string()));

@@ -144,7 +144,7 @@ async fn survey_rollout(
         session.warn(&report.input_warnings);
     }
     let target = spec.recommendation.containers();
-    let changes = (plan_view::changes(target, &report.plan), plan_view::short_changes(target, &report.plan));
+    let changes = (plan_view::changes(target, &report.plan), plan_view::short_changes(target, &report));
     *member = FleetMember::planned(&report, spec, changes, member.context.take());
     if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
         // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.
@@ -187,6 +187,7 @@ async fn survey_control(
         Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
     };
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
+    (member.has_several_containers, member.is_single) = (workload.template.len() > 1, run.started.eligible == 1);
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);
     member.requests_delta = match request.action {

@@ -129,13 +129,18 @@ pub(crate) fn for_one_replica(results: &mut [(Candidate, Availability)]) {
 
 /// Whether an evaluator can find more than restarts and OOM kills.
 pub(crate) fn judges_metrics(evaluators: &[EvaluatorSpec], is_single: bool) -> bool {
-    evaluators.iter().any(|spec| match spec.name.as_str() {
+    evaluators.iter().any(|spec| finds_more_than_crashes(&spec.name, spec.threshold == Some(Decimal::ONE), is_single))
+}
+
+/// The one rule for plans and results. `is_kills_only` describes `memory-headroom`.
+pub(crate) fn finds_more_than_crashes(evaluator: &str, is_kills_only: bool, is_single: bool) -> bool {
+    match evaluator {
         restarts::NAME => false,
-        memory_headroom::NAME => spec.threshold != Some(Decimal::ONE),
+        memory_headroom::NAME => !is_kills_only,
         // With PSI, `cpu-pressure` is selected too.
         cpu_starvation::NAME => !is_single,
         _ => true,
-    })
+    }
 }
 
 /// Selects the available candidates.

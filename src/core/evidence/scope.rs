@@ -5,8 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::core::analysis::auto::finds_more_than_crashes;
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluators::{memory_headroom, restarts};
+use crate::core::analysis::evaluators::memory_headroom;
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::{RunStarted, StepRecord};
@@ -84,9 +85,9 @@ impl CheckScope {
     }
 
     /// Whether an evaluator has passed that can find more than restarts and OOM kills.
-    pub(crate) fn has_judged_metrics(&self) -> bool {
-        let is_kills_only = |name: &str| name == memory_headroom::NAME && self.remarks.contains(&kills_only_remark());
-        self.evaluators.iter().any(|name| name != restarts::NAME && !is_kills_only(name))
+    pub(crate) fn has_judged_metrics(&self, is_single: bool) -> bool {
+        let is_kills_only = self.remarks.contains(&kills_only_remark());
+        self.evaluators.iter().any(|name| finds_more_than_crashes(name, is_kills_only, is_single))
     }
 
     /// Whether it says why there was no startup check.

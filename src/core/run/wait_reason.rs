@@ -116,6 +116,7 @@ impl WaitReason {
                 | Self::EvictedReplacement { .. }
                 | Self::Lease { .. }
                 | Self::Restoring { .. }
+                | Self::Startup { .. }
                 | Self::Deploy
         )
     }

@@ -55,6 +55,16 @@ impl StartupMonitor {
         Self { uid: pod.uid.clone(), first_seen: now, running_since: None, ready_since: None, blocked_since: None }
     }
 
+    /// The latest time for a verdict.
+    pub(crate) fn deadline(&self, policy: &Policy) -> ConnectedInstant {
+        let observation = min_ready(policy).saturating_mul(2);
+        match (self.ready_since, self.running_since) {
+            (Some(ready), _) => ready + observation,
+            (None, Some(running)) => running + policy.resize_timeout + observation,
+            (None, None) => self.first_seen + max_duration(policy),
+        }
+    }
+
     pub(crate) fn has_waited_for_scheduler(&self, deadlines: &mut Deadlines) -> bool {
         deadlines.has_elapsed(self.first_seen, SCHEDULING_GRACE)
     }

@@ -48,7 +48,7 @@ fn item((name, pods, changes): (&str, usize, &str), outcome: &Outcome) -> FleetI
             change.rsplit_once(' ').map(|(label, pair)| (label, pair.split_once('→').unwrap())).unwrap();
         format!("{label} {new}→{old}")
     };
-    let evaluators = vec![if is_judged { "cpu-starvation" } else { "restarts" }.to_owned()];
+    let evaluators = vec![if is_judged { "memory-headroom" } else { "restarts" }.to_owned()];
     let member = FleetMember {
         pods,
         short_changes: changes

@@ -12,6 +12,7 @@ use crate::core::evidence::scope::CheckScope;
 use crate::core::exit::Exit;
 use crate::core::fleet::approval::Incomplete;
 use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
+use crate::core::name_list::name_list;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::outcome::StopReason;
 use crate::core::startup::preflight::NOT_TESTED;
@@ -60,16 +61,9 @@ impl Summary {
         let mut items = totals.items.iter().collect::<Vec<_>>();
         items.sort_by_key(|item| (!item.outcome.is_success(), item.member.context.as_deref()));
         let is_multi_context = items.iter().any(|item| item.member.context != items[0].member.context);
-        let items_with_reason = totals.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = table(&items, self.terminal_width) + "\n";
-        for item in items_with_reason.clone().take(MAX_REASONS) {
-            let outcome = self.flags.for_member(item.member.context.as_deref()).add_to(&outcome_text(&item.outcome));
-            let line = format!("{}: {outcome}", member_name(&item.member, is_multi_context));
+        for line in self.reasons(totals, is_multi_context) {
             let _ = writeln!(text, "{}", text::wrap_hanging(&line, self.terminal_width));
-        }
-        let more = items_with_reason.count().saturating_sub(MAX_REASONS);
-        if more > 0 {
-            let _ = writeln!(text, "and {more} more: see -o json or `history` for all reasons");
         }
         items.retain(|item| keeps_values(&item.outcome) && !item.member.restores && item.outcome.checks.is_some());
         let is_untested = |item: &&&FleetItem| item.member.startup_warning.as_deref() == Some(NOT_TESTED);
@@ -91,6 +85,23 @@ impl Summary {
             let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
         }
         text + &self.totals_line(totals) + "\n" + &next_commands(totals, &self.flags)
+    }
+
+    /// Each distinct reason once, with its workloads.
+    fn reasons(&self, totals: &FleetTotals, is_multi_context: bool) -> Vec<String> {
+        let mut groups = Vec::<(String, Vec<String>)>::new();
+        for FleetItem { member, outcome } in totals.items.iter().filter(|item| !item.outcome.reason.is_empty()) {
+            let reason = self.flags.for_member(member.context.as_deref()).add_to(&outcome_text(outcome));
+            let name = member_name(member, is_multi_context);
+            match groups.iter_mut().find(|(known, _)| *known == reason) {
+                Some((_, names)) => names.push(name),
+                None => groups.push((reason, vec![name])),
+            }
+        }
+        let more = groups.len().saturating_sub(MAX_REASONS);
+        let more = (more > 0).then(|| format!("and {more} more: see -o json or `history` for all reasons"));
+        let lines = groups.iter().map(|(reason, names)| format!("{}: {reason}", name_list(names, MAX_REASONS)));
+        lines.take(MAX_REASONS).chain(more).collect()
     }
 
     fn totals_line(&self, totals: &FleetTotals) -> String {

@@ -63,7 +63,8 @@ pub(super) fn table(items: &[&FleetItem], columns: usize) -> String {
 fn changes(member: &FleetMember) -> Vec<String> {
     let abbreviate = |change: &String| {
         let (name, values) = change.split_once(": ").unwrap_or(("", change));
-        let prefix = if member.changes.len() > 1 { format!("{name}: ") } else { String::new() };
+        let prefix =
+            if member.has_several_containers || member.changes.len() > 1 { format!("{name}: ") } else { String::new() };
         let shorten_key = |text: String, key: ResourceKey| text.replace(key.path(), key_label(key));
         let values = ResourceKey::ALL.into_iter().fold(values.replace(" → ", "→"), shorten_key);
         values.split(", ").map(|value| format!("{prefix}{value}")).collect::<Vec<_>>()
@@ -79,9 +80,10 @@ fn changes(member: &FleetMember) -> Vec<String> {
 fn checks(FleetItem { member, outcome }: &FleetItem) -> &'static str {
     let (metrics, startup) = match outcome.checks.as_deref() {
         None if outcome.outcome == Outcome::Planned => (member.is_judged_by_metrics, member.checks.startup),
-        Some((checks, scope)) if super::keeps_values(outcome) => {
-            (checks.metrics == CheckResult::Passed && scope.has_judged_metrics(), checks.startup == CheckResult::Passed)
-        }
+        Some((checks, scope)) if super::keeps_values(outcome) => (
+            checks.metrics == CheckResult::Passed && scope.has_judged_metrics(member.is_single),
+            checks.startup == CheckResult::Passed,
+        ),
         _ => return "",
     };
     match (metrics, startup) {

@@ -136,10 +136,11 @@ pub(crate) fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
 }
 
 /// One short text per changed value, such as `cpu 20m→25m`. A container is named if there are several.
-pub(crate) fn short_changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
+pub(crate) fn short_changes(target: &ContainerResources, report: &PreflightReport) -> Vec<String> {
+    let (plan, is_named) = (&report.plan, target.len() > 1 || !target.keys().eq(report.workload.template.keys()));
     let mut texts = Vec::new();
     for (name, resources) in target {
-        let prefix = if target.len() > 1 { format!("{name}: ") } else { String::new() };
+        let prefix = if is_named { format!("{name}: ") } else { String::new() };
         for (key, value) in resources.present() {
             let current = current_values(plan, name, key);
             if current.iter().any(|old| *old != Some(value)) {

@@ -66,23 +66,16 @@ pub(crate) fn of_result(result: &RunResult, is_single: bool, detail: Detail) -> 
 
 /// The checks of values that are kept, and then their caveats.
 pub(crate) fn of_run(checks: Checks, scope: &CheckScope, is_single: bool, detail: Detail) -> Vec<String> {
-    let unrequested = [("metrics", checks.metrics), ("startup", checks.startup)];
-    let caveats = Caveats {
-        gaps: scope.not_checked.iter().collect(),
-        remarks: scope.remarks.iter().map(String::as_str).collect(),
-        unrequested: unrequested
-            .iter()
-            .filter(|(_, result)| *result == CheckResult::NotChecked)
-            .map(|(name, _)| *name)
-            .collect(),
-        single_replicas: is_single.into(),
-        workloads: 1,
-    };
+    let caveats = Caveats::of_runs(&[(checks, scope, is_single)]);
     let Detail::Brief(columns) = detail else {
         return lines(checks, scope).into_iter().chain(caveats.single_replica_line()).collect();
     };
+    let mut lines = lines(checks, &CheckScope::default());
+    if checks.metrics == CheckResult::Passed && !scope.evaluators.is_empty() && !scope.has_judged_metrics(is_single) {
+        lines[2] += " (crashes only)";
+    }
     // Readiness implies the resize.
-    let all = results(checks).into_iter().zip(lines(checks, &CheckScope::default())).skip(1);
+    let all = results(checks).into_iter().zip(lines).skip(1);
     let made = all.filter(|(result, _)| *result != CheckResult::NotChecked).map(|(_, line)| line).collect::<Vec<_>>();
     (!made.is_empty()).then(|| made.join(", ")).into_iter().chain(caveats.brief(columns)).collect()
 }
@@ -129,4 +122,19 @@ pub(crate) fn grouped_by_text<'a>(notes: impl Iterator<Item = (&'a FleetMember, 
     let mut groups = groups.into_iter().collect::<Vec<_>>();
     groups.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));
     groups.into_iter().map(|(note, names)| format!("{}: {note}", text::list(names, MAX_NAMES))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("restarts", false, "metrics: passed (crashes only)")]
+    #[case("cpu-starvation", true, "metrics: passed (crashes only)")]
+    #[case("cpu-starvation", false, "metrics: passed")]
+    fn a_pass_says_what_it_is_worth(#[case] evaluator: &str, #[case] is_single: bool, #[case] expected: &str) {
+        let checks = Checks { metrics: CheckResult::Passed, ..Checks::default() };
+        let scope = CheckScope { evaluators: vec![evaluator.to_owned()], ..CheckScope::default() };
+        assert_eq!(of_run(checks, &scope, is_single, Detail::Brief(80))[0], expected);
+    }
 }

@@ -123,7 +123,7 @@ fn new_pods_note(result: &RunResult) -> Option<String> {
         return Some(format!("The next template change applies {restored}, as before this run."));
     }
     let still = if result.conclusion.is_validated() { " still" } else { "" };
-    (!result.new_pod_values.is_empty())
+    (!result.new_pod_values.is_empty() && !wording::warns_about_template(result))
         .then(|| format!("New pods{still} get {}.", wording::values_in_prose(&result.new_pod_values)))
 }
 

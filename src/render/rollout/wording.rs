@@ -6,6 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::change;
 use super::state_style::{self, StateStyle};
+use crate::core::final_check::FinalCheck;
 use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
 use crate::core::model::steps::{Share, describe_uncovered};
@@ -166,6 +167,11 @@ fn restored_summary(result: &RunResult) -> String {
     }
 }
 
+/// Whether a warning says that the template has rejected values, which no other line need repeat.
+pub(super) fn warns_about_template(result: &RunResult) -> bool {
+    result.final_check.as_ref().is_some_and(FinalCheck::template_keeps_values)
+}
+
 /// The restored values that differ from the template, in parentheses. Empty if there are none.
 fn old_values_suffix(result: &RunResult) -> String {
     let restored = result.pods.iter().filter(|pod| pod.counts_as_restored()).count();
@@ -174,7 +180,12 @@ fn old_values_suffix(result: &RunResult) -> String {
         let on = if old.pods == restored { String::new() } else { format!(" on {}", text::plural(old.pods, "pod")) };
         format!("{}{on}, {from}", values(&old.values))
     };
-    let parts = result.old_values.iter().map(describe).collect::<Vec<_>>();
+    let parts = result
+        .old_values
+        .iter()
+        .filter(|old| old.left_by.is_some() || !warns_about_template(result))
+        .map(describe)
+        .collect::<Vec<_>>();
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join("; ")) }
 }
 

@@ -125,7 +125,7 @@ async fn proposed_values_need_a_branch_and_only_read_access() {
     Kapr-Replaced: app=requests.cpu=100m
     Kapr-From: shop.yaml
     ");
-    team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert!(team.kapr("commit -f ../shop.yaml --yes", 0).contains("adopt -f ../shop.yaml -- "));
     assert_eq!(team.tree.commits(), 2);
     team.cluster.assert_untouched();
 }

@@ -70,9 +70,12 @@ async fn the_undo_is_rollback_commit_and_adopt() {
         text.contains("kapr commit deployment/ash") && text.contains("kapr adopt deployment/ash -n shop -- git push"),
         "{text}"
     );
+    assert_eq!(text.matches("template").count(), 1, "{text}");
     team.expect("status --exit-code", 10).await;
     assert!(team.expect("commit --yes", 0).await.contains("Restore resources of deployment/ash"));
-    team.expect("adopt deployment/ash --yes --hold --hold-timeout 10s", 5).await;
+    assert!(
+        team.expect("adopt deployment/ash --yes --hold --hold-timeout 10s", 5).await.contains("run adopt again now")
+    );
     team.expect("status --exit-code", 10).await;
     team.expect(&format!("adopt -f - --yes {HOLD}"), 0).await;
     team.expect("status --exit-code", 0).await;
@@ -83,6 +86,17 @@ async fn the_undo_is_rollback_commit_and_adopt() {
 async fn a_rollback_by_file_says_how_to_restore_git() {
     let text = right_sized().await.expect("rollback -f - --yes", 0).await;
     assert!(text.contains("kapr commit deployment/ash statefulset/birch -n shop"), "{text}");
+    assert!(text.contains("app: cpu 50m→100m") && text.matches("the template still has").count() == 1, "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn adopting_several_workloads_gives_each_caveat_once() {
+    let mut team =
+        Simulation::after(&[cpu_file(&[(ASH, 50), (BIRCH, 50)]), kapr(Verb::Rollout), kapr(Verb::Commit)]).await;
+    let text = team.expect(&format!("adopt -f - --yes {HOLD}"), 0).await;
+    for caveat in ["one replica in 2 workloads", "not checked: metrics, startup", "no revision was created"] {
+        assert_eq!(text.matches(caveat).count(), 1, "{text}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

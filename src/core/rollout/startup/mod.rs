@@ -146,7 +146,9 @@ impl Rollout {
             Some(_) | None => return None,
         };
         let since = self.startup.phase.since.map_or(self.run.last_entry_at, |since| observation.wall_time(since));
-        Some(WaitingOn { reason, since, until: None })
+        let monitor = self.startup.phase.monitor.as_ref().filter(|_| matches!(reason, WaitReason::Startup { .. }));
+        let until = monitor.map(|monitor| observation.wall_time(monitor.deadline(&self.run.started.policy)));
+        Some(WaitingOn { reason, since, until })
     }
 }
 
