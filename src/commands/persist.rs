@@ -59,7 +59,7 @@ pub struct StatusArgs {
     pub all_namespaces: bool,
 }
 
-/// Print the policies of the last validated run as YAML, for an administrator
+/// Print the policies for the validated values as YAML, for an administrator
 ///
 /// Changes nothing. If you cannot create admission policies, an administrator can apply the output with `kubectl apply
 /// -f -`.

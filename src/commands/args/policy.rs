@@ -19,7 +19,7 @@ pub struct PolicyFlags {
     /// Run every check that suits the change and is possible
     ///
     /// Analyzes metrics if a value goes down, and starts a trial pod if a limit goes down and an extra pod is safe. The
-    /// plan and the result list what is not checked. Never evicts. Implies --parallel auto.
+    /// plan and the result list what is not checked. Never evicts. Runs several workloads at once: see --parallel.
     #[arg(long, help_heading = DEFAULT_HEADING, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL", hide_possible_values = true)]
     pub verify: Option<bool>,
     /// Total pods after each step [default: 10%,25%,50%,100%]
