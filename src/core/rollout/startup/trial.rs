@@ -76,16 +76,17 @@ impl Rollout {
                     return blocked(message);
                 }
                 let monitor = self.startup.monitor(&pod, observation.connected_now);
-                if let Some(reason) = &unschedulable
+                let verdict = if unschedulable.is_some()
                     && !awaits_node
                     && monitor.has_waited_for_scheduler(&mut out.deadlines)
                 {
-                    let reason = reason.trim_end_matches('.');
-                    return blocked(format!("pod {name} was not scheduled: {reason}; {NEEDS_NO_EXTRA_POD}"));
-                }
-                match (monitor.observe(&pod, &policy, observation.connected_now, &mut out.deadlines), unschedulable) {
+                    blocked(format!("pod {name} was not scheduled"))
+                } else {
+                    monitor.observe(&pod, &policy, observation.connected_now, &mut out.deadlines)
+                };
+                match (verdict, unschedulable) {
                     (Some(StartupVerdict::Blocked(message)), Some(reason)) => {
-                        return blocked(format!("{message}: {reason}"));
+                        return blocked(format!("{message}: {}; {NEEDS_NO_EXTRA_POD}", reason.trim_end_matches('.')));
                     }
                     (Some(verdict), _) => return Some(verdict),
                     (None, _) => {}

@@ -93,8 +93,13 @@ async fn verify_resizes_on_a_full_node_without_a_trial_pod() {
     let config = SandboxConfig { nodes: vec![NodeConfig::new("node-1", "320m", "64Gi")], ..SandboxConfig::default() };
     let _cluster = fleet_on(config, &workdir, 0, &[]).await;
     let start = ["rollout", "-n=shop", "deployment/web", "--set=requests.cpu=50m,limits.memory=100Mi", "--verify"];
+    let forced = workdir.run(&[&start[..4], &QUICK[..], &["--verify-startup", "--resize-timeout=2s"]].concat());
+    assert!(forced.code == Some(11) && forced.stdout.contains("--verify-startup=replace"), "{forced:?}");
     let output = workdir.run(&[&start[..], &QUICK[..]].concat());
-    assert!(output.code == Some(0) && output.stdout.contains("startup (no room; see --verify-startup=replace)"), "{output:?}");
+    assert!(
+        output.code == Some(0) && output.stdout.contains("startup (no room; see --verify-startup=replace)"),
+        "{output:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
