@@ -44,8 +44,10 @@ impl QueryWriter<'_> {
         let ((kinds, step), by) = (self.samples(query), self.workload_labels());
         let pods = kinds.iter().map(|kind| self.merged(kind)).collect::<Vec<_>>().join(" or ");
         let bucket = format!("ceil(ln(clamp_min(({pods}) * {}, 1)) * {BUCKETS_PER_E})", query.scale());
-        let counts = format!("count_values by ({by}) (\"le\", {})", self.with_workload_label(&bucket));
-        format!("sum_over_time(({counts})[{}:{step}])", self.span())
+        // After the first step, Prometheus 2.34 loses a grouping label that sorts after the label of the value.
+        let counts = format!("count_values by ({by}) (\"zz_bucket\", {})", self.with_workload_label(&bucket));
+        let total = format!("sum_over_time(({counts})[{}:{step}])", self.span());
+        format!(r#"label_replace({total}, "le", "$1", "zz_bucket", "(.*)")"#)
     }
 
     /// At each step of the recent hours, the highest level that a pod had held for three quarters of the hour before.
