@@ -27,6 +27,8 @@ mod harm;
 #[cfg(test)]
 mod invariants;
 #[cfg(test)]
+mod json_reference;
+#[cfg(test)]
 mod months;
 #[cfg(test)]
 mod persistence;
