@@ -5,11 +5,20 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::Version::{self, V1_37};
-use super::workloads::{CPU, deployment, script, workload};
+use super::workloads::{CPU, deployment, restarting, script, workload};
 use super::{TestNamespace, wait_for};
 
-/// A script that exits when the container's CPU weight changes.
-const EXIT_ON_RESIZE: &str = "v() { cat /sys/fs/cgroup/cpu/cpu.shares /sys/fs/cgroup/cpu.weight 2>/dev/null; }; was=$(v); while [ \"$(v)\" = \"$was\" ]; do sleep 0.2; done";
+/// One pod that restarts for a resize. With new values, it becomes ready only after `with_new_values` has run, so that the
+/// run cannot overtake the test.
+fn gated(name: &str, with_new_values: &str) -> Value {
+    let text = format!("[ \"${{MILLICORES}}m\" = {CPU} ] || {with_new_values}; touch /tmp/ready; exec sleep 100000");
+    let mut container = restarting(script("app", &text), "cpu");
+    let request = json!({"resourceFieldRef": {"resource": "requests.cpu", "divisor": "1m"}});
+    container["env"] = json!([{"name": "MILLICORES", "valueFrom": request}]);
+    container["readinessProbe"] =
+        json!({"exec": {"command": ["test", "-e", "/tmp/ready"]}, "periodSeconds": 2, "timeoutSeconds": 60});
+    workload("Deployment", name, 1, vec![container])
+}
 
 fn recommendation(name: &str) -> Value {
     json!({
@@ -29,29 +38,29 @@ fn a_job_resumes_after_a_pod_deletion_and_rolls_back_the_failing_workload(#[valu
         panic!("KAPR_E2E_IMAGE is not set: run tests/e2e.sh, which builds the image archive");
     };
     ns.run_cluster_script(&["load", image.to_str().unwrap()]);
-    ns.start(&deployment("slow", 2), 2);
+    let slow = ns.start(&gated("slow", "until [ -e /tmp/go ]; do sleep 1; done"), 1).remove(0).name;
     ns.start(&deployment("quick", 1), 1);
-    ns.start(&workload("Deployment", "bad", 1, vec![script("app", EXIT_ON_RESIZE)]), 1);
+    ns.start(&gated("bad", "exit 1"), 1);
     let file = std::env::temp_dir().join(format!("{}.json", ns.namespace));
     let items = ["slow", "quick", "bad"].map(recommendation);
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     std::fs::write(&file, list.to_string()).unwrap();
 
-    // The pause must outlast the interval of the probe below, which grows with the load.
-    let flags = ["--steps=1,100%", "--pause=30s", "--min-ready=3s", "--max-failed=1", "--image=kubectl-kapr:e2e"];
+    let flags = ["--steps=100%", "--pause=0s", "--min-ready=3s", "--max-failed=1", "--image=kubectl-kapr:e2e"];
     let printed = ns.kapr(&[&["job", "-f", file.to_str().unwrap(), "--name=fleet"], &flags[..]].concat()).expect(0);
     std::fs::remove_file(&file).unwrap();
     ns.try_kubectl(&["apply", "-f", "-"], &printed.stdout).unwrap();
 
-    // Delete the Job pod that runs `slow` during its first pause.
-    let holder = wait_for("the first pod of `slow` to be resized", || {
-        (ns.count_at("slow", "requests.cpu", "25m") == 1).then(|| ns.holder("slow"))?
+    // Delete the Job pod that runs `slow` while it waits for readiness.
+    let holder = wait_for("the pod of `slow` to restart", || {
+        (ns.pods("slow")[0].restarts("app") == 1).then(|| ns.holder("slow"))?
     });
     // The holder's identity starts with `job@fleet-INDEX:`.
     let index =
         holder.strip_prefix("job@fleet-").and_then(|rest| rest.split(':').next()).unwrap_or_else(|| panic!("{holder}"));
     let selector = format!("job-name=fleet,batch.kubernetes.io/job-completion-index={index}");
-    ns.kubectl(&["delete", "pod", "-l", &selector, "--wait=false"]);
+    ns.kubectl(&["delete", "pod", "-l", &selector]);
+    ns.kubectl(&["exec", &slow, "--", "touch", "/tmp/go"]);
 
     let status = wait_for("the end of the Job", || {
         let status = ns.get(&["job", "fleet"])["status"].clone();
