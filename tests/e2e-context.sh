@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# Runs the contract suite and the end-to-end tests that any disposable cluster can run, and counts the others.
+# Runs the contract suite and the end-to-end tests that a disposable cluster can run, and counts the others.
 #
-#   KAPR_TEST_CONTEXT=kind-kapr tests/e2e-context.sh [NEXTEST ARGUMENTS…]
+#   KAPR_TEST_CONTEXT=kind-kapr tests/e2e-context.sh [--quick] [NEXTEST ARGUMENTS…]
+#
+# --quick runs only the contract suite and the main tests of each feature.
 #
 # KAPR_TEST_CONTEXT names a kubeconfig context with cluster-admin permissions; the current context is never used. The
 # tests create and delete namespaces and admission policies. Every node needs busybox under the names kapr.test/busybox:1
@@ -19,7 +21,9 @@ dir=$(mktemp -d "${TMPDIR:-/tmp}/kapr-e2e-context.XXXXXX")
 trap 'rm -rf "$dir"' EXIT
 kubectl config view --context "$KAPR_TEST_CONTEXT" --minify --flatten >"$dir/kubeconfig" ||
   die "cannot use context $KAPR_TEST_CONTEXT; kubectl config get-contexts lists the names"
-export KUBECONFIG=$dir/kubeconfig KAPR_TEST_KUBECONFIG=$dir/kubeconfig KAPR_E2E_134=$dir KAPR_E2E_138=$dir
+# tests/cluster names its own directory.
+state=${KAPR_TEST_CLUSTER:-$dir}
+export KUBECONFIG=$dir/kubeconfig KAPR_TEST_KUBECONFIG=$dir/kubeconfig KAPR_E2E_134=$state KAPR_E2E_137=$state KAPR_E2E_138=$state
 
 # Without this check, a missing image makes every test wait for its timeout.
 for tag in 1 2; do
@@ -31,21 +35,58 @@ for tag in 1 2; do
   $started || die "a pod with the image $image did not start: load busybox onto the nodes under that name"
 done
 
-# The cases for 1.34 apply to every later version, and those for 1.38 to every version unless they are listed here.
-all='(test(/^contract::.*::real::V1_34$/) or test(/^auth_and_rbac::/) or (test(/^e2e::/) - test(/V1_34/)))'
-needs_newer='test(/V1_37/) or test(/^e2e::(persist|respond|pod_level)::/) or test(/lifecycle_discovery/)'
-# Prometheus, Argo CD or Flux, or control of the components.
-needs_more='test(/^e2e::(analysis|outage|usage|usage_rules|manifests|kills)::/)'
-# An empty node with two CPUs.
-needs_the_node='test(/^e2e::(capacity::|preflight::predicted_victims)/) or test(/::(node_capacity|deferred_until_capacity_is_free)::/)'
-excluded="$needs_newer or $needs_more or $needs_the_node"
-if kubectl get --raw /version | grep -q '"minor": "33'; then
-  # The contract suite pins what the API server and the kubelet of 1.34 answer.
-  excluded="$excluded or not test(/^e2e::(adopt::a_template_is_adopted|evict::budget|rollout::(kinds|steps))/)"
+quick=false
+if [ "${1:-}" = --quick ]; then quick=true; shift; fi
+more=("$@")
+source tests/e2e-common.sh
+minor=$(kubectl get --raw /version | sed -nE 's/.*"minor": *"([0-9]+).*/\1/p')
+
+list() { cargo nextest list --test it --run-ignored only --message-format oneline --cargo-quiet -E "$1" | awk '{print $NF}'; }
+# Each test once, although it has a case for each of its versions. A contract case also runs on later versions.
+first_cases=$(list 'test(/^contract::/)' | sort | awk -F :: '!seen[$2]++ {printf " or test(=%s)", $0}')
+selected="((test(/^(e2e|auth_and_rbac)::/) - test(/version_[2-9]_/))$first_cases)"
+
+notes=()
+leave_out() { # REASON FILTER
+  local count
+  count=$(list "$selected and ($2)" | wc -l)
+  [ "$count" = 0 ] || notes+=("not run on 1.$minor: $count cluster tests that $1")
+  selected="($selected - ($2))"
+}
+only_1_34='test(/refused_on_1_34|refused_without_mutating/)'
+other_version='test(/^contract::.*V1_37|^e2e::(respond|evict::(controllers|crashes|drive_mode))::/)'
+if [ "$minor" -lt 37 ]; then
+  other_version+=" or (test(/^e2e::(persist|pod_level)::/) - $only_1_34)"
+  other_version+=' or test(/a_policy_that_changes|an_injected_sidecar|persist_clear_warns|predicted_victims/)'
+else
+  other_version+=" or $only_1_34 or test(/lifecycle_discovery/)"
 fi
-count() { cargo nextest list --test it --run-ignored only --message-format oneline -E "$1" 2>/dev/null | wc -l; }
+if [ "$minor" -lt 34 ]; then
+  # 1.33 cannot lower a memory limit in place, and lacks observedGeneration, pod-level resources and some resize events.
+  other_version+=' or test(/^e2e::startup::|^contract::(memory_limit_below|deferred_until|node_capacity|status_order|pod_level|events)/)'
+fi
+leave_out "need another version or its feature gates" "$other_version"
+leave_out "need Argo CD, Argo Rollouts, Flux or the VPA" 'test(/^e2e::(argo::|adopt::gitops::(argo_cd|flux)|manifests::follow)/)'
+command -v helm >/dev/null || leave_out "need helm" 'test(/a_helm_upgrade/)'
+{ command -v prometheus && command -v promtool; } >/dev/null || leave_out "need prometheus and promtool" 'test(/^e2e::usage/)'
+if [ -n "${KAPR_TEST_CLUSTER:-}" ]; then
+  KAPR_TEST_PROMETHEUS=$(cat "$state/prometheus-url")
+  export KAPR_TEST_PROMETHEUS KAPR_KUBE_DIR=$PWD/tests
+  $quick || build_image "$dir"
+else
+  leave_out "need the node or the Prometheus of tests/cluster" \
+    "$exclusive or $metrics or test(/^e2e::job::|predicted_victims|::(node_capacity|deferred_until_capacity_is_free)::/)"
+fi
+leave_out "--quick leaves out" "not ($scope)"
+
 status=0
-cargo nextest run --test it --run-ignored only --no-fail-fast --retries 0 --test-threads 6 -E "$all - ($excluded)" "$@" || status=$?
-echo "not run here: $(count "$all and ($excluded)") cluster tests that need another version, more components or the whole node" |
-  tee -a "${KAPR_E2E_NOTES:-/dev/null}"
+tests() { # THREADS FILTER
+  cargo nextest run --test it --run-ignored only --no-fail-fast --no-tests pass --color never --test-threads "$1" \
+    -E "$selected and ($2)" "${more[@]}" 2>&1 | tee -a "$dir/log" || status=1
+}
+tests 6 "all() - $exclusive - $metrics"
+tests 4 "$metrics"
+tests 1 "$exclusive"
+grep -qE 'Starting [1-9]' "$dir/log" || die "no test ran"
+printf '%s\n' "${notes[@]}" | tee -a "${KAPR_E2E_NOTES:-/dev/null}"
 exit $status

@@ -64,11 +64,9 @@ trap down EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# The image holds the binary that the tests use. `cargo build` would rebuild most dependencies, with other features.
-case $(uname -m) in aarch64) arch=arm64 ;; *) arch=amd64 ;; esac
-strip -o "$folder/kubectl-kapr" target/debug/kubectl-kapr
-KAPR_E2E_IMAGE=$(release/image e2e "$folder" "$arch=$folder/kubectl-kapr")
-export KAPR_E2E_IMAGE
+source tests/e2e-common.sh
+build_image "$folder"
+for archive in gitops prometheus; do PATH=$("$kube/cluster" unpack $archive):$PATH; done
 
 # up PART VERSION [OPTION…]: starts a cluster and exports its location.
 up() {
@@ -94,28 +92,10 @@ prometheus() {
   export KAPR_TEST_PROMETHEUS
 }
 
-# tests THREADS FILTER: runs the ignored tests that match; no match is a failure. A test may be retried (.config/nextest.toml),
-# because the node can be starved for a moment. Retried tests are appended to the file that KAPR_E2E_RETRIED names.
+# tests THREADS FILTER: runs the ignored tests that match; no match is a failure.
 tests() {
   cargo nextest run --test it --run-ignored only --no-fail-fast --no-tests "$no_tests" --test-threads "$1" -E "($2) and ($scope)" "${more[@]}"
 }
-
-# Each test has its Kubernetes version in its name. These groups select by other requirements.
-exclusive='test(/^e2e::(kills|outage|capacity|evict::controllers)::/)'
-metrics='(test(/^e2e::analysis::/) or test(/^contract::prometheus/))'
-# These do not disturb each other. .config/nextest.toml still runs the capacity tests one at a time.
-overlapping='test(/^e2e::(capacity::|outage::a_prometheus_outage)/)'
-every_version='test(/^auth_and_rbac::/)'
-# The comparison with kubectl is also ignored, but needs no cluster.
-scope='not test(/^kubeconfigs::/)'
-if $quick; then
-  scope='test(/^(contract|auth_and_rbac)::/)
-    or test(/^e2e::(evict::budget|operator_owned|recommenders|rejections|respond|startup|usage)::/)
-    or test(/^e2e::rollout::(kinds|restarts|steps)::/)
-    or test(/^e2e::rollout::interruptions::(interrupted_and_resumed|killed_in_a_step_and_resumed)::case_1/)
-    or test(/^e2e::(adopt::a_template_is_adopted|persist::new_pods_get_the_values).*Deployment/)
-    or test(/^e2e::(permissions::rbac_yaml|preflight::a_quota|analysis::(a_lowered_limit|a_raised_limit))/)'
-fi
 
 # A filter of the caller need not match in every group, but must match somewhere.
 no_tests=fail
@@ -136,7 +116,7 @@ part() {
       ;;
     1.34)
       up "$name" 1.34.4 --flux || return 1
-      tests 6 "(test(/V1_34/) or $every_version) - $exclusive" || failed=1
+      tests 6 "(test(/V1_34/) or $every_version) - $exclusive - $metrics" || failed=1
       tests 1 "test(/V1_34/) and $exclusive" || failed=1
       ;;
     alone)
@@ -205,6 +185,5 @@ track "${last[@]}" &
 children=($!)
 set +m
 wait "${children[0]}" || failed=1
-awk '$1 == "TRY" && $2 == 2 {print $NF}' "$folder"/*.log | sort -u >>"${KAPR_E2E_RETRIED:-/dev/null}"
 grep -qE 'Starting [1-9]' "$folder"/*.log || { echo "tests/e2e.sh: no test ran" >&2; failed=1; }
 exit $failed

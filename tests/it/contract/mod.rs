@@ -68,7 +68,7 @@ contract! {
             all_responders_decline, requesters_come_and_go, requested_again_after_a_withdrawal, deleted_request,
             manually_created_evictions, many_requesters, a_reused_pod_name;
     }
-    sandbox [V1_34, V1_37, V1_38] real [V1_38] {
+    sandbox [V1_34, V1_37, V1_38] real [V1_34, V1_38] {
         metrics: prometheus_errors, prometheus_counters, prometheus_over_a_resize, prometheus_after_a_restart;
     }
     // Takes an hour in real time.
@@ -77,5 +77,5 @@ contract! {
     sandbox [V1_34, V1_37, V1_38] real [] { faults: watch_too_old; }
     // The sandbox has no containers that exit by themselves, and no port-forward.
     sandbox [] real [V1_37] { driven: a_pod_that_terminates_by_itself; }
-    sandbox [] real [V1_38] { metrics: prometheus_through_a_port_forward; }
+    sandbox [] real [V1_34, V1_38] { metrics: prometheus_through_a_port_forward; }
 }

@@ -1,8 +1,6 @@
 //! `export` and `inject` output against the real kubectl and API server, and a real `VerticalPodAutoscaler` as a
 //! source.
 
-use std::process::Command;
-
 use rstest::rstest;
 use serde_json::{Value, json};
 
@@ -113,11 +111,8 @@ fn the_printed_ssa_command_never_removes_a_value(#[values(V1_38)] version: Versi
 
 /// Installs the `VerticalPodAutoscaler` CRD and leaves it in the cluster.
 fn install_vpa_crd(ns: &TestNamespace) {
-    let cluster =
-        std::path::PathBuf::from(std::env::var_os("KAPR_KUBE_DIR").expect("set by tests/e2e.sh")).join("cluster");
-    let unpacked = Command::new(cluster).args(["unpack", "extras"]).output().unwrap();
-    let folder = String::from_utf8(unpacked.stdout).unwrap();
-    ns.kubectl(&["apply", "--server-side", "-f", &format!("{}/crds/vpa-1.8.1.yaml", folder.trim())]);
+    let crd = TestNamespace::unpack("extras").join("crds/vpa-1.8.1.yaml");
+    ns.kubectl(&["apply", "--server-side", "-f", crd.to_str().unwrap()]);
     ns.kubectl(&["wait", "--for=condition=Established", "crd/verticalpodautoscalers.autoscaling.k8s.io"]);
 }
 

@@ -14,7 +14,6 @@ use kapr::engine::{query_permits, read_usage};
 use kapr::metrics::Metrics as _;
 use kapr::source::set;
 
-use super::TestNamespace;
 use crate::metrics::prometheus_client;
 
 const MINUTE: i64 = 60;
@@ -121,18 +120,17 @@ fn openmetrics_text(week_start: i64) -> String {
 }
 
 pub(super) async fn start_prometheus(folder: &Path, samples: &str) -> (Server, String) {
-    let tools = TestNamespace::unpack("prometheus");
     let text = folder.join("week.om");
     std::fs::write(&text, samples).unwrap();
     let data = folder.join("data");
-    let mut promtool = Command::new(tools.join("promtool"));
+    let mut promtool = Command::new("promtool");
     // promtool rereads the input for each block, so use one block instead of the default two-hour ones.
-    let import = ["tsdb", "create-blocks-from", "openmetrics", "--max-block-duration=8d"];
+    let import = ["tsdb", "create-blocks-from", "openmetrics", "--max-block-duration=192h"];
     let imported = promtool.args(import).arg(&text).arg(&data).output().unwrap();
     assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
     std::fs::write(folder.join("config.yml"), "global: {}\n").unwrap();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let server = Command::new(tools.join("prometheus"))
+    let server = Command::new("prometheus")
         .arg(format!("--config.file={}", folder.join("config.yml").display()))
         .arg(format!("--storage.tsdb.path={}", data.display()))
         .arg(format!("--web.listen-address=127.0.0.1:{port}"))

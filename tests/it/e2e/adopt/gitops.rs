@@ -218,8 +218,6 @@ fn sync_replaces_no_pod(version: Version, tool: Tool) {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "helm");
-    let tools = TestNamespace::unpack("gitops");
-    let helm = tools.join("helm").to_str().unwrap().to_owned();
     let chart = tempfile::tempdir().unwrap();
     std::fs::create_dir(chart.path().join("templates")).unwrap();
     std::fs::write(chart.path().join("Chart.yaml"), "apiVersion: v2\nname: shop\nversion: 0.1.0\n").unwrap();
@@ -234,11 +232,11 @@ fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_37)] version: Version) 
         let value = if cpu == CPU { "cpu=20m" } else { "cpu=25m" };
         ["upgrade", "--install", "shop", chart, "-n", namespace, "--kubeconfig", kubeconfig, "--set", value, "--wait"]
     };
-    let output = Command::new(&helm).args(upgrade(CPU)).output().unwrap();
+    let output = Command::new("helm").args(upgrade(CPU)).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let before = restarts_by_uid(&ns);
     validate(&ns);
-    adopt(&ns, &[&[helm.as_str()], &upgrade("25m")[..]].concat());
+    adopt(&ns, &[&["helm"], &upgrade("25m")[..]].concat());
     assert_eq!(restarts_by_uid(&ns), before);
     assert_cpu(&ns, "25m");
 }

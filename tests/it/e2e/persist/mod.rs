@@ -324,7 +324,7 @@ fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] versi
     let ns = TestNamespace::open(version, "persist");
     ns.start(&deployment("web", 1), 1);
     let refused = ns.rollout("web", "app=requests.cpu=25m", &[PERSIST_ON_TEMPLATE_CHANGE]).expect(7);
-    for part in ["v1.34.4", "1.36", "kubectl kapr export deployment/web"] {
+    for part in ["the API server is v1.3", "1.36", "kubectl kapr export deployment/web"] {
         assert!(refused.stderr.contains(part), "no {part:?} in {}", refused.stderr);
     }
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");

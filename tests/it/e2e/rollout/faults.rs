@@ -51,7 +51,8 @@ fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Syn
 fn timed_rollout(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("config");
-    std::fs::write(&config, proxy.kubeconfig(&json!({"token": "admin-token"}))).unwrap();
+    let token = ns.kubectl(&["create", "token", "operator"]);
+    std::fs::write(&config, proxy.kubeconfig(&json!({"token": token.trim()}))).unwrap();
     let started = Instant::now();
     let flags = [&FLAGS[..], &["--kubeconfig", config.to_str().unwrap()]].concat();
     let mut attempts = (0..10).map(|_| ns.rollout(name, SET, &flags));
@@ -63,6 +64,7 @@ fn timed_rollout(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_rollout_succeeds_when_one_request_in_ten_fails(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "faults");
+    create_service_account(&ns);
     for name in ["baseline", "one", "two", "three"] {
         ns.apply(&deployment(name, 4));
     }
