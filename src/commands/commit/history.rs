@@ -48,11 +48,15 @@ impl<'a> History<'a> {
         self.mentions(&run_marker(run)) || contains_values(&self.proposed, &run.template_target())
     }
 
-    /// Whether one of the values was committed for any run. A run that `adopt` starts has those of earlier ones.
+    /// Whether one of the values was committed for any run or its undo. A run that `adopt` starts has those of earlier ones.
     fn has_had(&self, values: &ContainerResources) -> bool {
-        self.present.record.all_runs().iter().any(|RunSummary { started, .. }| {
-            entries(values).any(|(name, key, value)| value_of(&started.target, name, key) == Some(value))
-                && self.has_values_of(started)
+        let has_one = |other: &ContainerResources| {
+            entries(values).any(|(name, key, value)| value_of(other, name, key) == Some(value))
+        };
+        let runs = self.present.record.all_runs();
+        runs.iter().any(|RunSummary { started, baselines, .. }| {
+            (has_one(&started.target) && self.has_values_of(started))
+                || (baselines.iter().any(|(old, _)| has_one(old)) && self.mentions(&undo_marker(started)))
         })
     }
 
