@@ -128,7 +128,12 @@ fn kubeconfig(cluster: &str, user: &str) -> String {
     )
 }
 
-async fn assert_table(client: Client) {
+fn needs_kubectl_1_35(line: &str) -> bool {
+    line.contains("--as-user-extra")
+}
+
+/// Checks the rows whose command lines are selected.
+async fn assert_table(client: Client, is_selected: fn(&str) -> bool) {
     let entries = table::ENTRIES
         .iter()
         .map(|(name, cluster, user, line, expected)| (name, vec![kubeconfig(cluster, user)], line, expected));
@@ -136,7 +141,7 @@ async fn assert_table(client: Client) {
         (name, files.iter().map(|file| format!("---\n{file}")).collect(), line, expected)
     });
     let mut differences = Vec::new();
-    for (name, files, line, expected) in entries.chain(files) {
+    for (name, files, line, expected) in entries.chain(files).filter(|(_, _, line, _)| is_selected(line)) {
         let difference = Call::prepare(&files, line).await.difference(client, expected).await;
         differences.extend(difference.map(|difference| format!("{name}: {difference}")));
     }
@@ -145,13 +150,19 @@ async fn assert_table(client: Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kapr_matches_the_table() {
-    assert_table(Client::Kapr).await;
+    assert_table(Client::Kapr, |_| true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs kubectl 1.35 or newer (PATH or KAPR_TEST_KUBECTL), and unshare"]
+#[ignore = "needs kubectl 1.34 or newer (PATH or KAPR_TEST_KUBECTL), and unshare"]
 async fn kubectl_matches_the_table() {
-    assert_table(Client::Kubectl).await;
+    assert_table(Client::Kubectl, |line| !needs_kubectl_1_35(line)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs kubectl 1.35 or newer (PATH or KAPR_TEST_KUBECTL)"]
+async fn kubectl_1_35_matches_the_rest_of_the_table() {
+    assert_table(Client::Kubectl, needs_kubectl_1_35).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
