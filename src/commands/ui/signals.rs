@@ -108,7 +108,13 @@ impl Signals {
             screen.report_now(&notice);
             finish_and_exit(screen, self.second().await, exit_message)
         };
-        alongside(announce, work).await
+        let result = alongside(announce, work).await;
+        // The work may have seen the signal and ended before `announce` was polled again.
+        let first = self.received.borrow().first().copied();
+        if let Some(signal) = first.filter(|_| screen.is_embedded()) {
+            finish_and_exit(screen, signal, EMBEDDED_EXIT_MESSAGE);
+        }
+        result
     }
 }
 
