@@ -89,7 +89,8 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         Exit::Done if options.is_partial => Exit::PartiallyDone,
         exit => exit,
     };
-    let files = options.source.and_then(SourceArgs::reusable_flags);
+    // The file of a demo is gone when it ends.
+    let files = options.source.filter(|_| !screen.is_embedded()).and_then(SourceArgs::reusable_flags);
     screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, files, requests_delta }));
     screen.finish()?;
     Ok(exit)
