@@ -6,8 +6,9 @@
 # --quick runs only the contract suite and the main tests of each feature.
 #
 # KAPR_TEST_CONTEXT names a kubeconfig context with cluster-admin permissions; the current context is never used. The
-# tests create and delete namespaces and admission policies. Every node needs busybox under the names kapr.test/busybox:1
-# and kapr.test/busybox:2; CONTRIBUTING.md has the commands for kind, and tests/cluster starts a cluster without Docker.
+# tests create and delete namespaces and admission policies, and leave CustomResourceDefinitions. Every node needs busybox
+# under the names kapr.test/busybox:1 and kapr.test/busybox:2; CONTRIBUTING.md has the commands for kind, and tests/cluster
+# starts a cluster without Docker.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 die() { echo "tests/e2e-context.sh: $*" >&2; exit 2; }
@@ -66,27 +67,62 @@ if [ "$minor" -lt 34 ]; then
   other_version+=' or test(/^e2e::startup::|^contract::(memory_limit_below|deferred_until|node_capacity|status_order|pod_level|events)/)'
 fi
 leave_out "need another version or its feature gates" "$other_version"
-leave_out "need Argo CD, Argo Rollouts, Flux or the VPA" 'test(/^e2e::(argo::|adopt::gitops::(argo_cd|flux)|manifests::follow)/)'
-command -v helm >/dev/null || leave_out "need helm" 'test(/a_helm_upgrade/)'
-{ command -v prometheus && command -v promtool; } >/dev/null || leave_out "need prometheus and promtool" 'test(/^e2e::usage/)'
+need() { type -P "${@:2}" >/dev/null || leave_out "need on the PATH: ${*:2}" "test(/$1/)"; } # TESTS PROGRAM…
+need a_helm_upgrade helm
+need ^e2e::usage prometheus promtool
+need gitops::argo_cd argocd redis-server
+need gitops::flux kustomize-controller
+need ^e2e::argo:: rollouts-controller
 if [ -n "${KAPR_TEST_CLUSTER:-}" ]; then
   KAPR_TEST_PROMETHEUS=$(cat "$state/prometheus-url")
   export KAPR_TEST_PROMETHEUS KAPR_KUBE_DIR=$PWD/tests
   $quick || build_image "$dir"
 else
-  leave_out "need the node or the Prometheus of tests/cluster" \
-    "$exclusive or $metrics or test(/^e2e::job::|predicted_victims|::(node_capacity|deferred_until_capacity_is_free)::/)"
+  leave_out "need the node or the servers of tests/cluster" \
+    "$exclusive or $metrics or test(/^e2e::job::|gitops::(argo_cd|flux)|predicted_victims|::(node_capacity|deferred_until_capacity_is_free)::/)"
 fi
 leave_out "--quick leaves out" "not ($scope)"
+
+# define GROUP/VERSION SUBRESOURCES KIND…: without a schema, unless the cluster has the kind.
+define() {
+  local kind plural scope
+  for kind in "${@:3}"; do
+    plural=$(sed 's/y$/ie/' <<<"${kind,,}")s scope=Namespaced
+    [[ $kind != Cluster* ]] || scope=Cluster
+    kubectl get "crd/$plural.${1%/*}" >/dev/null 2>&1 || kubectl create -f - >/dev/null <<DEFINITION
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: $plural.${1%/*}, annotations: {api-approved.kubernetes.io: unapproved}}
+spec:
+  group: ${1%/*}
+  scope: $scope
+  names: {kind: $kind, plural: $plural}
+  versions:
+  - {name: ${1#*/}, served: true, storage: true, subresources: {$2},
+     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+DEFINITION
+  done
+}
 
 status=0
 tests() { # THREADS FILTER
   cargo nextest run --test it --run-ignored only --no-fail-fast --no-tests pass --color never --test-threads "$1" \
     -E "$selected and ($2)" "${more[@]}" 2>&1 | tee -a "$dir/log" || status=1
 }
-tests 6 "all() - $exclusive - $metrics"
+custom='test(/^e2e::(argo::|adopt::gitops::(argo_cd|flux)|manifests::follow)/)'
+tests 6 "all() - $exclusive - $metrics - $custom"
 tests 4 "$metrics"
 tests 1 "$exclusive"
+# Last, so that the other tests see a cluster without these kinds and their controllers.
+if [ -n "$(list "$selected and $custom")" ]; then
+  define autoscaling.k8s.io/v1 'status: {}' VerticalPodAutoscaler
+  define argoproj.io/v1alpha1 'status: {}' Rollout
+  define argoproj.io/v1alpha1 '' Application AppProject Experiment AnalysisRun {,Cluster}AnalysisTemplate
+  define kustomize.toolkit.fluxcd.io/v1 'status: {}' Kustomization
+  define source.toolkit.fluxcd.io/v1 '' {Git,OCI}Repository Bucket
+  kubectl wait --for=condition=Established crd --all >/dev/null
+  tests 2 "$custom"
+fi
 grep -qE 'Starting [1-9]' "$dir/log" || die "no test ran"
 printf '%s\n' "${notes[@]}" | tee -a "${KAPR_E2E_NOTES:-/dev/null}"
 exit $status

@@ -102,7 +102,7 @@ no_tests=fail
 if [ ${#more[@]} -gt 0 ]; then no_tests=pass; fi
 
 part() {
-  local name=$1 failed=0
+  local name=$1 failed=0 extras
   case $name in
     1.38)
       up "$name" 1.38.0-rc.0 || return 1
@@ -111,6 +111,10 @@ part() {
     1.37)
       up "$name" 1.37.2 --argocd --eviction-controllers || return 1
       "$kube/cluster" stop eviction-controllers --dir "$folder/$name"
+      extras=$("$kube/cluster" unpack extras)
+      PATH=$extras:$("$kube/cluster" unpack base):$PATH
+      kubectl --kubeconfig "$KAPR_TEST_KUBECONFIG" create -f "$extras/crds" || return 1
+      kubectl --kubeconfig "$KAPR_TEST_KUBECONFIG" wait --for=condition=Established -f "$extras/crds" || return 1
       tests 6 "(test(/V1_37/) or $every_version) - $exclusive" || failed=1
       tests 1 "test(/V1_37/) and $exclusive" || failed=1
       ;;

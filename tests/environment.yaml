@@ -7,3 +7,5 @@ dependencies:
 - etcd
 - prometheus
 - kubernetes-helm
+- argocd-cli
+- redis-server

@@ -16,13 +16,9 @@ struct Controller(Child);
 
 impl Controller {
     fn start(ns: &TestNamespace) -> Self {
-        let folder = TestNamespace::unpack("extras");
-        let crds = folder.join("crds/argo-rollouts-1.10.2.yaml");
-        ns.kubectl(&["apply", "--server-side", "--force-conflicts", "-f", crds.to_str().unwrap()]);
-        ns.kubectl(&["wait", "--for=condition=Established", "crd/rollouts.argoproj.io", "--timeout=30s"]);
         let free_port = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
-        let log = File::create(format!("{}/log/{}.log", ns.cluster_dir(), ns.namespace)).unwrap();
-        let child = Command::new(folder.join("rollouts-controller"))
+        let log = File::create(format!("{}/{}.log", ns.cluster_dir(), ns.namespace)).unwrap();
+        let child = Command::new("rollouts-controller")
             .args(["--namespaced", "--leader-elect=false", "--namespace", &ns.namespace])
             .args(["--healthzPort", &free_port(), "--metricsPort", &free_port(), "--kubeconfig"])
             .arg(&ns.kubeconfig)

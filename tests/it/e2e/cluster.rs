@@ -88,18 +88,6 @@ impl TestNamespace {
         self.dir.to_str().unwrap()
     }
 
-    /// Whether the cluster was started with a component, judged by its file in the state directory.
-    pub fn has_component(&self, component: &str) -> bool {
-        self.dir.join(component).exists()
-    }
-
-    /// Unpacks a tool bundled with the clusters and returns its directory.
-    pub fn unpack(name: &str) -> PathBuf {
-        let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
-        let output = Command::new(PathBuf::from(folder).join("cluster")).args(["unpack", name]).output().unwrap();
-        PathBuf::from(String::from_utf8(output.stdout).unwrap().trim())
-    }
-
     /// The address of the cluster's Prometheus, which scrapes the node every second.
     pub fn prometheus(&self) -> String {
         let file = self.dir.join("prometheus-url");

@@ -109,19 +109,12 @@ fn the_printed_ssa_command_never_removes_a_value(#[values(V1_38)] version: Versi
     }
 }
 
-/// Installs the `VerticalPodAutoscaler` CRD and leaves it in the cluster.
-fn install_vpa_crd(ns: &TestNamespace) {
-    let crd = TestNamespace::unpack("extras").join("crds/vpa-1.8.1.yaml");
-    ns.kubectl(&["apply", "--server-side", "-f", crd.to_str().unwrap()]);
-    ns.kubectl(&["wait", "--for=condition=Established", "crd/verticalpodautoscalers.autoscaling.k8s.io"]);
-}
-
 /// Writes the VPA's status as its recommender would.
 fn recommend(ns: &TestNamespace, cpu: &str) {
     let status =
         json!({"recommendation": {"containerRecommendations": [{"containerName": "app", "target": {"cpu": cpu}}]}});
     let patch = json!({"status": status}).to_string();
-    ns.kubectl(&["patch", "vpa", "web", "--subresource", "status", "--type", "merge", "--patch", &patch]);
+    ns.kubectl(&["patch", "verticalpodautoscaler/web", "--subresource=status", "--type=merge", "--patch", &patch]);
 }
 
 fn autoscaler() -> Value {
@@ -140,7 +133,6 @@ fn autoscaler() -> Value {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn follow_starts_a_new_run_when_the_vpa_recommendation_changes(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "vpa");
-    install_vpa_crd(&ns);
     ns.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
     ns.apply(&autoscaler());
     recommend(&ns, "25m");

@@ -117,14 +117,6 @@ enum Tool {
 }
 
 impl Tool {
-    /// The file in the cluster's state directory that shows that the tool is installed.
-    const fn marker_file(self) -> &'static str {
-        match self {
-            Self::ArgoCd => "argocd",
-            Self::Flux => "flux-url",
-        }
-    }
-
     /// The kind and namespace of the object that syncs a repository.
     const fn sync_object(self) -> (&'static str, &'static str) {
         match self {
@@ -163,8 +155,8 @@ fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
 }
 
 fn sync_replaces_no_pod(version: Version, tool: Tool) {
-    let ns = TestNamespace::open(version, "sync");
-    assert!(ns.has_component(tool.marker_file()), "the cluster has no {tool:?}");
+    // The repository gets the namespace's name, which tells tests/cluster the tool.
+    let ns = TestNamespace::open(version, &format!("{tool:?}").to_lowercase());
     let repository = Repository::new(&ns);
     let path = repository.path.to_str().unwrap();
     // Passes the repository's current commit to the GitOps tool.
