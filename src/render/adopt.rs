@@ -32,7 +32,8 @@ pub(crate) struct SharedNotes(Arc<Mutex<Notes>>);
 
 #[derive(Default)]
 struct Notes {
-    deployers: BTreeSet<String>,
+    /// Each with its sync command, which differs between contexts.
+    deployers: BTreeSet<(String, Option<String>)>,
     caveats: BTreeSet<String>,
     checks: Vec<(Checks, CheckScope, bool)>,
     commits: Vec<(Suggestion, ConnectionFlags)>,
@@ -119,13 +120,14 @@ impl AdoptReporter {
     fn report_hold(&mut self, left: Option<String>) {
         self.has_reported_hold = true;
         let by = self.deployer.as_ref().map_or_else(String::new, |deployer| format!(" by {deployer}"));
-        if self.shared.as_ref().is_some_and(|shared| !shared.lock().deployers.insert(by.clone())) {
+        let sync = self.sync_command().map(|sync| self.flags.show(sync));
+        if self.shared.as_ref().is_some_and(|shared| !shared.lock().deployers.insert((by.clone(), sync.clone()))) {
             return self.log("held until its manifest is applied");
         }
         let left = left.map_or_else(String::new, |left| format!(" ({left})"));
         self.log(&format!("held until its manifest is applied{by}{left}"));
-        if let Some(sync) = self.sync_command() {
-            self.stderr.write(&format!("  to sync now: {}\n", self.flags.show(sync)));
+        if let Some(sync) = sync {
+            self.stderr.write(&format!("  to sync now: {sync}\n"));
         }
     }
 
@@ -220,5 +222,32 @@ fn result_line(result: &RunResult) -> String {
             let (_, _, message) = wording::outcome(result);
             message
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::render::event_fixtures::SharedBuffer;
+
+    #[test]
+    fn the_sync_command_is_shown_once_for_each_context() {
+        let (output, shared) = (SharedBuffer::default(), SharedNotes::default());
+        for context in ["eu", "eu", "us"] {
+            let streams = Streams {
+                stdout: Box::new(io::sink()),
+                stderr: Box::new(output.clone()),
+                size: Box::new(|| None),
+                watching: false,
+                is_wide: false,
+                flags: ConnectionFlags::default().with_context(Some(context)),
+            };
+            let deployer = Deployer { tool: ManagedBy::Flux, kind: "Kustomization", name: None, namespace: None };
+            AdoptReporter::new("web".into(), Some(deployer.into()), Some(shared.clone()), streams, 80)
+                .report_hold(None);
+        }
+        let text = output.text();
+        let syncs = text.lines().filter(|line| line.contains("to sync now")).collect::<Vec<_>>();
+        assert!(matches!(syncs[..], [eu, us] if eu.contains("context eu") && us.contains("context us")), "{text}");
     }
 }
