@@ -8,7 +8,7 @@ use super::proposal::Proposal;
 use crate::commands::session::{Session, warn};
 use crate::commands::ui::signals;
 use crate::commands::validated_values::Present;
-use crate::core::model::resources::{format_values, restrict_to_keys};
+use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::standing::Verdict;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
@@ -119,16 +119,29 @@ async fn unvalidated(
             };
             let unproven = present.standing.unproven(&live.template, &proposal.values);
             let left = planner.still_in_git(session, (proposal, live), &unproven, &signals).await?;
-            // If the source cannot be read, the values count until a later commit takes them out or replaces them.
-            let replaces =
-                |later: &&Proposal| later.values.is_empty() || restrict_to_keys(&unproven, &later.values) == unproven;
-            if left
-                .map_or_else(|| proposal.uid == live.uid && !own[..age].iter().any(replaces), |left| !left.is_empty())
-            {
-                problems.push(format!("{workload}, commit {}: {reason}", proposal.commit));
-                break;
-            }
+            let doubt = match left {
+                Some(left) if !left.is_empty() => "",
+                None if may_remain(proposal, &unproven, &own[..age], &live.uid) => {
+                    " (its source has uncommitted changes or cannot be rendered)"
+                }
+                _ => continue,
+            };
+            problems.push(format!("{workload}, commit {}: {reason}{doubt}", proposal.commit));
+            break;
         }
     }
     Ok(problems)
+}
+
+/// Whether a source that cannot be read may have a proposal's `unproven` values. `others` are the proposals listed before it,
+/// newest first, of which only those for the workload with this UID count.
+fn may_remain(proposal: &Proposal, unproven: &ContainerResources, others: &[&Proposal], uid: &str) -> bool {
+    let mut commits = others.iter().filter(|other| other.uid == uid);
+    // The values of a file are in no commit's trailers, so they may be an edit of the last proposal.
+    if proposal.uid.is_empty() {
+        return commits.next().is_some_and(|last| !last.values.is_empty());
+    }
+    let replaces =
+        |later: &&Proposal| later.values.is_empty() || restrict_to_keys(unproven, &later.values) == *unproven;
+    proposal.uid == uid && !commits.any(replaces)
 }

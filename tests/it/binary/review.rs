@@ -231,3 +231,17 @@ async fn values_that_a_reviewer_has_edited_need_a_canary_too() {
     team.tree.git(&["commit", "--quiet", "--all", "--message=Leave more room"]);
     assert!(team.kapr("adopt -f ../shop.yaml --yes -- true", 7).contains("no run has validated the values"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edited_values_count_while_their_source_cannot_be_read() {
+    let team = Team::start().await;
+    team.recommend(&[("web", "50m")]);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    team.kapr(&format!("rollout -f ../shop.yaml --yes {PACE}"), 0);
+    team.recommend(&[("web", "5m")]);
+    team.home.put("clone/web.yaml", team.tree.text("web.yaml").replace("50m", "5m"));
+    let refusal = team.kapr("adopt -f ../shop.yaml --yes --hold-timeout=1s -- touch ../deployed", 7);
+    assert!(refusal.contains("uncommitted changes"), "{refusal}");
+    assert!(!team.home.dir.path().join("deployed").exists());
+}
