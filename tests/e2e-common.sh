@@ -1,4 +1,10 @@
-# Sourced by tests/e2e.sh and tests/e2e-context.sh, after they have set `quick`: the groups of tests, and the image of `job`.
+# Sourced by tests/e2e.sh and tests/e2e-context.sh, after they have set `quick` and `more`: the groups of tests, and the image of `job`.
+
+# nextest would run the union of that filter and ours.
+if [[ " ${more[*]}" =~ \ (-E|--filter) ]]; then
+  echo "$0: select tests by a part of their name, not with -E" >&2
+  exit 2
+fi
 
 # Each test has its Kubernetes version in its name. These groups select by other requirements.
 exclusive='test(/^e2e::(kills|outage|capacity|evict::controllers)::/)'

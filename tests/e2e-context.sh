@@ -54,14 +54,13 @@ leave_out() { # REASON FILTER
   [ "$count" = 0 ] || notes+=("not run on 1.$minor: $count cluster tests that $1")
   selected="($selected - ($2))"
 }
-only_1_34='test(/refused_on_1_34|refused_without_mutating/)'
-other_version='test(/^contract::.*V1_37|^e2e::(respond|evict::(controllers|crashes|drive_mode))::/)'
-if [ "$minor" -lt 37 ]; then
-  other_version+=" or (test(/^e2e::(persist|pod_level)::/) - $only_1_34)"
-  other_version+=' or test(/a_policy_that_changes|an_injected_sidecar|persist_clear_warns|predicted_victims/)'
-else
-  other_version+=" or $only_1_34 or test(/lifecycle_discovery/)"
-fi
+other_version='((test(/^contract::.*V1_37/) - test(new_pods_get)) or test(/^e2e::(respond|evict::(controllers|crashes|drive_mode))::|predicted_victims/))'
+since() { # MINOR TESTS TESTS-OF-THE-REFUSAL-BEFORE-IT
+  if [ "$minor" -lt "$1" ]; then other_version+=" or (test(/$2/) - test(/$3/))"; else other_version+=" or test(/$3/)"; fi
+}
+since 36 ^e2e::pod_level:: refused_on_1_34
+since 36 '^e2e::persist::|new_pods_get|a_policy_that_changes|an_injected_sidecar|persist_clear_warns' refused_without_mutating
+[ "$minor" -lt 37 ] || other_version+=' or test(/lifecycle_discovery/)'
 if [ "$minor" -lt 34 ]; then
   # 1.33 cannot lower a memory limit in place, and lacks observedGeneration, pod-level resources and some resize events.
   other_version+=' or test(/^e2e::startup::|^contract::(memory_limit_below|deferred_until|node_capacity|status_order|pod_level|events)/)'
@@ -79,7 +78,7 @@ if [ -n "${KAPR_TEST_CLUSTER:-}" ]; then
   $quick || build_image "$dir"
 else
   leave_out "need the node or the servers of tests/cluster" \
-    "$exclusive or $metrics or test(/^e2e::job::|gitops::(argo_cd|flux)|predicted_victims|::(node_capacity|deferred_until_capacity_is_free)::/)"
+    "$exclusive or $metrics or test(/^e2e::job::|gitops::(argo_cd|flux)|::(node_capacity|deferred_until_capacity_is_free)::/)"
 fi
 leave_out "--quick leaves out" "not ($scope)"
 

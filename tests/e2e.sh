@@ -14,7 +14,7 @@
 #   1.37    Kubernetes 1.37.2: the contract suite, Argo CD, and evictions with and without the controllers
 #   1.34    Kubernetes 1.34.4: the contract suite, Flux, and behavior that depends on the version
 #   alone   1.38 with Prometheus: tests that fill the node or stop components
-#   metrics 1.38 with Prometheus: the analysis tests
+#   metrics 1.38 with Prometheus: the analysis tests; without --quick, then 1.34 for the contract of its metrics
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -133,6 +133,11 @@ part() {
       up "$name" 1.38.0-rc.0 --prometheus || return 1
       prometheus "$name" || return 1
       tests 4 "$metrics - test(/V1_3[47]/)" || failed=1
+      if ! $quick; then
+        "$kube/cluster" down --dir "$folder/$name"
+        up "$name" 1.34.4 --prometheus && prometheus "$name" || return 1
+        tests 4 "$metrics and test(/V1_34/)" || failed=1
+      fi
       ;;
   esac
   "$kube/cluster" down --dir "$folder/$name"
