@@ -13,7 +13,7 @@ use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
-use crate::core::adopt::summary::{CAVEATS, label};
+use crate::core::adopt::summary::label;
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
@@ -172,8 +172,8 @@ impl Reporter for AdoptReporter {
         match event {
             Event::Started(started) => self.is_single = started.eligible == 1,
             Event::Notice { level: Level::Warning, message } => self.log(&format!("Warning: {message}")),
-            Event::Notice { level: Level::Info, message } => match &self.shared {
-                Some(shared) if CAVEATS.contains(&message.as_str()) => shared.lock().caveats.extend([message.clone()]),
+            Event::Notice { level, message } => match &self.shared {
+                Some(shared) if *level == Level::Caveat => shared.lock().caveats.extend([message.clone()]),
                 _ => self.log(message),
             },
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {

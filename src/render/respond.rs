@@ -48,7 +48,7 @@ impl Reporter<Event> for Plain {
                 ("respond", format!("as {responder} in {scope}{context}{filter}"))
             }
             Event::Task(task) => ("pod", task_message(task)),
-            Event::Notice { level: Level::Info, message } => ("info", message.clone()),
+            Event::Notice { level: Level::Info | Level::Caveat, message } => ("info", message.clone()),
             Event::Notice { level: Level::Warning, message } => ("warning", message.clone()),
             Event::Result(totals) => ("result", totals_message(totals)),
         };

@@ -4,13 +4,6 @@ use crate::core::exit::Exit;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::outcome::StopReason;
 
-/// How an adoption may differ from a normal template change.
-pub(crate) const CAVEATS: [&str; 3] = [
-    "no revision was created, so `rollout undo` would return to the previous release, not to the old values",
-    "a server-side apply that changes these values needs --force-conflicts",
-    "the template has new resource fields, which applying the old manifest does not remove",
-];
-
 /// The worst of the outcomes. If the deploy command was skipped, the workloads that only waited for it do not count, so
 /// that they do not hide the one that is the cause.
 pub(crate) fn worst_exit(outcomes: &[Outcome], was_command_skipped: bool) -> Exit {

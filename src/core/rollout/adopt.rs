@@ -9,7 +9,6 @@ pub(super) use self::new_pods::NewPods;
 use super::pods::selection;
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
-use crate::core::adopt::summary::CAVEATS;
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask};
 use crate::core::journal::{Entry, ExclusionReason, Stage};
 use crate::core::model::pod::PodView;
@@ -17,6 +16,7 @@ use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::ResourceBlock;
+use crate::core::run::event::{Event, Level};
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::startup::{StartupCheck, StartupMode};
@@ -108,19 +108,27 @@ impl Rollout {
     /// Reports how an adoption differs from a normal template change.
     fn report_adoption_caveats(&self, out: &mut PendingOutput) {
         let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption else { return };
-        let [no_revision, conflict, added] = CAVEATS;
-        let no_revision = self.workload.kind.has_replica_sets().then_some(no_revision);
-        let conflict = adoption.manifest_deadline.is_none().then_some(conflict);
         let adds_keys = adoption.desired.iter().any(|(name, desired)| {
             adoption
                 .previous
                 .get(name)
                 .is_some_and(|previous| !desired.values().added_to(&previous.values()).is_empty())
         });
-        let added = (adds_keys && adoption.manifest_deadline.is_none()).then_some(added);
-        let changes_template = adoption.desired != adoption.previous;
-        for message in no_revision.into_iter().chain(conflict).chain(added).filter(|_| changes_template) {
-            out.info(message.to_owned());
+        let is_direct = adoption.manifest_deadline.is_none();
+        let caveats = [
+            (
+                self.workload.kind.has_replica_sets(),
+                "no revision was created, so `rollout undo` would return to the previous release, not to the old values",
+            ),
+            (is_direct, "a server-side apply that changes these values needs --force-conflicts"),
+            (
+                is_direct && adds_keys,
+                "the template has new resource fields, which applying the old manifest does not remove",
+            ),
+        ];
+        for (_, message) in caveats.into_iter().filter(|(applies, _)| *applies && adoption.desired != adoption.previous)
+        {
+            out.events.push(Event::Notice { level: Level::Caveat, message: message.to_owned() });
         }
     }
 

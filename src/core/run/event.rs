@@ -81,6 +81,9 @@ pub enum Event {
 #[serde(rename_all = "lowercase")]
 pub enum Level {
     Info,
+    /// Information that is the same for many workloads, so that a command may say it once.
+    #[serde(rename = "info")]
+    Caveat,
     Warning,
 }
 

@@ -191,7 +191,7 @@ impl RunViewModel {
         let mut lines = Vec::new();
         for (i, notice) in self.notices.iter().enumerate().skip(self.notices.len().saturating_sub(max_notices)) {
             let (symbol, style) = match notice.level {
-                Level::Info => ("·", TextStyle::Faint),
+                Level::Info | Level::Caveat => ("·", TextStyle::Faint),
                 Level::Warning => (state_style::WARNING, TextStyle::Attention),
             };
             let times = if notice.times > 1 { format!(" ({} times)", notice.times) } else { String::new() };

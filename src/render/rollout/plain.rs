@@ -198,7 +198,7 @@ impl Plain {
             }
             Event::Notice { level, message } => {
                 let label = match level {
-                    Level::Info => "info",
+                    Level::Info | Level::Caveat => "info",
                     Level::Warning => "warning",
                 };
                 self.write_line(at, label, &text::sanitize(message));

@@ -306,7 +306,7 @@ impl RunViewModel {
             return;
         }
         if self.notices.len() == MAX_NOTICES {
-            let least_important = self.notices.iter().position(|notice| notice.level == Level::Info);
+            let least_important = self.notices.iter().position(|notice| notice.level != Level::Warning);
             self.notices.remove(least_important.unwrap_or(0));
         }
         self.notices.push_back(Notice { level, message, times: 1 });
