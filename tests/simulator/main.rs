@@ -31,6 +31,8 @@ mod json_reference;
 #[cfg(test)]
 mod months;
 #[cfg(test)]
+mod one_way;
+#[cfg(test)]
 mod persistence;
 #[cfg(test)]
 mod pod;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::capacity::PodResize;
 use super::eligibility::{self, Eligible};
-use super::reversibility::{IrreversibleChange, forbids_memory_limit_decrease, irreversible_in_container};
+use super::reversibility::{IrreversibleChange, can_lower_memory_limit, irreversible_in_container};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
 use crate::core::model::pod_level;
@@ -164,9 +164,12 @@ pub(crate) fn irreversible_changes(
     let mut changes = Vec::new();
     for (name, desired) in target {
         let Some(before) = before.get(name) else { continue };
-        let restarts = pod.containers.get(name).is_some_and(|container| container.restarts_on.memory);
-        let can_lower_memory_limit = restarts || !forbids_memory_limit_decrease(server_minor);
-        changes.extend(irreversible_in_container(name, before, desired, can_lower_memory_limit));
+        changes.extend(irreversible_in_container(
+            name,
+            before,
+            desired,
+            can_lower_memory_limit(pod, name, server_minor),
+        ));
     }
     changes
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A change that cannot be reverted on the running pod.
@@ -74,6 +75,11 @@ pub(super) fn irreversible_in_container(
 /// Up to 1.33 the API server refuses to lower (or add) a memory limit without a restart; 1.34 lets the kubelet decide.
 pub(crate) const fn forbids_memory_limit_decrease(server_minor: u32) -> bool {
     server_minor <= 33
+}
+
+pub(crate) fn can_lower_memory_limit(pod: &PodView, container: &str, server_minor: u32) -> bool {
+    !forbids_memory_limit_decrease(server_minor)
+        || pod.containers.get(container).is_some_and(|own| own.restarts_on.memory)
 }
 
 #[cfg(test)]

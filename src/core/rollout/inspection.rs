@@ -87,7 +87,8 @@ pub(crate) fn inspect_run(
     rollout.counts = PodCounts::of(&rollout.pods, &rollout.run);
     // Only the blockers are used, so the number of concurrent requests is unlimited.
     let blockers =
-        patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, observation).blockers;
+        patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, server_minor, observation)
+            .blockers;
     let waiting = if outcome.is_none() { current_wait(&rollout, observation, &blockers) } else { None };
     let waiting = waiting.map(|waiting| with_fallback_start(waiting, &rollout.run, observation.now));
     let touched =

@@ -401,7 +401,8 @@ impl Rollout {
         }
         let now = observation.connected_now;
         let concurrency = self.throttle.concurrency(now, &mut out.deadlines);
-        let batch = patches::next_patches(&self.run, &self.pods, &self.counts, concurrency, observation);
+        let batch =
+            patches::next_patches(&self.run, &self.pods, &self.counts, concurrency, self.server_minor, observation);
         if let Some(reason) = &batch.blockers.permanent {
             let message = format!("a pod would restart, and {reason}");
             self.stop(StopReason::Refused { message }, observation);

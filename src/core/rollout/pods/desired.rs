@@ -1,14 +1,13 @@
 //! Desired container resources, the patch that reaches them, the restarts that it causes, and detection of changes by
 //! other clients.
 
-use std::sync::Arc;
-
 use super::state::PodGoal;
 use crate::core::journal::{RecordedPod, Run};
-use crate::core::model::pod::PodView;
+use crate::core::model::pod::{PodView, QosClass};
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::preflight::reversibility::can_lower_memory_limit;
 use crate::core::rollout::health::reverts::describe_manager;
 
 /// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
@@ -58,12 +57,13 @@ fn is_defaulted_request(resources: &Resources, key: ResourceKey, current: Option
     }
 }
 
-/// The desired resources of the touched containers. A key that this run added cannot be removed in place and is kept.
+/// The desired resources of the touched containers. What cannot be undone in place is kept, such as an added key.
 pub(crate) fn desired_resources(
     run: &Run,
     recorded: &RecordedPod,
     view: &PodView,
     goal: &PodGoal,
+    server_minor: u32,
 ) -> ContainerResources {
     let container_values = |(name, baseline): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
@@ -72,7 +72,8 @@ pub(crate) fn desired_resources(
         let resources = match goal {
             PodGoal::Unchanged => spec,
             PodGoal::Target => spec.overlaid(baseline).overlaid(&target()),
-            PodGoal::Baseline => spec.overlaid(baseline),
+            PodGoal::Baseline if can_lower_memory_limit(view, name, server_minor) => spec.overlaid(baseline),
+            PodGoal::Baseline => with_memory_limit_of(&spec, spec.overlaid(baseline), view.qos),
             // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
             PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => spec,
             PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
@@ -96,6 +97,15 @@ pub(crate) fn desired_resources(
     recorded.baseline.iter().map(container_values).collect()
 }
 
+/// Keeps a higher memory limit of `spec`, and with it the request of a Guaranteed pod, whose class cannot change.
+fn with_memory_limit_of(spec: &Resources, mut restored: Resources, qos: QosClass) -> Resources {
+    let request = (qos == QosClass::Guaranteed).then_some(ResourceKey::RequestsMemory);
+    for key in request.into_iter().chain([ResourceKey::LimitsMemory]) {
+        restored.set(key, restored.get(key).max(spec.get(key)));
+    }
+    restored
+}
+
 /// With DRA claims, status does not show the limits from before a pending resize. Takes those of the first `recorded`
 /// values that have the applied requests, so the result is the same once the withdrawal is in the spec.
 fn with_limits_before(applied: Resources, mut recorded: impl Iterator<Item = Resources>) -> Resources {
@@ -105,26 +115,27 @@ fn with_limits_before(applied: Resources, mut recorded: impl Iterator<Item = Res
 }
 
 /// The keys to patch so that the spec matches the desired resources.
-pub(crate) fn changes(run: &Run, recorded: &RecordedPod, view: &PodView, goal: &PodGoal) -> ContainerResources {
+pub(crate) fn changes(desired: ContainerResources, view: &PodView) -> ContainerResources {
     let container_changes = |(name, resources): (String, Resources)| {
         let spec = view.containers.get(name.as_str())?.desired;
         Some((name, resources.changes_from(&spec))).filter(|(_, changes)| !changes.is_empty())
     };
-    desired_resources(run, recorded, view, goal).into_iter().filter_map(container_changes).collect()
+    desired.into_iter().filter_map(container_changes).collect()
 }
 
-/// Describes the added keys that a restore cannot remove; empty if there are none.
-pub(crate) fn unremovable_keys(baseline: &Arc<ContainerResources>, view: &PodView) -> Vec<String> {
+/// Describes the values that a completed restore has had to keep.
+pub(crate) fn kept_values(baseline: &ContainerResources, view: &PodView) -> Option<String> {
     let mut out = Vec::new();
-    for (name, resources) in &**baseline {
+    for (name, resources) in baseline {
         let spec =
             view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_zero_limits());
-        for key in spec.added_to(resources) {
-            let value = spec.get(key).map(|v| key.exact(v)).unwrap_or_default();
-            out.push(format!("container {name} {key} {value} was added and cannot be removed in place"));
+        for (key, value) in spec.changes_from(resources).present() {
+            let why =
+                if resources.get(key).is_some() { "cannot be lowered" } else { "was added and cannot be removed" };
+            out.push(format!("container {name} {key} {} {why} in place", key.exact(value)));
         }
     }
-    out
+    (!out.is_empty()).then(|| out.join("; ") + "; replace the pod")
 }
 
 /// Whether resizing between the baseline and the target restarts a container.

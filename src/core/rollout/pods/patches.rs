@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::counts::PodCounts;
-use super::desired::changes;
+use super::desired::{changes, desired_resources};
 use super::restart_limits::RestartLimits;
 use super::state::{PodProgress, TrackedRunPod};
 use crate::core::journal::{Run, Stage};
@@ -68,6 +68,7 @@ pub(crate) fn next_patches(
     pods: &BTreeMap<PodUid, TrackedRunPod>,
     counts: &PodCounts,
     concurrency: usize,
+    server_minor: u32,
     observation: &Observation<'_>,
 ) -> PatchBatch {
     let mut out = PatchBatch::default();
@@ -96,10 +97,11 @@ pub(crate) fn next_patches(
         if !has_slot || is_backing_off {
             continue;
         }
-        let Some(view) = observation.pods.get(uid) else {
+        let Some((view, recorded)) = observation.pods.get(uid).zip(run.pods.get(uid)) else { continue };
+        let changes = changes(desired_resources(run, recorded, view, &pod.goal, server_minor), view);
+        if changes.is_empty() {
             continue;
-        };
-        let Some(changes) = pending_changes(run, uid, pod, view) else { continue };
+        }
         let restarts = restarts_container(view, &changes);
         // Restarting an unready pod is not a disruption.
         if restarts && view.is_ready() && !restart_limits.admit(pod, view, &mut out.blockers) {
@@ -168,10 +170,4 @@ fn restarts_container(view: &PodView, changes: &ContainerResources) -> bool {
             if view.resize_pending.is_some() { resize::applied_resources(container) } else { container.desired };
         container.restarts_for(&desired.changes_from(&current))
     })
-}
-
-/// The keys to patch, if any.
-fn pending_changes(run: &Run, uid: &PodUid, pod: &TrackedRunPod, view: &PodView) -> Option<ContainerResources> {
-    let changes = changes(run, run.pods.get(uid)?, view, &pod.goal);
-    (!changes.is_empty()).then_some(changes)
 }

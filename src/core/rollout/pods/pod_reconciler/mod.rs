@@ -251,7 +251,7 @@ impl PodReconciler<'_> {
         {
             return PodProgress::Foreign(why.into());
         }
-        let desired = desired_resources(self.run, recorded, view, &pod.goal);
+        let desired = desired_resources(self.run, recorded, view, &pod.goal, self.server_minor);
         if let PodGoal::Current | PodGoal::RestoreAbandoned(_) = &pod.goal {
             return if resize::spec_difference(view, &desired).is_some() {
                 needs_patch(&pod.progress)

@@ -9,7 +9,7 @@ use crate::core::model::pod_health;
 use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resize_errors::lacks_statistics;
 use crate::core::rollout::health::recovery;
-use crate::core::rollout::pods::desired::{expected_restarts, unremovable_keys};
+use crate::core::rollout::pods::desired::{expected_restarts, kept_values};
 use crate::core::rollout::pods::state::{PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state};
 use crate::core::run::cause::Cause;
 use crate::core::run::event::PodState;
@@ -209,12 +209,8 @@ impl PodReconciler<'_> {
         let policy = &self.run.started.policy;
         let attempt_started = pod.attempt_started.unwrap_or(self.now);
         if let PodProgress::AtTarget { .. } = pod.progress {
-            let unremovable = unremovable_keys(&recorded.baseline, view);
-            return PodTransition::To(if unremovable.is_empty() {
-                PodProgress::Restored
-            } else {
-                PodProgress::NotRestored(unremovable.join("; ").into())
-            });
+            let kept = kept_values(&recorded.baseline, view);
+            return PodTransition::To(kept.map_or(PodProgress::Restored, |kept| PodProgress::NotRestored(kept.into())));
         }
         if let PodProgress::Failed(_, cause) = &pod.progress {
             return PodTransition::AbandonRestore(cause.message().into());
