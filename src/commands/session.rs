@@ -223,6 +223,20 @@ impl Session {
         warn(&warnings.iter().map(|warning| self.connection_flags.add_to(warning)).collect::<Vec<_>>());
     }
 
+    /// Prints the result for a workload that needs no run: a line, or a `Notice` with `-o json`.
+    pub(crate) fn print_notice(&self, message: &str) -> CommandResult<()> {
+        match self.mode().output {
+            OutputFlag::Text => print_wrapped(&format!("{}\n", sanitize(message))),
+            OutputFlag::Json => {
+                let at = environment::current().now();
+                print(&format!(
+                    "{}\n",
+                    serde_json::json!({"at": at, "kind": "Notice", "level": "info", "message": message})
+                ))
+            }
+        }
+    }
+
     /// Prints a line that suggests a command for this cluster.
     pub(crate) fn suggest(&self, hint: Hint) {
         write_stderr(&(self.connection_flags.show(hint) + "\n"));

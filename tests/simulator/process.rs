@@ -258,7 +258,7 @@ impl Environment for Simulated {
         })))
     }
 
-    fn run_program(&self, _: &str, _: &[String]) -> BoxFuture<'static, io::Result<ExitStatus>> {
+    fn run_program(&self, _: &str, _: &[String], _: Stream) -> BoxFuture<'static, io::Result<ExitStatus>> {
         // A task, because a child process outlives its parent.
         let child = tokio::spawn(self.launch.program.as_ref().expect("the scenario supplies the program")());
         Box::pin(async move { Ok(exit_status(child.await?)) })

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::watch;
 
-use crate::commands::environment;
+use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, inform};
 use crate::commands::ui::signals::{self, exit_with_signal};
 use crate::core::exit::Exit;
@@ -18,6 +18,7 @@ use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::wording::changes;
+use crate::render::term::mode::OutputFlag;
 
 /// Delay between the end of the command and the notice that the manifests have not arrived.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
@@ -30,15 +31,25 @@ pub(crate) struct DeployCommand<'a> {
     command: &'a [String],
     command_line: String,
     flags: ConnectionFlags,
+    /// Where its stdout goes: not between JSON events.
+    stdout: Stream,
     is_running: watch::Sender<bool>,
     /// Releases all workloads. It follows the first signal once the command has ended.
     pub shutdown: Shutdown,
 }
 
 impl<'a> DeployCommand<'a> {
-    pub(crate) fn new(command: &'a [String], flags: ConnectionFlags) -> Self {
+    pub(crate) fn new(command: &'a [String], flags: ConnectionFlags, output: OutputFlag) -> Self {
+        let stdout = if output == OutputFlag::Json { Stream::Stderr } else { Stream::Stdout };
         let command_line = command.join(" ");
-        Self { command, command_line, flags, is_running: watch::Sender::new(false), shutdown: Shutdown::default() }
+        Self {
+            command,
+            command_line,
+            flags,
+            stdout,
+            is_running: watch::Sender::new(false),
+            shutdown: Shutdown::default(),
+        }
     }
 
     /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and that of
@@ -105,7 +116,7 @@ impl<'a> DeployCommand<'a> {
         // kapr never kills the command, because that could leave a release half upgraded. The command receives Ctrl-C
         // from the terminal.
         self.is_running.send_replace(true);
-        let status = environment::current().run_program(program, arguments).await;
+        let status = environment::current().run_program(program, arguments, self.stdout).await;
         self.is_running.send_replace(false);
         let message = match status {
             Ok(status) if status.success() => return Ok(true),

@@ -21,7 +21,7 @@ use super::args::policy::startup_mode;
 use super::args::workload::full_name;
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
-use super::session::{Session, print_wrapped, shared_flags, stderr_columns, write_stderr_verbatim};
+use super::session::{Session, shared_flags, stderr_columns, write_stderr_verbatim};
 use super::ui::confirm::confirm;
 use super::ui::progress;
 use super::ui::screen::Screen;
@@ -169,7 +169,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         return Ok(min_exit);
     }
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
-    let deploy = DeployCommand::new(&args.command, flags.clone());
+    let deploy = DeployCommand::new(&args.command, flags.clone(), mode.output);
     let (outcomes, command_result) = adopt_all(args, targets, &deploy).await;
     let was_command_skipped = matches!(command_result, Ok(false));
     let deploy_exit = deploy.exit_code(command_result, &unchanged).await.map(|exit| exit.max(min_exit));
@@ -278,10 +278,10 @@ async fn check_all<'a>(
             .warn(preflight::early_release_warning(workload, &target.session.cluster.workload_manager).as_slice());
         if target.adoptable.is_already_adopted(args.verify_startup) {
             let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
-            let line = format!("{} unchanged: the template has the values of its pods{hold_note}\n", target.label);
+            let line = format!("{} unchanged: the template has the values of its pods{hold_note}", target.label);
             // stdout may share the terminal with the progress bar.
             let mut printed = Ok(());
-            progress::suspend(|| printed = print_wrapped(&line));
+            progress::suspend(|| printed = target.session.print_notice(&line));
             printed?;
             checked.unchanged.push((target.session, workload.reference.clone(), validated.values.clone()));
         } else {

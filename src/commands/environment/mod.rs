@@ -46,8 +46,13 @@ pub trait Environment: Clock {
     fn signals(&self) -> io::Result<BoxStream<'static, i32>>;
     /// Replaces the network connection to API servers.
     fn transport(&self) -> Option<Transport>;
-    /// Runs a program of the user on the same streams. Dropping the future does not kill it.
-    fn run_program(&self, program: &str, arguments: &[String]) -> BoxFuture<'static, io::Result<ExitStatus>>;
+    /// Runs a program of the user on the same streams, but its stdout on this one. Dropping the future does not kill it.
+    fn run_program(
+        &self,
+        program: &str,
+        arguments: &[String],
+        stdout: Stream,
+    ) -> BoxFuture<'static, io::Result<ExitStatus>>;
     /// Ends the command line at once, without cleanup.
     fn exit(&self, code: u8) -> !;
 }

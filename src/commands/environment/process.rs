@@ -84,9 +84,17 @@ impl Environment for ProcessEnvironment {
         None
     }
 
-    fn run_program(&self, program: &str, arguments: &[String]) -> BoxFuture<'static, io::Result<ExitStatus>> {
+    fn run_program(
+        &self,
+        program: &str,
+        arguments: &[String],
+        stdout: Stream,
+    ) -> BoxFuture<'static, io::Result<ExitStatus>> {
         let mut command = tokio::process::Command::new(program);
         command.args(arguments);
+        if stdout == Stream::Stderr {
+            command.stdout(io::stderr());
+        }
         Box::pin(async move { command.status().await })
     }
 

@@ -19,7 +19,7 @@ use super::args::rollout::RolloutArgs;
 use super::args::workload::full_name;
 use super::control::{ControlArgs, ControlRequest, ControlTarget};
 use super::rollout;
-use super::session::{Session, is_env_set, print_wrapped, warn, write_stderr};
+use super::session::{Session, is_env_set, warn, write_stderr};
 use super::ui::confirm::{can_prompt, confirm_takeover};
 use super::ui::{progress, signals};
 use crate::core::control::ControlAction;
@@ -40,7 +40,6 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
-use crate::render::term::text::sanitize;
 
 /// How much longer than `--timeout` a preflight may take, so that a short timeout still lets the run start.
 const PREFLIGHT_GRACE: Duration = Duration::from_secs(30);
@@ -296,17 +295,17 @@ impl Target<'_> {
             Preflight::NothingToDo(reason) => return Err(reason),
             Preflight::Unhealthy(problem) => {
                 let (name, status) = (full_name(self.workload()), command("status", self.workload()));
-                print_wrapped(&format!("{name} unchanged, but {}\n", sanitize(&problem.to_string())))?;
+                session.print_notice(&format!("{name} unchanged, but {problem}"))?;
                 session.suggest(hint!["to inspect: ", status]);
                 return Ok(Some(Outcome::Unhealthy));
             }
             Preflight::LeftOut(reason) => {
-                print_wrapped(&format!("{} is left out: {reason}\n", full_name(self.workload())))?;
+                session.print_notice(&format!("{} is left out: {reason}", full_name(self.workload())))?;
                 return Ok(Some(Outcome::Unchanged));
             }
             Preflight::Unchanged => {
                 let name = full_name(self.workload());
-                print_wrapped(&format!("{name} unchanged: every eligible pod has these values\n"))?;
+                session.print_notice(&format!("{name} unchanged: every eligible pod has these values"))?;
                 return Ok(Some(Outcome::Unchanged));
             }
         };
