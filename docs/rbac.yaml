@@ -13,6 +13,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: kapr-rollout
+  labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
 - apiGroups: [""]
   resources: ["pods"]
@@ -64,6 +65,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: kapr-cluster
+  labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
 - apiGroups: [""]
   resources: ["nodes"]
@@ -82,6 +84,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: kapr-analyze
+  labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
 - apiGroups: [""]
   resources: ["services"]
@@ -100,6 +103,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: kapr-evict
+  labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
 - apiGroups: [""]
   resources: ["pods"]
@@ -133,6 +137,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: kapr-persist
+  labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
 - apiGroups: [""]
   resources: ["pods"]
@@ -148,6 +153,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: kapr-adopt
+  labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
 - apiGroups: [""]
   resources: ["pods"]
@@ -169,6 +175,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: kapr-verify-startup
+  labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
 - apiGroups: [""]
   resources: ["persistentvolumeclaims"]

@@ -374,7 +374,8 @@ fn binding(kind: &str, name: &str, namespace: Option<&str>, user: &str) -> Strin
 
 fn manifest_header(kind: &str, name: &str, namespace: Option<&str>) -> String {
     let namespace = namespace.map_or_else(String::new, |namespace| format!("  namespace: {namespace}\n"));
-    format!("apiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\nmetadata:\n  name: {name}\n{namespace}")
+    let labels = "  labels: {app.kubernetes.io/name: kubectl-kapr}\n";
+    format!("apiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\nmetadata:\n  name: {name}\n{namespace}{labels}")
 }
 
 #[cfg(test)]

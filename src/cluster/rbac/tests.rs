@@ -52,6 +52,7 @@ fn a_grant_contains_exactly_the_given_permissions() {
     metadata:
       name: kapr-bf7b28b6
       namespace: shop
+      labels: {app.kubernetes.io/name: kubectl-kapr}
     rules:
     - apiGroups: [""]
       resources: ["pods"]
@@ -68,6 +69,7 @@ fn a_grant_contains_exactly_the_given_permissions() {
     metadata:
       name: kapr-bf7b28b6
       namespace: shop
+      labels: {app.kubernetes.io/name: kubectl-kapr}
     roleRef:
       apiGroup: rbac.authorization.k8s.io
       kind: Role
@@ -81,6 +83,7 @@ fn a_grant_contains_exactly_the_given_permissions() {
     kind: ClusterRole
     metadata:
       name: kapr-a42ebe79
+      labels: {app.kubernetes.io/name: kubectl-kapr}
     rules:
     - apiGroups: [""]
       resources: ["nodes"]
@@ -90,6 +93,7 @@ fn a_grant_contains_exactly_the_given_permissions() {
     kind: ClusterRoleBinding
     metadata:
       name: kapr-a42ebe79
+      labels: {app.kubernetes.io/name: kubectl-kapr}
     roleRef:
       apiGroup: rbac.authorization.k8s.io
       kind: ClusterRole
