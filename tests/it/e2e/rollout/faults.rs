@@ -56,7 +56,8 @@ fn timed_rollout(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
     let started = Instant::now();
     let flags = [&FLAGS[..], &["--kubeconfig", config.to_str().unwrap()]].concat();
     let mut attempts = (0..10).map(|_| ns.rollout(name, SET, &flags));
-    attempts.find(|output| output.code != Some(1)).expect("one of ten attempts starts").expect(0);
+    let first = attempts.find(|output| output.code != Some(1) || !output.of_kind("Started").is_empty());
+    first.expect("one of ten attempts starts").expect(0);
     started.elapsed()
 }
 
