@@ -40,15 +40,16 @@ fn objects(json: &str) -> Vec<Value> {
     serde_json::Deserializer::from_str(json).into_iter().map(|object| object.expect(json)).collect()
 }
 
-/// Whether `printed` has every field of the example, with a value of the same type.
+/// Whether `printed` has every field of the example, with a value of the same type. Constants such as `Ready` are equal.
 fn has_shape(printed: &Value, example: &Value) -> bool {
     match (printed, example) {
-        (Value::Object(printed), Value::Object(example)) => example.iter().all(|(name, value)| {
-            printed.get(name).is_some_and(|own| if name == "kind" { own == value } else { has_shape(own, value) })
-        }),
+        (Value::Object(printed), Value::Object(example)) => {
+            example.iter().all(|(name, value)| printed.get(name).is_some_and(|own| has_shape(own, value)))
+        }
         (Value::Array(printed), Value::Array(example)) => {
             example.iter().all(|item| printed.iter().any(|own| has_shape(own, item)))
         }
+        (_, Value::String(name)) if name.starts_with(char::is_uppercase) && !name.contains(' ') => printed == example,
         _ => std::mem::discriminant(printed) == std::mem::discriminant(example),
     }
 }
