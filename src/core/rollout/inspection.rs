@@ -86,10 +86,9 @@ pub(crate) fn inspect_run(
     rollout.pods = uids.into_iter().filter_map(inspect_pod).collect();
     rollout.counts = PodCounts::of(&rollout.pods, &rollout.run);
     // Only the blockers are used, so the number of concurrent requests is unlimited.
-    let blockers =
-        patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, server_minor, observation)
-            .blockers;
-    let waiting = if outcome.is_none() { current_wait(&rollout, observation, &blockers) } else { None };
+    let batch =
+        patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, server_minor, observation);
+    let waiting = if outcome.is_none() { current_wait(&rollout, observation, &batch.blockers) } else { None };
     let waiting = waiting.map(|waiting| with_fallback_start(waiting, &rollout.run, observation.now));
     let touched =
         || rollout.run.pods.iter().filter_map(|(uid, recorded)| Some((uid, recorded, rollout.pods.get(uid)?)));

@@ -106,7 +106,7 @@ impl Reporter<Event> for Plain {
             Event::Pod(pod) => self.log_pod_change(at, pod),
             Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),
             Event::Notice { level: Level::Info | Level::Caveat, message } => {
-                self.line(at, "info", &text::sanitize(message))
+                self.line(at, "info", &text::sanitize(message));
             }
             Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &text::sanitize(message)),
             Event::Result(result) => {
