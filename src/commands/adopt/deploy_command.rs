@@ -31,7 +31,7 @@ pub(crate) struct DeployCommand<'a> {
     command: &'a [String],
     command_line: String,
     flags: ConnectionFlags,
-    /// Where its stdout goes: not between JSON events.
+    /// Stderr with `-o json`, so that stdout has only events.
     stdout: Stream,
     is_running: watch::Sender<bool>,
     /// Releases all workloads. It follows the first signal once the command has ended.

@@ -46,7 +46,7 @@ pub trait Environment: Clock {
     fn signals(&self) -> io::Result<BoxStream<'static, i32>>;
     /// Replaces the network connection to API servers.
     fn transport(&self) -> Option<Transport>;
-    /// Runs a program of the user on the same streams, but its stdout on this one. Dropping the future does not kill it.
+    /// Runs a program of the user with our stdin and stderr, and its output on `stdout`. Dropping the future does not kill it.
     fn run_program(
         &self,
         program: &str,
