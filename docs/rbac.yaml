@@ -7,7 +7,8 @@
 # queried by URL does not need it.
 # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the
 # cluster at admission. Bind them only to trusted users.
-# kapr-adopt can change every workload of its namespace, as the role edit can.
+# kapr-adopt can change every workload of its namespace, as the role edit can. Its permission to create pods is
+# optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.
 # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -157,7 +158,7 @@ metadata:
 rules:
 - apiGroups: [""]
   resources: ["pods"]
-  verbs: ["patch"]
+  verbs: ["create", "patch"]
 - apiGroups: ["apps"]
   resources: ["controllerrevisions"]
   verbs: ["list"]

@@ -11,6 +11,7 @@ pub(crate) mod cache;
 pub mod client;
 pub(crate) mod error_class;
 mod json_api;
+mod next_pod;
 mod resize_mutation;
 pub(crate) mod resources;
 pub mod wire;

@@ -236,7 +236,7 @@ impl KubeCluster {
 }
 
 /// The pod that the workload's controller would create.
-fn pod_from_template(
+pub(super) fn pod_from_template(
     workload: &Value,
     reference: &WorkloadRef,
     owner_uid: &str,

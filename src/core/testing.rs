@@ -168,6 +168,7 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         missing_permissions: Vec::new(),
         usage_history: Vec::new(),
         persist: None,
+        next_pod: super::preflight::next_pod::NextPod::default(),
         safety: super::evidence::preflight::SafetyChecks::default(),
         analysis_check: Ok(None),
         resolved_analysis: None,

@@ -56,9 +56,7 @@ fn message(error: &PreflightError) -> String {
             format!("the API server is {version}: --persist needs Kubernetes 1.36 or newer, except for --persist=adopt")
         }
         E::NotPersistable { workload, reason } => format!("{workload} cannot be persisted: {reason}"),
-        E::NewPodsRejected { workload, message } => {
-            format!("{workload} cannot be persisted: new pods would be rejected: {message}")
-        }
+        E::NotAdmitted { workload, objection, .. } => format!("{workload} cannot keep the values: {objection}"),
         E::LastStepIncomplete { selected, eligible } => {
             format!("--persist=adopt requires all pods, but the last step selects {selected} of {eligible}")
         }
@@ -129,7 +127,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::PersistUnsupported { workload, .. } => {
             vec![OMIT_PERSIST.into(), hint!["then put them into your manifest: ", command("export", workload)]]
         }
-        E::NewPodsRejected { .. } => single("without --persist only the running pods get the values"),
+        E::NotAdmitted { workload, is_validated, .. } => not_admitted_hints(workload, *is_validated),
         E::NotAdoptable(inner) => [single(OMIT_ADOPT), hints(inner)].concat(),
         E::LastStepIncomplete { .. } => single("end --steps with 100%"),
         E::UnhealthyPods { workload, can_roll_back, .. } => unhealthy_hints(workload, *can_roll_back),
@@ -149,6 +147,15 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::Values(error) => values::hints(error),
         E::EvictionFallback(error) => eviction_fallback_hints(error),
         E::StartupCheck(error) => startup_check_hints(error),
+    }
+}
+
+fn not_admitted_hints(workload: &WorkloadRef, is_validated: bool) -> Vec<Hint> {
+    let choose = Hint::from("nothing was changed; roll out values that admission leaves as they are");
+    if is_validated {
+        vec![choose, hint!["to take the values off the pods: ", command("rollback", workload)]]
+    } else {
+        vec![choose, "without --persist only the running pods get the values".into()]
     }
 }
 

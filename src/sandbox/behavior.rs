@@ -77,6 +77,8 @@ pub struct Behavior {
     pub diverges: bool,
     /// Admission raises each CPU request in a resize to at least this many millicores (`cpu-floor`).
     pub cpu_floor: Option<i64>,
+    /// The same for a new pod, as the minimum of a platform does (`new-pod-cpu-floor`).
+    pub new_pod_cpu_floor: Option<i64>,
     /// Admission adds the container `istio-proxy` to new pods, as a service mesh does (`inject-sidecar`).
     pub injects_sidecar: bool,
     /// The node uses the static CPU manager, so CPU resizes of Guaranteed pods are infeasible (`static-cpu`).
@@ -116,6 +118,7 @@ impl Default for Behavior {
             never_ready: false,
             diverges: false,
             cpu_floor: None,
+            new_pod_cpu_floor: None,
             injects_sidecar: false,
             static_cpu: false,
         }
@@ -159,6 +162,7 @@ impl Behavior {
             "never-ready" => self.never_ready = enabled,
             "diverges" => self.diverges = enabled,
             "cpu-floor" => self.cpu_floor = quantity::millis(text),
+            "new-pod-cpu-floor" => self.new_pod_cpu_floor = quantity::millis(text),
             "inject-sidecar" => self.injects_sidecar = enabled,
             "static-cpu" => self.static_cpu = enabled,
             _ => {}

@@ -204,6 +204,7 @@ const ADOPT: &[PermissionRule] = &[
     optional("rollouts.argoproj.io/status", &["patch"], "clear the outdated pod template hash of a Rollout"),
     required("controllerrevisions.apps", LIST, "find the new template of a DaemonSet"),
     required("pods", &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
+    optional("pods", &["create"], "check with a dry run that admission accepts the next pod"),
 ];
 
 const VERIFY_STARTUP: &[PermissionRule] = &[
@@ -306,7 +307,8 @@ pub(crate) fn reference_yaml() -> String {
          # queried by URL does not need it.\n\
          # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the\n\
          # cluster at admission. Bind them only to trusted users.\n\
-         # kapr-adopt can change every workload of its namespace, as the role edit can.\n\
+         # kapr-adopt can change every workload of its namespace, as the role edit can. Its permission to create pods is\n\
+         # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.\n\
          # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n",
     );
     let roles = [

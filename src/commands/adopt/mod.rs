@@ -35,6 +35,7 @@ use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::consent::ConsentDecision;
+use crate::core::preflight::error::PreflightError;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
 use crate::core::status::LeaseHolder;
@@ -248,7 +249,11 @@ async fn check_all<'a>(
         let label = label(args, session, &reference);
         let checked = match result {
             // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
-            Err(PreflightFailure::Refused(error)) if args.selector.is_some() && reference.kind.is_argo_rollout() => {
+            Err(PreflightFailure::Refused(error))
+                if args.selector.is_some()
+                    && reference.kind.is_argo_rollout()
+                    && !matches!(error, PreflightError::NotAdmitted { .. }) =>
+            {
                 AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true }
             }
             Err(error) if args.contexts_arg.is_set() => {

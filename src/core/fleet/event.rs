@@ -165,7 +165,7 @@ impl FleetMember {
             restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,
-            warning: preflight.too_large_warning(spec).or(shortage),
+            warning: preflight.too_large_warning(spec).or(shortage).or_else(|| preflight.next_pod.warning()),
             startup_warning: preflight.safety.startup_warning.clone(),
         }
     }

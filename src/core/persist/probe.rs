@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use super::OPT_OUT;
 use super::block::ResourceBlocks;
 use super::template::TemplateResources;
 
@@ -28,5 +29,22 @@ impl Probe {
             patch.push(json!({"op": "add", "path": format!("{path}/resources"), "value": block}));
         }
         Self(Value::Array(patch))
+    }
+
+    /// Writes all blocks of `template` into `workload`, and opts out of kapr's policies. The response shows what the
+    /// rest of admission does.
+    pub(crate) fn without_own_policies(workload: &Value, template: &TemplateResources) -> Self {
+        let blocks = template.containers.iter().map(|container| (container.name.clone(), container.block.clone()));
+        let Self(mut patch) = Self::new(template, &blocks.collect());
+        let opt_out = if workload["metadata"]["annotations"].is_object() {
+            let path = format!("/metadata/annotations/{}", OPT_OUT.replace('/', "~1"));
+            json!({"op": "add", "path": path, "value": "off"})
+        } else {
+            json!({"op": "add", "path": "/metadata/annotations", "value": {OPT_OUT: "off"}})
+        };
+        if let Some(operations) = patch.as_array_mut() {
+            operations.push(opt_out);
+        }
+        Self(patch)
     }
 }

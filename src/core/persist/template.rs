@@ -69,6 +69,11 @@ impl TemplateResources {
         self.containers.iter().find(|container| container.name == name).map(|container| &container.block)
     }
 
+    /// The cpu and memory values of each container.
+    pub(crate) fn values(&self) -> ContainerResources {
+        self.containers.iter().map(|container| (container.name.clone(), container.block.values())).collect()
+    }
+
     /// Whether each named container has its values, in any form.
     pub fn has_values(&self, values: &ContainerResources) -> bool {
         values.iter().all(|(name, values)| self.get(name).is_some_and(|block| block.has_values(values)))

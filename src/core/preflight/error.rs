@@ -3,6 +3,7 @@
 use super::MissingPermissions;
 use super::capacity::Shortage;
 use super::capacity::preemption::Preemption;
+use super::next_pod::Objection;
 use super::reversibility::IrreversibleChange;
 use super::runtime;
 use crate::core::evidence::recheck::UnhealthyPod;
@@ -59,8 +60,8 @@ pub enum PreflightError {
     /// The workload's kind or template does not support `--persist`. `reason` is also the warning of a run that
     /// cannot persist its values.
     NotPersistable { workload: WorkloadRef, reason: String },
-    /// Admission would reject a new pod with the values. `message` is the API server's.
-    NewPodsRejected { workload: WorkloadRef, message: String },
+    /// Admission would reject or change the template or a new pod. If the values are validated, the pods have them.
+    NotAdmitted { workload: WorkloadRef, objection: Objection, is_validated: bool },
     /// `--persist=adopt` cannot work, for the reason that `adopt` would give.
     NotAdoptable(Box<Self>),
     /// `--persist=adopt` with steps that do not select every pod.

@@ -8,6 +8,7 @@ pub mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
 pub(crate) mod limit_range;
+pub mod next_pod;
 pub(crate) mod oom_denials;
 pub(crate) mod operator;
 pub mod plan;
@@ -24,8 +25,9 @@ use jiff::Timestamp;
 
 use self::capacity::node_autoscaler::NodeAutoscaler;
 use self::capacity::preemption::{self, Preemption, unresolved_shortages};
-use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, quota_surge_warnings, rollback_capacity_warning};
+use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, rollback_capacity_warning};
 use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
+use self::next_pod::NextPod;
 use self::plan::Plan;
 pub use self::start_decision::first_entries;
 use self::start_decision::{StartDecision, decide_start, denied_error};
@@ -79,6 +81,7 @@ pub struct PreflightReport {
     pub usage_history: Vec<UsageHistory>,
     /// Only with `--persist`.
     pub persist: Option<PersistPreflight>,
+    pub next_pod: NextPod,
     pub safety: SafetyChecks,
     /// Prometheus's scrape interval and clock skew, or why the analysis cannot run.
     pub analysis_check: Result<Option<ServerTiming>, PreflightError>,
@@ -134,8 +137,6 @@ pub enum PermissionPurpose {
 #[derive(Clone, PartialEq, Debug)]
 pub struct PersistPreflight {
     pub template: TemplateResources,
-    /// The API server's message, if it rejects a new pod with the values but accepts one without them.
-    pub rejection: Option<String>,
     /// Why the template cannot be changed without replacing pods.
     pub adopt_error: Option<PreflightError>,
 }
@@ -228,7 +229,7 @@ impl PreflightReport {
             let missing = self.missing_permissions.iter().cloned().map(Box::new);
             errors.extend(missing.map(PreflightError::MissingPermissions));
             errors.extend(self.last_step_error(spec));
-            errors.extend(self.persist.as_ref().and_then(|checked| persist_error(reference, checked)));
+            errors.extend(self.persist.as_ref().and_then(|checked| persist_error(reference, checked, &self.next_pod)));
             errors.extend(self.analysis_check.as_ref().err().cloned());
         }
         errors
@@ -309,7 +310,9 @@ impl PreflightReport {
             notes.extend(self.analysis_suggestion(spec));
             notes.extend(spec.policy.analysis.threshold_warnings());
         }
-        notes.extend(quota_surge_warnings(&self.plan.pod_resizes(), &self.quotas, &workload.template));
+        notes.extend(self.next_pod.warning());
+        notes.extend(self.next_pod.not_checked.iter().cloned());
+        notes.extend(self.quota_surge_warnings());
         notes.extend(self.surge_warning.clone());
         if is_new_run {
             notes.extend(persist::notes::notes(&self.record, workload, target, mode));
@@ -446,16 +449,20 @@ fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
         .map(PreflightError::Irreversible)
 }
 
-/// The error if the workload does not support persistence, or if admission would reject new pods with the values.
-fn persist_error(workload: &WorkloadRef, persist_preflight: &PersistPreflight) -> Option<PreflightError> {
+/// The error if the workload does not support persistence, or if admission objects to the values.
+fn persist_error(
+    workload: &WorkloadRef,
+    persist_preflight: &PersistPreflight,
+    next_pod: &NextPod,
+) -> Option<PreflightError> {
     if let Some(reason) = persist::unsupported_reason(workload.kind, &persist_preflight.template) {
         return Some(PreflightError::NotPersistable { workload: workload.clone(), reason });
     }
     if let Some(error) = &persist_preflight.adopt_error {
         return Some(PreflightError::NotAdoptable(Box::new(error.clone())));
     }
-    let message = persist_preflight.rejection.clone()?;
-    Some(PreflightError::NewPodsRejected { workload: workload.clone(), message })
+    let objection = next_pod.objection.clone()?;
+    Some(PreflightError::NotAdmitted { workload: workload.clone(), objection, is_validated: false })
 }
 
 /// The error if an evicted pod could be recreated from an older template.

@@ -12,7 +12,6 @@ use crate::core::model::operator_owner::unknown_owner_warning;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, format_values};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::capacity::quota_surge_warnings;
 use crate::core::preflight::runtime::heap_warnings;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::policy::Policy;
@@ -166,7 +165,7 @@ impl WorkloadRecommendation {
         self.notes.extend(report.plan.eligible().find_map(|(_, eligible)| eligible.restart_warning()));
         self.notes.extend(pod_warnings(report));
         self.notes.extend(report.shortages().first().map(ToString::to_string));
-        self.notes.extend(quota_surge_warnings(&report.plan.pod_resizes(), &report.quotas, &report.workload.template));
+        self.notes.extend(report.quota_surge_warnings());
         self.notes.extend(report.surge_warning.clone());
         self.notes.extend(unknown_owner_warning(&report.workload));
         self.notes.extend(report.input_warnings.iter().cloned());

@@ -10,13 +10,14 @@ use crate::core::adopt::helm;
 use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight as adoption;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::resources::{ContainerResources, entries, from_entries, value_of};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::next_pod::NextPod;
 use crate::core::standing::Standing;
 use crate::core::startup::StartupMode;
-use crate::engine::preflight::{PreflightFailure, PreflightRunner};
+use crate::engine::preflight::{PreflightFailure, PreflightRunner, TemplateChange};
 
 /// How a workload of `adopt` was selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,9 +63,27 @@ impl PreflightRunner<'_> {
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
         let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
         let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values));
-        let checked =
-            Adoptable::check(workload, &record, &standing, &pods, options, self.version.minor, self.clock.now());
-        match async { self.check_template(checked.map_err(PreflightFailure::Refused)?, &pods, options).await }.await {
+        let next_pod = self.check_admission(&workload, &pods, &standing).await?;
+        let not_admitted = next_pod.objection.map(|objection| {
+            let error = PreflightError::NotAdmitted { workload: reference.clone(), objection, is_validated: true };
+            PreflightFailure::Refused(error)
+        });
+        let checked = match not_admitted {
+            // The manifest would bring the values, whether the workload is held or not.
+            Some(refusal) if options.hold_timeout.is_some() => return Err(refusal),
+            Some(refusal) => Err(refusal),
+            None => {
+                let now = self.clock.now();
+                match Adoptable::check(workload, &record, &standing, &pods, options, self.version.minor, now) {
+                    Ok(mut adoptable) => {
+                        adoptable.warnings.extend(next_pod.not_checked);
+                        self.check_template(adoptable, &pods, options).await
+                    }
+                    Err(error) => Err(PreflightFailure::Refused(error)),
+                }
+            }
+        };
+        match checked {
             Err(PreflightFailure::Refused(error)) if is_optional => {
                 let is_unchecked = options.verify_startup.is_some();
                 Ok(AdoptionCheck::LeftOut {
@@ -74,6 +93,22 @@ impl PreflightRunner<'_> {
             }
             result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }
+    }
+
+    /// Asks admission about the values that stand. Restored values raise no objection, because an undo is never
+    /// stopped.
+    async fn check_admission(
+        &self,
+        workload: &WorkloadView,
+        pods: &[PodView],
+        standing: &Standing,
+    ) -> Result<NextPod, ClusterError> {
+        let undone = standing.restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
+        let standing_values = standing.values();
+        let values = from_entries(
+            entries(&standing_values).filter(|(name, key, value)| value_of(&undone, name, *key) != Some(*value)),
+        );
+        self.require_next_pod(&TemplateChange { workload, pods, values: &values, undone: &undone }).await
     }
 
     async fn check_template(
@@ -130,6 +165,8 @@ impl PreflightRunner<'_> {
             "replicasets" => workload.kind.has_replica_sets(),
             // Only `--verify-startup=replace` requires the status, and only under a partition.
             "statefulsets" if permission.subresource == "status" => false,
+            // Without it, admission of new pods is not checked.
+            "pods" if permission.verb == "create" => false,
             "pods" => !workload.kind.has_replica_sets(),
             "controllerrevisions" => workload.kind.needs_controller_revisions(),
             resource => resource == workload.kind.plural(),

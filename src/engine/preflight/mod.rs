@@ -1,6 +1,7 @@
 //! Preflight: reads what `core::preflight` needs to decide whether a run may start. Each object is read once.
 
 mod analysis;
+mod next_pod;
 mod permissions;
 mod runtimes;
 mod startup;
@@ -8,6 +9,7 @@ mod verify;
 
 pub(crate) use self::analysis::find_http_source;
 pub use self::analysis::skew;
+pub(crate) use self::next_pod::TemplateChange;
 pub(crate) use self::permissions::run_permissions;
 
 use std::collections::BTreeSet;
@@ -23,7 +25,7 @@ use crate::cluster::discovery::{ServerVersion, namespace_exists};
 use crate::cluster::errors::OperationError;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
-use crate::cluster::persist::{AdmissionRejection, PolicyClient as _};
+use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::quotas::quotas;
 use crate::cluster::resources::{node_autoscalers, pod_config};
@@ -37,6 +39,7 @@ use crate::core::preflight::capacity::preemption::{RESIZE_PREEMPTION_SINCE, Roll
 use crate::core::preflight::capacity::surge;
 use crate::core::preflight::capacity::{NodeCapacity, NodeDetail};
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::{Plan, plan};
 use crate::core::preflight::{
     DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, restart_blocked,
@@ -167,6 +170,7 @@ impl PreflightRunner<'_> {
             missing_permissions: Vec::new(),
             usage_history: Vec::new(),
             persist: None,
+            next_pod: NextPod::default(),
             analysis_check: Ok(None),
             resolved_analysis: None,
             chosen_startup: None,
@@ -355,6 +359,7 @@ impl PreflightRunner<'_> {
         if is_run {
             self.check_run_requirements(preflight, spec).await?;
         }
+        preflight.next_pod = self.check_next_pod(preflight, spec, &pods).await?;
         // A resumed run keeps the checks that it started with.
         if preflight.is_resumed(spec) {
             return Ok(());
@@ -418,13 +423,13 @@ impl PreflightRunner<'_> {
         Ok(())
     }
 
-    /// Checks that new pods would be admitted with the values: a `LimitRange` or `ResourceQuota` could reject them.
+    /// Checks that the template can take the values.
     async fn check_persistence(
         &self,
         preflight: &PreflightReport,
         spec: &RunSpec,
     ) -> Result<Option<PersistPreflight>, ClusterError> {
-        let (workload, reference) = (&preflight.workload, &preflight.workload.reference);
+        let reference = &preflight.workload.reference;
         let Some(template) = self.cluster.template(reference).await? else { return Ok(None) };
         let adopt_error = if preflight.needs_adopt_check(spec) {
             let hold_until = None;
@@ -432,20 +437,6 @@ impl PreflightRunner<'_> {
         } else {
             None
         };
-        let Some(owner) = workload.pod_owners.first() else {
-            return Ok(Some(PersistPreflight { template, rejection: None, adopt_error }));
-        };
-        let desired = template.with_values(spec.recommendation.containers());
-        let (with_values, unchanged) = tokio::join!(
-            self.cluster.dry_run_create_pod(reference, owner, Some(&desired)),
-            self.cluster.dry_run_create_pod(reference, owner, None)
-        );
-        // A rejection counts only if the unchanged pod is admitted. So nothing is checked if creating pods is
-        // forbidden, but the resize's dry run has already covered the LimitRange.
-        let rejection = match (with_values, unchanged) {
-            (Ok(Err(AdmissionRejection(reason))), Ok(Ok(_))) => Some(reason),
-            _ => None,
-        };
-        Ok(Some(PersistPreflight { template, rejection, adopt_error }))
+        Ok(Some(PersistPreflight { template, adopt_error }))
     }
 }

@@ -31,6 +31,9 @@ pub(super) fn mutate_pod(state: &SandboxState, pod: &mut Value) -> Result<(), St
     }
     resources::normalize(&mut pod["spec"])
         .map_err(|text| StatusError::bad_request(format!("{text:?} is not a quantity")))?;
+    if let Some(floor) = state.rules.of(pod).new_pod_cpu_floor {
+        raise_cpu(pod, floor);
+    }
     set_priority(state, pod)?;
     policies::on_new_pod(&state.policies, pod);
     Ok(())
@@ -69,7 +72,7 @@ fn fill_defaults(container: &mut Value, section: &str, defaults: &Value) {
     }
 }
 
-/// Simulates a mutating webhook that raises a resize's CPU requests to `floor` millicores.
+/// Simulates a mutating webhook that raises a pod's CPU requests to `floor` millicores.
 pub(super) fn raise_cpu(pod: &mut Value, floor: i64) {
     for container in pod["spec"]["containers"].as_array_mut().into_iter().flatten() {
         if resources::amount(&container["resources"], "requests", "cpu").is_some_and(|cpu| cpu < floor) {

@@ -17,6 +17,7 @@ mod export;
 mod fleet;
 #[cfg(unix)]
 mod manual;
+mod next_pod;
 mod operator_owned;
 mod permissions;
 mod persist;

@@ -4,6 +4,7 @@
 pub(crate) mod allocatable;
 pub(crate) mod node_autoscaler;
 pub(crate) mod preemption;
+mod quota_surge;
 pub(crate) mod surge;
 pub(crate) mod trial_room;
 
@@ -17,7 +18,7 @@ use self::node_autoscaler::NodeAutoscaler;
 use self::preemption::may_preempt;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resize_errors::format_shortfall;
-use crate::core::model::resources::{Amounts, BeforeAfter, ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{Amounts, BeforeAfter, ResourceKey, Resources};
 
 /// One pod's resource change.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -224,40 +225,6 @@ pub(crate) fn over_quota(changes: &[PodResize], quotas: &[QuotaUsage]) -> Vec<Sh
     quotas.iter().filter_map(quota_shortage).collect()
 }
 
-/// Warnings for quotas that the run leaves too full for a rolling update's surge pod.
-pub(crate) fn quota_surge_warnings(
-    changes: &[PodResize],
-    quotas: &[QuotaUsage],
-    template: &ContainerResources,
-) -> Vec<String> {
-    let add =
-        |sum: Resources, resources: &Resources| sum.combine(&resources.with_implied_requests(), u64::saturating_add);
-    let surge_pod = template.values().fold(Resources::default(), add);
-    let (mut before, mut after) = (Resources::default(), Resources::default());
-    for PodResize { effective, .. } in changes {
-        before = before.combine(&effective.before, u64::saturating_add);
-        after = after.combine(&effective.after, u64::saturating_add);
-    }
-    let warning = |quota: &QuotaUsage| {
-        let shortfall = |key: &ResourceKey| {
-            let (hard, needed) = (quota.hard.get(*key)?, surge_pod.get(*key)?);
-            let amount = |resources: &Resources| resources.get(*key).unwrap_or(0);
-            let used = amount(&quota.used);
-            let projected = used.saturating_add(amount(&after)).saturating_sub(amount(&before));
-            let surge_fits = |usage: u64| usage.saturating_add(needed) <= hard;
-            // `over_quota` reports a resize that itself exceeds the quota.
-            (surge_fits(used) && !surge_fits(projected) && projected <= hard).then(|| (hard - projected, needed))
-        };
-        let (key, (left, needed)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, shortfall(&key)?)))?;
-        let (needed, left) = in_one_unit(key, needed, left);
-        Some(format!(
-            "ResourceQuota {} will have {left} of {key} left, but a new pod needs {needed}: a rolling update would stall",
-            quota.name
-        ))
-    };
-    quotas.iter().filter_map(warning).collect()
-}
-
 /// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
 pub(crate) fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool) -> Option<String> {
     let released = |pod: &PodResize, key: ResourceKey| {
@@ -458,7 +425,12 @@ mod tests {
     #[case::no_capacity_for_a_surge_pod(
         "requests.cpu=30m",
         "requests.cpu=160m",
-        "ResourceQuota team will have 10m of requests.cpu left, but a new pod needs 20m: a rolling update would stall"
+        "ResourceQuota team will have 10m of requests.cpu left, but a new pod needs 30m: a rolling update would stall"
+    )]
+    #[case::capacity_only_for_an_old_pod(
+        "requests.cpu=30m",
+        "requests.cpu=175m",
+        "ResourceQuota team will have 25m of requests.cpu left, but a new pod needs 30m: a rolling update would stall"
     )]
     #[case::enough_capacity("requests.cpu=30m", "requests.cpu=200m", "")]
     #[case::quota_on_another_resource("requests.cpu=40m", "limits.memory=1Gi", "")]
@@ -470,7 +442,8 @@ mod tests {
             used: parse_resources("requests.cpu=100m"),
         }];
         let messages = over_quota(&plan.pod_resizes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
-        let surge = quota_surge_warnings(&plan.pod_resizes(), &quotas, &testing::workload("requests.cpu=20m").template);
+        let surge_pod = BeforeAfter { before: parse_resources("requests.cpu=20m"), after: parse_resources(target) };
+        let surge = quota_surge::warnings(&plan.pod_resizes(), &quotas, &surge_pod);
         assert_eq!([messages, surge].concat().join("; "), want);
     }
 

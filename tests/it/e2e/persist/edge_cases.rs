@@ -62,7 +62,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn values_whose_surge_pod_exceeds_the_quota_are_refused(#[values(V1_38)] version: Version) {
+fn values_whose_surge_pod_exceeds_the_quota_get_a_warning(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "quota");
     ns.start(&deployment("web", 1), 1);
     ns.apply(&json!({
@@ -73,9 +73,9 @@ fn values_whose_surge_pod_exceeds_the_quota_are_refused(#[values(V1_38)] version
         ns.get(&["resourcequota", "small"])["status"]["used"]["requests.cpu"].as_str().map(str::to_owned)
     });
     // The quota fits the resized pod, but not a surge pod as well.
-    let refused = ns.rollout("web", "app=requests.cpu=40m", &[PERSIST_ON_TEMPLATE_CHANGE]).expect(7);
-    assert!(refused.stderr.contains("new pods would be rejected"), "{}", refused.stderr);
-    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
+    let output = ns.rollout("web", "app=requests.cpu=40m", &[PERSIST_ON_TEMPLATE_CHANGE]).expect(0);
+    assert!(output.stderr.contains("a rolling update would stall"), "{}", output.stderr);
+    ns.kapr(&["persist", "clear", "deploy/web", "--yes"]).expect(0);
 }
 
 /// The API server limits the cost of CEL expressions, and a policy over the limit silently has no effect. The template

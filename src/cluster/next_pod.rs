@@ -1,0 +1,129 @@
+//! Dry runs of a workload's future template and of a pod made from it.
+//!
+//! Both opt out of kapr's own admission policies, which a new revision or an adoption replaces.
+
+use kube::api::{Patch, PatchParams, PostParams};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::error_class::ApiErrorClass;
+use super::json_api::{as_json_patch, core_requests, get_resolved_workload, send_json, workload_requests};
+use super::persist::pod_from_template;
+use super::wire::convert::pod_view;
+use super::wire::partial_pod::PartialPod;
+use super::{ClusterError, KubeCluster, errors};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadView;
+use crate::core::persist::{OPT_OUT, Probe, TemplateResources};
+use crate::core::preflight::next_pod::{Answer, DryRuns, NextPod};
+use crate::core::startup::trial::exceeds_quota;
+
+impl KubeCluster {
+    /// Asks admission about the template with `target`. It is compared with the template with `undone`, the values
+    /// that a rollback has restored.
+    pub(crate) async fn next_pod(
+        &self,
+        workload: &WorkloadView,
+        target: &ContainerResources,
+        undone: &ContainerResources,
+    ) -> Result<NextPod, ClusterError> {
+        let object = get_resolved_workload(&self.read, &workload.reference).await?.unwrap_or_default();
+        let Some(live) = TemplateResources::of(&object) else {
+            return Ok(NextPod::unanswered("the pod template cannot be read"));
+        };
+        let today = live.with_values(undone);
+        let future = today.with_values(target);
+        let (future_template, today_template) = tokio::try_join!(
+            self.dry_run_template(workload, &object, &future),
+            self.dry_run_template(workload, &object, &today)
+        )?;
+        let future_source = as_admitted(&future_template, &future);
+        let (future_pod, today_pod) = tokio::try_join!(
+            self.dry_run_pod(workload, &object, future_source),
+            self.dry_run_pod(workload, &object, as_admitted(&today_template, &today))
+        )?;
+        let pod = DryRuns { sent: future_source.values(), future: future_pod, today: today_pod };
+        let template = DryRuns { sent: future.values(), future: future_template, today: today_template };
+        Ok(NextPod::judge(target, &template, &pod))
+    }
+
+    async fn dry_run_template(
+        &self,
+        workload: &WorkloadView,
+        object: &Value,
+        template: &TemplateResources,
+    ) -> Result<Answer<TemplateResources>, ClusterError> {
+        let reference = &workload.reference;
+        if object["spec"]["workloadRef"].is_object() {
+            return Ok(Answer::Unavailable("it belongs to another workload (workloadRef)".to_owned()));
+        }
+        let probe = Probe::without_own_policies(object, template);
+        let field_manager = Some(self.workload_manager.clone());
+        let params = PatchParams { dry_run: true, field_manager, ..PatchParams::default() };
+        let request = workload_requests(reference).patch(&reference.name, &params, &Patch::Merge(&probe.0));
+        let response = send_json(&self.read, as_json_patch(request)).await;
+        let permission = format!("patch {}", reference.kind.plural());
+        answer(response, permission, TemplateResources::of)
+            .map_err(|error| ClusterError::of(format!("cannot dry-run the template of {reference}"), &error))
+    }
+
+    async fn dry_run_pod(
+        &self,
+        workload: &WorkloadView,
+        object: &Value,
+        template: &TemplateResources,
+    ) -> Result<Answer<PodView>, ClusterError> {
+        let reference = &workload.reference;
+        let owner = workload.pod_owners.first().unwrap_or(&workload.uid);
+        let mut pod = pod_from_template(object, reference, owner, Some(template));
+        pod["metadata"]["annotations"][OPT_OUT] = "off".into();
+        let params = PostParams { dry_run: true, ..PostParams::default() };
+        let request = core_requests(reference, "pods").create(&params, pod.to_string().into_bytes());
+        let parse = |pod: &Value| pod_view(&PartialPod::deserialize(pod).ok()?, &self.interner);
+        answer(send_json(&self.read, request).await, "create pods".to_owned(), parse)
+            .map_err(|error| ClusterError::of(format!("cannot dry-run a new pod of {reference}"), &error))
+    }
+}
+
+/// The template that a controller would make its pods from.
+fn as_admitted<'a>(answer: &'a Answer<TemplateResources>, sent: &'a TemplateResources) -> &'a TemplateResources {
+    if let Answer::Admitted(admitted) = answer { admitted } else { sent }
+}
+
+/// An error means that a retry may get an answer.
+fn answer<T>(
+    response: kube::Result<Value>,
+    permission: String,
+    parse: impl Fn(&Value) -> Option<T>,
+) -> kube::Result<Answer<T>> {
+    let status = match response {
+        Ok(object) => {
+            let unreadable = || Answer::Unavailable("the API server's response cannot be read".to_owned());
+            return Ok(parse(&object).map_or_else(unreadable, Answer::Admitted));
+        }
+        Err(kube::Error::Api(status)) => status,
+        Err(error) => return Err(error),
+    };
+    let message = errors::one_line(&status.message);
+    Ok(match ApiErrorClass::of(&status) {
+        ApiErrorClass::Unauthorized => Answer::Forbidden(permission),
+        ApiErrorClass::Denied if exceeds_quota(&message) => Answer::OverQuota(without_object(&message)),
+        ApiErrorClass::Denied | ApiErrorClass::Invalid | ApiErrorClass::TooLarge => {
+            Answer::Rejected(without_object(&message))
+        }
+        ApiErrorClass::WebhookUnavailable | ApiErrorClass::NamespaceTerminating | ApiErrorClass::NotFound => {
+            Answer::Unavailable(message)
+        }
+        ApiErrorClass::Conflict | ApiErrorClass::Retryable | ApiErrorClass::UnknownOutcome => {
+            return Err(kube::Error::Api(status));
+        }
+    })
+}
+
+/// Drops the `pods "NAME" is forbidden: ` of a message. The name is generated, and no such pod exists.
+fn without_object(message: &str) -> String {
+    let separators = ["\" is forbidden: ", "\" is invalid: "];
+    let reason = separators.into_iter().find_map(|separator| Some(message.split_once(separator)?.1));
+    reason.unwrap_or(message).to_owned()
+}
