@@ -10,7 +10,7 @@ pub struct FleetArgs {
     /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
     ///
     /// With --verify, the default starts like auto but with at least 8, and grows by one for each workload that passes, up
-    /// to 128.
+    /// to 128. For workloads that lower a value, only those count.
     #[arg(long, value_name = "N|auto")]
     pub parallel: Option<Parallel>,
     /// Start no further workload once more than this many have failed

@@ -223,6 +223,7 @@ fn schedule_slots(workloads: &[&Surveyed<'_>], waves: Option<&Waves>) -> Vec<Sch
         wave: wave_by_member[member],
         cluster: cluster(&contexts[member]),
         awaits_room: surveyed.lacks_room,
+        is_cut: surveyed.member.is_cut,
     });
     slots.collect()
 }

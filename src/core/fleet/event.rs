@@ -45,6 +45,9 @@ pub(crate) struct FleetMember {
     /// It has one eligible pod.
     #[serde(skip)]
     pub is_single: bool,
+    /// Its run lowers a request or limit.
+    #[serde(skip)]
+    pub is_cut: bool,
     /// The planned analysis can find more than restarts and OOM kills.
     #[serde(skip)]
     pub is_judged_by_metrics: bool,
@@ -96,6 +99,7 @@ impl FleetMember {
             checks: PlannedChecks::default(),
             has_several_containers: false,
             is_single: false,
+            is_cut: false,
             is_judged_by_metrics: false,
             min_duration: Duration::ZERO,
             notices: Vec::new(),
@@ -152,6 +156,7 @@ impl FleetMember {
             checks: PlannedChecks::of(&policy, not_checked),
             has_several_containers: preflight.workload.template.len() > 1,
             is_single,
+            is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
             is_judged_by_metrics: auto::judges_metrics(&policy.analysis.evaluators, is_single),
             min_duration: preflight.plan.min_duration(&policy),
             notices: preflight.notices.clone(),

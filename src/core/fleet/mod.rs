@@ -30,7 +30,7 @@ const MAX_GROWN: usize = 128;
 pub enum Parallel {
     Auto,
     /// The default under `--verify`, where each step waits for minutes and each workload is checked on its own. It
-    /// grows by one for each workload that passes.
+    /// grows by one for each workload that passes. For cuts, only a passed cut counts.
     Growing,
     Count(usize),
 }
@@ -119,6 +119,22 @@ pub struct ScheduleSlot {
     pub cluster: usize,
     /// It lacks quota or capacity that others may free, so it starts after the rest of its wave in its cluster.
     pub awaits_room: bool,
+    /// Its run lowers a value.
+    pub is_cut: bool,
+}
+
+/// A number of workloads, and how many of them are cuts.
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    all: usize,
+    cuts: usize,
+}
+
+impl Tally {
+    fn count(&mut self, slot: ScheduleSlot) {
+        self.all += 1;
+        self.cuts += usize::from(slot.is_cut);
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -128,7 +144,7 @@ pub struct FleetScheduler {
     /// The initial concurrency of each cluster.
     parallel: usize,
     /// The workloads that have passed in each cluster, if they raise its concurrency.
-    passed: Option<BTreeMap<usize, usize>>,
+    passed: Option<BTreeMap<usize, Tally>>,
     max_failed: usize,
     /// Whether a workload that is held for lack of load counts as a failure.
     counts_idle: bool,
@@ -153,9 +169,13 @@ impl FleetScheduler {
         Self { counts_idle, ..self }
     }
 
-    fn concurrency(&self, cluster: usize) -> usize {
-        let passed = self.passed.as_ref().and_then(|passed| passed.get(&cluster));
-        passed.map_or(self.parallel, |passed| (self.parallel + passed).min(MAX_GROWN))
+    /// How many workloads may run in the cluster. A raise passes without an analysis, so it is no evidence for cuts.
+    fn concurrency(&self, cluster: usize) -> Tally {
+        let Some(passed) = self.passed.as_ref().and_then(|passed| passed.get(&cluster)) else {
+            return Tally { all: self.parallel, cuts: self.parallel };
+        };
+        let grown = |passed: usize| (self.parallel + passed).min(MAX_GROWN);
+        Tally { all: grown(passed.all), cuts: grown(passed.cuts) }
     }
 
     /// How long the fleet takes if each workload passes after its duration.
@@ -180,21 +200,25 @@ impl FleetScheduler {
         let is_finished =
             |state: &MemberState| matches!(state, MemberState::Finished(outcome) if !outcome.awaits_approval());
         let wave = self.members.iter().filter(|(_, state)| !is_finished(state)).map(|(slot, _)| slot.wave).min()?;
-        let mut running_by_cluster = BTreeMap::<usize, usize>::new();
+        let mut running_by_cluster = BTreeMap::<usize, Tally>::new();
         for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
-            *running_by_cluster.entry(slot.cluster).or_default() += 1;
+            running_by_cluster.entry(slot.cluster).or_default().count(*slot);
         }
         let may_free_room = |(slot, state): &&(ScheduleSlot, MemberState)| {
             slot.wave == wave && !slot.awaits_room && !matches!(state, MemberState::Finished(_))
         };
         let freeing = self.members.iter().filter(may_free_room).map(|(slot, _)| slot.cluster).collect::<BTreeSet<_>>();
+        // Nothing overtakes a waiting cut: a later raise may need the capacity that it frees.
+        let mut seen_clusters = BTreeSet::new();
         let may_start = |(slot, state): &(ScheduleSlot, MemberState)| {
-            let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
             let awaits_room = slot.awaits_room && freeing.contains(&slot.cluster);
-            slot.wave == wave
-                && *state == MemberState::Pending
-                && running < self.concurrency(slot.cluster)
-                && !awaits_room
+            let is_due = slot.wave == wave && *state == MemberState::Pending && !awaits_room;
+            if !is_due || !seen_clusters.insert(slot.cluster) {
+                return false;
+            }
+            let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
+            let limit = self.concurrency(slot.cluster);
+            running.all < limit.all && (!slot.is_cut || running.cuts < limit.cuts)
         };
         let next = self.members.iter().position(may_start)?;
         self.members[next].1 = MemberState::Running;
@@ -204,7 +228,7 @@ impl FleetScheduler {
     pub fn ended(&mut self, member: usize, outcome: Outcome) {
         let (slot, state) = &mut self.members[member];
         if let (Some(passed), Outcome::Done(Goal::Validated | Goal::Persisted)) = (&mut self.passed, &outcome) {
-            *passed.entry(slot.cluster).or_default() += 1;
+            passed.entry(slot.cluster).or_default().count(*slot);
         }
         *state = MemberState::Finished(outcome);
     }
@@ -267,6 +291,35 @@ mod tests {
     #[case::unless_it_is_explicit(50, Parallel::Auto, 10)]
     fn concurrency_grows_as_workloads_pass(#[case] workloads: usize, #[case] parallel: Parallel, #[case] rounds: u64) {
         assert_eq!(total_minutes(&vec![1; workloads], parallel), rounds);
+    }
+
+    /// Ten raises, twenty cuts, and a raise that needs their capacity.
+    fn raises_then_cuts() -> FleetScheduler {
+        let slot = |member| ScheduleSlot { is_cut: (10..30).contains(&member), ..ScheduleSlot::default() };
+        FleetScheduler::new((0..31).map(slot), 8, 0).growing_as(Parallel::Growing)
+    }
+
+    #[rstest]
+    #[case::passed(DONE, 2)]
+    #[case::unchanged(Outcome::Unchanged, 1)]
+    #[case::left_out(Outcome::NothingToDo, 1)]
+    #[case::refused(Outcome::Refused, 1)]
+    fn only_a_passed_cut_lets_more_cuts_run(#[case] outcome: Outcome, #[case] started: usize) {
+        let mut fleet = raises_then_cuts();
+        for raise in 0..10 {
+            assert_eq!(fleet.start_next(), Some(raise));
+            fleet.ended(raise, DONE);
+        }
+        assert_eq!(std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>(), Vec::from_iter(10..18));
+        fleet.ended(10, outcome);
+        assert_eq!(std::iter::from_fn(|| fleet.start_next()).count(), started);
+    }
+
+    #[test]
+    fn the_estimate_does_not_widen_cuts_for_raises() {
+        let mut durations = [Duration::ZERO; 31];
+        durations[10..19].fill(Duration::from_mins(1));
+        assert_eq!(raises_then_cuts().total_duration(&durations), Duration::from_mins(2));
     }
 
     #[rstest]
@@ -357,7 +410,7 @@ mod tests {
     #[case::freed(DONE, Some(0))]
     #[case::budget_exceeded(Outcome::Failed, None)]
     fn a_workload_that_awaits_room_starts_last_in_its_cluster(#[case] outcome: Outcome, #[case] next: Option<usize>) {
-        let slot = |(cluster, awaits_room)| ScheduleSlot { wave: 0, cluster, awaits_room };
+        let slot = |(cluster, awaits_room)| ScheduleSlot { cluster, awaits_room, ..ScheduleSlot::default() };
         let (parallel, max_failed) = (2, 0);
         let mut fleet = FleetScheduler::new([(0, true), (0, false), (1, false)].map(slot), parallel, max_failed);
         assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(1), Some(2), None]);

@@ -78,6 +78,12 @@ impl PreflightReport {
         !lowered_from(&self.current_values(), spec).is_empty()
     }
 
+    /// Whether the run tests lowered values. One that only persists the pods' values does not.
+    pub(crate) fn validates_cut(&self, spec: &RunSpec) -> bool {
+        let has_steps = self.plan.has_changes() || self.is_resumed(spec) || self.needs_analysis(spec);
+        has_steps && !self.lowered_values(spec).is_empty()
+    }
+
     /// A superseding run always has one, because without it the baseline is unknown.
     pub(super) fn reference(&self, spec: &RunSpec) -> Option<Reference> {
         let current = self.record.active().map(|_| Reference { at: self.at, ..Reference::default() });
