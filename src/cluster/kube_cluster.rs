@@ -30,6 +30,7 @@ use super::resources::nodes::NodeCapacityCache;
 use super::resources::preemptions;
 use super::resources::workloads;
 use super::service_client::{ServiceClient, ServiceInfo};
+use super::trial_room::TrialNamespaces;
 use super::wire::convert::{pod_view, resize_patch};
 use super::wire::partial_pod::StringInterner;
 use super::wire::pods_api::PodsApi;
@@ -60,6 +61,7 @@ pub struct KubeCluster {
     services: Arc<TtlCache<(), Arc<[ServiceInfo]>>>,
     /// Informers by namespace.
     informers: Arc<Mutex<BTreeMap<String, Arc<NamespaceInformers>>>>,
+    pub(super) trial_namespaces: TrialNamespaces,
 }
 
 /// The informers shared by the workloads of a namespace.
@@ -83,6 +85,7 @@ impl KubeCluster {
             preemptions: Arc::default(),
             services: Arc::default(),
             informers: Arc::default(),
+            trial_namespaces: TrialNamespaces::default(),
         }
     }
 

@@ -26,6 +26,7 @@ pub(crate) mod persist;
 pub mod rbac;
 pub(crate) mod service_client;
 pub(crate) mod startup;
+mod trial_room;
 
 pub use self::eviction::client::KubeLifecycle;
 pub use kube_cluster::KubeCluster;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use jiff::Timestamp;
 use kube::api::{DeleteParams, GetParams, ListParams, PostParams, Preconditions};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -22,8 +23,9 @@ use crate::core::startup::trial::{
 
 impl KubeCluster {
     /// Performs one request. Writes are not retried.
-    pub(crate) async fn startup_request(&self, request: &Request) -> Response {
-        self.perform(request).await.unwrap_or_else(|error| error_response(&error, Response::Retry))
+    pub(crate) async fn startup_request(&self, request: &Request, now: Timestamp) -> Response {
+        let response = self.perform(request).await.unwrap_or_else(|error| error_response(&error, Response::Retry));
+        self.with_held_room(response, request, now).await
     }
 
     pub(crate) async fn trial_context(&self, workload: &WorkloadRef) -> Result<TrialContext, ClusterError> {

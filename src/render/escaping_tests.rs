@@ -112,6 +112,7 @@ fn poison_reason(reason: &mut WaitReason, payload: &str) {
         | WaitReason::Evicting { pod, .. }
         | WaitReason::EvictedReplacement { pod }
         | WaitReason::Startup { pod }
+        | WaitReason::TrialRoom { pod }
         | WaitReason::TrialDeletion { pod }
         | WaitReason::StartupReplacement { pod } => {
             *pod = payload.into();

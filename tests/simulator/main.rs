@@ -55,6 +55,8 @@ mod simulation;
 #[cfg(test)]
 mod startup;
 #[cfg(test)]
+mod trial_room;
+#[cfg(test)]
 mod verdict;
 
 #[cfg(test)]

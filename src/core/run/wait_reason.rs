@@ -68,6 +68,8 @@ pub enum WaitReason {
     EvictedReplacement { pod: Box<str> },
     /// The trial pod or the replacement pod of the startup check is starting.
     Startup { pod: Box<str> },
+    /// The trial pod lacks a node or quota while other trial pods run.
+    TrialRoom { pod: Box<str> },
     /// The trial pod is terminating.
     TrialDeletion { pod: Box<str> },
     /// The startup check has evicted this pod, and no new pod exists yet.
@@ -140,6 +142,7 @@ impl WaitReason {
             Self::Evicting { .. } => "they are gone or --deferred-timeout expires",
             Self::EvictedReplacement { .. } => "it is ready or --deferred-timeout expires",
             Self::Startup { .. } => "it stays ready, it fails, or --resize-timeout expires",
+            Self::TrialRoom { .. } => "other trial pods make room for it, or all have ended",
             Self::TrialDeletion { .. } => "it is gone or --resize-timeout expires",
             Self::StartupReplacement { .. } => {
                 "a new pod exists or the longer of --deferred-timeout and --resize-timeout expires"
@@ -191,6 +194,7 @@ impl fmt::Display for WaitReason {
                 write!(f, "restarting pods to be ready (at most {max_unavailable} at a time)")
             }
             Self::Startup { pod } => write!(f, "pod {pod} to start"),
+            Self::TrialRoom { pod } => write!(f, "room for trial pod {pod}"),
             Self::TrialDeletion { pod } => write!(f, "trial pod {pod} to terminate"),
             Self::StartupReplacement { pod } => write!(f, "pod {pod} to be replaced"),
             Self::EvictedReplacement { pod } => write!(f, "the replacement of pod {pod}"),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::core::eviction::objects::Target;
@@ -9,6 +10,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::TemplateResources;
+use crate::core::time::after;
 
 /// The key of the label that marks a trial pod, whose value is the workload's UID. Also the name of the readiness gate
 /// that keeps the pod from becoming Ready.
@@ -16,6 +18,9 @@ pub(crate) const TRIAL: &str = "kapr.dev/startup-trial";
 
 /// Follows the workload's name in the name of its trial pod.
 pub(crate) const NAME_INFIX: &str = "-kapr-trial-";
+
+/// How long a trial pod may outlast its deadline or grace period before nothing waits for it anymore.
+const END_MARGIN: Duration = Duration::from_mins(1);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
@@ -45,6 +50,10 @@ pub enum Response {
         unschedulable: Option<String>,
         /// An unschedulable pod may still get a node, through preemption or a node autoscaler.
         awaits_node: bool,
+    },
+    /// The pod lacks a node or quota while other trial pods hold some. `pod` is `None` if it could not be created.
+    RoomHeld {
+        pod: Option<Box<PodView>>,
     },
     /// The kubelet or the control plane stopped the pod, for this reason.
     Disrupted(String),
@@ -117,7 +126,47 @@ pub(crate) fn load_balancer_gate(pod: &Value) -> Option<&str> {
     names.find(|name| name.starts_with("target-health.") || *name == "cloud.google.com/load-balancer-neg-ready")
 }
 
+/// Whether a trial pod has yet to end. One that is overdue, as on a lost node, may never free its room.
+pub(crate) fn will_free_room(pod: &Value, now: Timestamp) -> bool {
+    let time = |value: &Value| value.as_str()?.parse::<Timestamp>().ok();
+    let deadline = || {
+        let start = time(&pod["status"]["startTime"]).or_else(|| time(&pod["metadata"]["creationTimestamp"]))?;
+        Some(after(start, Duration::from_secs(pod["spec"]["activeDeadlineSeconds"].as_u64()?)))
+    };
+    let end = time(&pod["metadata"]["deletionTimestamp"]).or_else(deadline);
+    let has_ended = matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
+    !has_ended && end.is_some_and(|end| now < after(end, END_MARGIN))
+}
+
 /// Whether a pod was rejected because a `ResourceQuota` is used up.
 pub(crate) fn exceeds_quota(rejection: &str) -> bool {
     rejection.contains("exceeded quota")
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::running("Running", "10:55", None, true)]
+    #[case::stopped("Failed", "10:55", None, false)]
+    #[case::past_its_deadline("Running", "10:00", None, false)]
+    #[case::terminating("Running", "10:00", Some("11:00"), true)]
+    #[case::stuck_terminating("Running", "10:55", Some("10:56"), false)]
+    fn only_a_pod_that_will_end_is_awaited(
+        #[case] phase: &str,
+        #[case] started: &str,
+        #[case] deleted: Option<&str>,
+        #[case] want: bool,
+    ) {
+        let at = |time: &str| format!("2026-01-01T{time}:00Z");
+        let pod = json!({
+            "metadata": {"deletionTimestamp": deleted.map(at)},
+            "spec": {"activeDeadlineSeconds": 600},
+            "status": {"phase": phase, "startTime": at(started)},
+        });
+        assert_eq!(will_free_room(&pod, at("11:00").parse().unwrap()), want);
+    }
 }

@@ -43,6 +43,12 @@ struct PhaseState {
     monitor: Option<StartupMonitor>,
     /// This phase has issued its one create, eviction or deletion.
     has_acted: bool,
+    /// Since when other trial pods hold the room for this one.
+    awaits_room_since: Option<ConnectedInstant>,
+    /// Other trial pods have held the room. Quota that they free takes time to show.
+    has_awaited_room: bool,
+    /// When a quota last rejected the pod.
+    rejected_at: Option<ConnectedInstant>,
 }
 
 impl StartupState {
@@ -61,6 +67,17 @@ impl StartupState {
     /// Whether the current phase has lasted for `timeout`. The first call in a phase starts its timer.
     fn timed_out(&mut self, timeout: Duration, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         out.deadlines.has_elapsed(*self.phase.since.get_or_insert(observation.connected_now), timeout)
+    }
+
+    /// Restarts the phase's timers, because the wait for other trial pods counts against none of them.
+    fn await_room(&mut self, pod: Option<&PodView>, now: ConnectedInstant) {
+        self.phase.since = Some(now);
+        self.phase.monitor = pod.map(|pod| StartupMonitor::new(pod, now));
+        self.phase.awaits_room_since.get_or_insert(now);
+        self.phase.has_awaited_room = true;
+        if pod.is_none() {
+            self.phase.rejected_at = Some(now);
+        }
     }
 
     /// The pod's monitor. A different pod gets a new one.
@@ -134,6 +151,9 @@ impl Rollout {
         let is_rolling_back = self.run.is_rolling_back();
         let reason = match &self.run.startup {
             Some(StartupCheck::Pending { mode: StartupMode::Pod } | StartupCheck::Control(_)) if !is_rolling_back => {
+                if let Some(since) = self.startup.phase.awaits_room_since {
+                    return Some(observation.waiting_on(WaitReason::TrialRoom { pod: pod() }, since, None));
+                }
                 WaitReason::Startup { pod: pod() }
             }
             _ if self.run.has_trial_pod => WaitReason::TrialDeletion { pod: pod() },

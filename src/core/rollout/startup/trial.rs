@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{notice, values_mismatch};
+use super::{POLL_INTERVAL, notice, values_mismatch};
 use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::{ContainerResources, contains_values};
@@ -69,8 +69,11 @@ impl Rollout {
         // The monitor exists once a response has shown the pod.
         let is_created = self.startup.phase.monitor.is_some();
         let blocked = |message| Some(StartupVerdict::Blocked(message));
+        let expects_free_quota = policy.verify || self.startup.phase.has_awaited_room;
         match self.startup.response.take() {
+            Some(Response::RoomHeld { pod }) => self.startup.await_room(pod.as_deref(), observation.connected_now),
             Some(Response::Found { pod, unschedulable, awaits_node }) => {
+                self.startup.phase.awaits_room_since = None;
                 if let Some(message) = values_mismatch(&pod, &self.template_target(observation)).filter(|_| !is_control)
                 {
                     return blocked(message);
@@ -92,8 +95,11 @@ impl Rollout {
                     (None, _) => {}
                 }
             }
-            // The trial pod of another workload of the fleet may hold the quota.
-            Some(Response::Rejected(message)) if policy.verify && !timed_out && exceeds_quota(&message) => {}
+            // The quota may still count a trial pod that is gone.
+            Some(Response::Rejected(message)) if expects_free_quota && !timed_out && exceeds_quota(&message) => {
+                self.startup.phase.awaits_room_since = None;
+                self.startup.phase.rejected_at = Some(observation.connected_now);
+            }
             Some(Response::Rejected(message)) => return blocked(message),
             Some(Response::Disrupted(reason)) => return blocked(format!("pod {name} was stopped: {reason}")),
             Some(Response::NotFound | Response::Terminating) if is_created => {
@@ -108,10 +114,17 @@ impl Rollout {
             }
             Some(Response::Terminating) | None => {}
         }
-        // Not sent if `create_trial` has just sent its request: at most one is in flight.
+        self.request_next_poll(observation, out);
+        None
+    }
+
+    /// Sends nothing if `create_trial` has just sent its request: at most one is in flight.
+    fn request_next_poll(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        if self.startup.phase.rejected_at.is_some_and(|at| !out.deadlines.has_elapsed(at, POLL_INTERVAL)) {
+            return;
+        }
         let action = if self.startup.phase.monitor.is_some() { Action::GetTrial } else { Action::DeleteTrial };
         self.request(action, observation, out);
-        None
     }
 
     fn create_trial(&mut self, is_control: bool, observation: &Observation<'_>, out: &mut PendingOutput) {

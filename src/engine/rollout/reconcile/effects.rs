@@ -244,9 +244,10 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
 
     fn send_startup_request(&mut self, request: trial::Request) {
         let (cluster, lease) = (self.runner.cluster, self.lease.clone());
+        let now = self.runner.clock.now();
         let send = async move {
             if lease.is_valid() {
-                cluster.startup_request(&request).await
+                cluster.startup_request(&request, now).await
             } else {
                 trial::Response::Retry(LEASE_NOT_RENEWED.to_owned())
             }
