@@ -8,7 +8,7 @@ use super::args::fleet::FleetArgs;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::prometheus::PrometheusFlags;
-use super::args::recommendation::{SourceArgs, fit_to_workload};
+use super::args::recommendation::{Fitting, SourceArgs, fit_to_workload};
 use super::args::workload::{parse, parse_all};
 use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
@@ -142,7 +142,8 @@ impl ControlTarget {
         // A recommender's values are fitted to the workload, which the run has changed since.
         let has_them =
             |loaded: &LoadedRecommendation| contains_values(loaded.recommendation.containers(), &run.started.target);
-        has_them(&loaded) || (fit_to_workload(&mut loaded, session, |_| {}).await.is_ok() && has_them(&loaded))
+        has_them(&loaded)
+            || (fit_to_workload(&mut loaded, session, Fitting::as_for(Some(run))).await.is_ok() && has_them(&loaded))
     }
 }
 

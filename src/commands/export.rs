@@ -19,7 +19,7 @@ use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::preflight::recommender::RecommenderOptions;
+use crate::core::preflight::recommender::{Delivery, RecommenderOptions};
 use crate::core::status::owner_advice;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::{
@@ -162,8 +162,8 @@ async fn from_sources(
     session: Option<&Session>,
     mode: Mode,
 ) -> CommandResult<Vec<ExportItem>> {
-    let recommendations =
-        progress::during(mode, "reading recommendations", None, args.source.read(scope, session)).await?;
+    let source = SourceArgs { delivery: Delivery::Manifest, ..args.source.clone() };
+    let recommendations = progress::during(mode, "reading recommendations", None, source.read(scope, session)).await?;
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);
         let header_lines = vec![format!("{}: revision {revision} from {}", item.recommendation.workload, item.origin)];

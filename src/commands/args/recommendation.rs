@@ -11,18 +11,21 @@ use clap::{Args, ValueHint};
 use super::policy::PolicyFlags;
 use super::resources::ResourceFlags;
 use super::workload::parse_all;
+use crate::cluster::ClusterError;
 use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
 use crate::commands::environment::{Scope, Stream};
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::progress;
 use crate::core::digest::MAX_NAME_LEN;
+use crate::core::journal::Run;
+use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::limit_range::LimitRange;
-use crate::core::preflight::recommender::{self, FitError, FitInputs};
+use crate::core::preflight::recommender::{self, Delivery, FitError, FitInputs};
 use crate::core::run::policy::Policy;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -69,6 +72,9 @@ pub struct SourceArgs {
     /// Suppresses notices about skipped entries, which were already printed.
     #[arg(skip)]
     pub quiet: bool,
+    /// What a recommender's values are fitted to.
+    #[arg(skip)]
+    pub delivery: Delivery,
 }
 
 #[derive(Args, Clone, Debug, Default)]
@@ -122,10 +128,11 @@ impl SourceArgs {
         let Some(session) = session else { return Ok(recommendations) };
         let (mut fitted, mut first_refusal) = (Vec::with_capacity(recommendations.len()), None);
         let notify = self.notifier();
+        let fitting = Fitting { delivery: self.delivery, strict: self.strict, notify };
         let has_several = named.is_empty() && recommendations.len() > 1;
         for mut loaded in recommendations {
             let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
-            match fit_to_workload(&mut loaded, session, notify).await {
+            match fit_to_workload(&mut loaded, session, fitting).await {
                 Ok(()) => fitted.push(loaded),
                 Err(error) if is_skippable && error.kind == ErrorKind::Refused => {
                     notify(&format!("skipped from {}: {}", loaded.origin, error.error));
@@ -312,18 +319,38 @@ async fn from_cluster(
     }
 }
 
-/// Fits a recommender's output to the workload's containers and HPAs, and to the namespace's `LimitRange`s.
+/// The settings of [`fit_to_workload`].
+#[derive(Clone, Copy)]
+pub(crate) struct Fitting {
+    delivery: Delivery,
+    strict: bool,
+    notify: fn(&str),
+}
+
+impl Fitting {
+    /// Repeats the fitting of a recorded run, without notices.
+    pub(crate) fn as_for(run: Option<&Run>) -> Self {
+        let allow_one_way = run.is_some_and(|run| run.started.policy.allow_one_way);
+        Self { delivery: Delivery::resize(allow_one_way), strict: false, notify: |_| {} }
+    }
+}
+
+/// Fits a recommender's output to the workload's containers, pods and HPAs, and to the namespace's `LimitRange`s.
 pub(crate) async fn fit_to_workload(
     loaded: &mut LoadedRecommendation,
     session: &Session,
-    notify: fn(&str),
+    Fitting { delivery, strict, notify }: Fitting,
 ) -> CommandResult<()> {
     let Some(options) = loaded.recommender_options.take() else { return Ok(()) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
     let (origin, reference) = (loaded.origin.to_string(), &workload.reference);
     let recommended = loaded.recommendation.containers();
     let all_in_template = recommended.keys().all(|name| workload.template.contains_key(name));
-    let injected = if all_in_template { ContainerResources::new() } else { injected(session, &workload).await? };
+    let pods = match current_pods(session, &workload).await {
+        // `commit -f` and `export` work without this permission, and a run's preflight names it.
+        Err(ClusterError::Forbidden { .. }) if all_in_template => Vec::new(),
+        pods => pods?,
+    };
     let limit_range = if options.caps_to_limit_range {
         // If the range is unreadable, the server dry run reports violations instead.
         session.cluster.limit_ranges(&reference.namespace).await.unwrap_or_default().container
@@ -331,7 +358,7 @@ pub(crate) async fn fit_to_workload(
         LimitRange::default()
     };
     let hpas = list_hpas(&session.connection.read, reference).await.map_err(|error| error.to_string());
-    let inputs = FitInputs { origin: &origin, workload: &workload, injected, limit_range, hpas };
+    let inputs = FitInputs { origin: &origin, workload: &workload, pods: &pods, delivery, strict, limit_range, hpas };
     let mut notices = Vec::new();
     let fitted = inputs.fit(recommended, &options, &mut notices);
     for notice in &notices {
@@ -344,6 +371,15 @@ pub(crate) async fn fit_to_workload(
     Ok(())
 }
 
+/// The workload's pods, without those that are ending or have ended.
+async fn current_pods(session: &Session, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
+    let mut pods = session.cluster.cached_pods(workload).await?;
+    pods.retain(|pod| {
+        workload.owns(pod) && !pod.terminating && !matches!(pod.phase, PodPhase::Succeeded | PodPhase::Failed)
+    });
+    Ok(pods)
+}
+
 /// The resources of injected containers, which are in the pods but not in the template.
 pub(crate) async fn injected(session: &Session, workload: &WorkloadView) -> CommandResult<ContainerResources> {
     let pods = session.cluster.pods(workload).await?.pods;
@@ -354,7 +390,8 @@ impl RecommendationArgs {
     /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
     pub async fn read(&self, scope: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
         let flags = self.policy.patch();
-        let recommendations = self.source.read(scope, session).await?;
+        let delivery = Delivery::resize(flags.allow_one_way == Some(true));
+        let recommendations = SourceArgs { delivery, ..self.source.clone() }.read(scope, session).await?;
         let specs = recommendations.into_iter().map(|loaded| RunSpec {
             policy: flags.apply_to(loaded.policy.apply_to(Policy::default())),
             recommendation: loaded.recommendation,

@@ -3,7 +3,7 @@
 use futures::stream::{StreamExt as _, iter};
 
 use super::survey::{Surveyed, failed};
-use crate::commands::args::recommendation::fit_to_workload;
+use crate::commands::args::recommendation::{Fitting, fit_to_workload};
 use crate::commands::pipeline::{Operation, Target};
 use crate::commands::session::CONCURRENT_READS;
 use crate::commands::ui::progress;
@@ -56,15 +56,15 @@ async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Opt
         Operation::Control(..) | Operation::Rollout(..) => return Ok(None),
     };
     let workload = session.workload(&target.workload).await?;
+    let record = session.record(&workload).await?;
     let mut loaded = target.recommendation.clone();
     if let Some(loaded) = &mut loaded {
-        match fit_to_workload(loaded, session, |_| {}).await {
+        match fit_to_workload(loaded, session, Fitting::as_for(record.run.as_ref())).await {
             // `rollout` skips an entry of a recommender's report that cannot be fitted, so it has no run to complete.
             Err(error) if error.kind == ErrorKind::Refused => return Ok(None),
             result => result?,
         }
     }
-    let record = session.record(&workload).await?;
     let recommendation = loaded.as_ref().map(|loaded| &loaded.recommendation);
     let mut pods = session.cluster.cached_pods(&workload).await?;
     pods.retain(|pod| workload.owns(pod));

@@ -103,7 +103,7 @@ pub(crate) fn check_eligibility(
     let pod_level = pod_level::after_resize(pod, &context.pod_level, resized(&changes));
     if !changes.is_empty() {
         pod_level::check_containers_fit(pod, &pod_level, resized(&changes))?;
-        check_qos(pod, &changes, &pod_level)?;
+        check_qos(pod, &pod_level, resized(&changes))?;
         changes.iter().try_for_each(|change| check_memory_limit(change, context.server_minor))?;
         check_fractional_bytes(pod, &changes)?;
     }
@@ -260,8 +260,12 @@ fn resized<'a>(changes: &'a [ContainerChange<'a>]) -> impl Fn(&str, &ContainerVi
     |name, view| changes.iter().find(|change| change.name == name).map_or(view.desired, |change| change.after)
 }
 
-fn check_qos(pod: &PodView, changes: &[ContainerChange<'_>], pod_level: &Resources) -> Result<(), IneligibleReason> {
-    let after = resized(changes);
+/// Checks that the pod keeps its class with the pod-level resources `pod_level` and the containers' values from `after`.
+pub(super) fn check_qos(
+    pod: &PodView,
+    pod_level: &Resources,
+    after: impl Fn(&str, &ContainerView) -> Resources,
+) -> Result<(), IneligibleReason> {
     let resources_after = pod.containers.iter().map(|(name, view)| after(name, view)).collect::<Vec<_>>();
     // Pod-level resources, if set, alone determine the class.
     let class = if pod_level.is_empty() { qos_class(&resources_after) } else { qos_class([pod_level]) };

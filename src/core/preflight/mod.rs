@@ -7,6 +7,7 @@ pub mod capacity;
 pub mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
+mod in_place;
 pub(crate) mod limit_range;
 pub mod next_pod;
 pub(crate) mod oom_denials;

@@ -1,8 +1,9 @@
-//! Adaptation of a recommender's output to a workload's containers, LimitRange and HPAs. Recommenders may name
-//! containers that no longer exist, and often give only requests.
+//! Adaptation of a recommender's output to a workload's containers, pods, LimitRange and HPAs. Recommenders may
+//! name containers that no longer exist, and often give only requests.
 
 use std::collections::BTreeSet;
 
+use super::in_place::InPlace;
 use super::limit_range::LimitRange;
 use crate::core::model::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use crate::core::model::pod::{ContainerRole, PodView};
@@ -37,13 +38,34 @@ impl RecommenderOptions {
     }
 }
 
+/// How the values reach the pods.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Delivery {
+    /// By a resize that can be rolled back.
+    #[default]
+    Resize,
+    /// By a resize with `--allow-one-way`.
+    OneWayResize,
+    /// Through a manifest alone, which can take any values.
+    Manifest,
+}
+
+impl Delivery {
+    pub(crate) const fn resize(allow_one_way: bool) -> Self {
+        if allow_one_way { Self::OneWayResize } else { Self::Resize }
+    }
+}
+
 /// The cluster state that a recommender's output is fitted to.
 pub(crate) struct FitInputs<'a> {
     /// The source of the recommendation, for messages.
     pub origin: &'a str,
     pub workload: &'a WorkloadView,
-    /// The result of [`injected`]. Needed only for recommended containers that the template lacks.
-    pub injected: ContainerResources,
+    /// The workload's pods.
+    pub pods: &'a [PodView],
+    pub delivery: Delivery,
+    /// Whether to fail instead of leaving out values that a resize cannot apply.
+    pub strict: bool,
     /// Needed only with [`RecommenderOptions::caps_to_limit_range`].
     pub limit_range: LimitRange,
     /// The workload's HPAs, or the error from listing them.
@@ -59,7 +81,7 @@ pub(crate) struct FitError {
 
 impl FitInputs<'_> {
     /// Caps the requests to the LimitRange, scales the limits with the capped requests, then drops the values that an
-    /// HPA scales on. Describes each adjustment in `notices`, also if it fails.
+    /// HPA scales on or that a resize cannot apply. Describes each adjustment in `notices`, also if it fails.
     pub(crate) fn fit(
         &self,
         recommended: &ContainerResources,
@@ -67,9 +89,10 @@ impl FitInputs<'_> {
         notices: &mut Vec<String>,
     ) -> Result<Recommendation, FitError> {
         let (origin, reference) = (self.origin, &self.workload.reference);
-        self.note_containers_outside_template(recommended, notices);
+        let injected = injected(&self.workload.template, self.pods.iter());
+        self.note_containers_outside_template(recommended, &injected, notices);
         let mut current = self.workload.template.clone();
-        current.extend(self.injected.clone());
+        current.extend(injected);
         let mut recommended = recommended.clone();
         if options.caps_to_limit_range {
             current = self.limit_range.with_defaults(&current);
@@ -85,15 +108,21 @@ impl FitInputs<'_> {
         }
         let mut recommended = options.adapt(&recommended, &current);
         self.skip_hpa_requests(&mut recommended, notices)?;
+        self.skip_unresizable(&mut recommended, notices)?;
         Recommendation::new(reference.clone(), recommended)
             .map_err(|error| FitError { message: format!("{origin}: {error}"), hint: None })
     }
 
-    fn note_containers_outside_template(&self, recommended: &ContainerResources, notices: &mut Vec<String>) {
+    fn note_containers_outside_template(
+        &self,
+        recommended: &ContainerResources,
+        injected: &ContainerResources,
+        notices: &mut Vec<String>,
+    ) {
         let (origin, reference) = (self.origin, &self.workload.reference);
         let outside_template = recommended.keys().filter(|name| !self.workload.template.contains_key(*name));
         let (injected_names, missing): (Vec<_>, Vec<_>) =
-            outside_template.cloned().partition(|name| self.injected.contains_key(name));
+            outside_template.cloned().partition(|name| injected.contains_key(name));
         if !missing.is_empty() {
             notices.push(format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
         }
@@ -103,6 +132,39 @@ impl FitInputs<'_> {
                 "{injected_names} is injected into the pods of {reference}: new pods get its values from the injector, not the template"
             ));
         }
+    }
+
+    /// Drops and reports the values that a resize cannot apply. Fails if nothing remains.
+    fn skip_unresizable(
+        &self,
+        recommended: &mut ContainerResources,
+        notices: &mut Vec<String>,
+    ) -> Result<(), FitError> {
+        let allow_one_way = match self.delivery {
+            Delivery::Resize => false,
+            Delivery::OneWayResize => true,
+            Delivery::Manifest => return Ok(()),
+        };
+        let excluded =
+            InPlace { pods: self.pods, pod_level: &self.workload.pod_level, allow_one_way }.exclude(recommended);
+        if excluded.is_empty() {
+            return Ok(());
+        }
+        let reference = &self.workload.reference;
+        let reasons =
+            excluded.iter().map(|(obstacle, values)| format!("{}, because {obstacle}", format_values(values)));
+        let reasons = reasons.collect::<Vec<_>>().join("; ");
+        if recommended.is_empty() {
+            let hint = hint!["set the values in its manifest instead, which replaces the pods"];
+            let message = format!("{reference} can take none of the recommended values: {reasons}");
+            return Err(FitError { message, hint: Some(hint) });
+        }
+        if self.strict {
+            let message = format!("{reference} cannot take all recommended values: {reasons}");
+            return Err(FitError { message, hint: Some(hint!["to apply the others, omit --strict"]) });
+        }
+        notices.push(format!("skipped from {}: values of {reference}: {reasons}", self.origin));
+        Ok(())
     }
 
     /// Drops and reports the requests that an HPA scales on. Fails if nothing remains.
@@ -167,8 +229,15 @@ mod tests {
     use crate::core::testing::{containers, parse_resources, pod, workload};
 
     fn inputs(workload: &WorkloadView) -> FitInputs<'_> {
-        let (injected, limit_range) = (ContainerResources::new(), LimitRange::default());
-        FitInputs { origin: "vpa.yaml", workload, injected, limit_range, hpas: Ok(Vec::new()) }
+        FitInputs {
+            origin: "vpa.yaml",
+            workload,
+            pods: &[],
+            delivery: Delivery::Resize,
+            strict: false,
+            limit_range: LimitRange::default(),
+            hpas: Ok(Vec::new()),
+        }
     }
 
     fn cpu_hpa() -> Hpa {
@@ -180,8 +249,8 @@ mod tests {
     #[test]
     fn missing_containers_are_skipped_and_injected_ones_kept() {
         let (workload, mut notices) = (workload("requests.cpu=100m"), Vec::new());
-        let injected = containers(&[("mesh", "requests.cpu=15m")]);
-        let inputs = FitInputs { injected, hpas: Err("forbidden".to_owned()), ..inputs(&workload) };
+        let pods = [pod(&[("app", "requests.cpu=100m"), ("mesh", "requests.cpu=15m")])];
+        let inputs = FitInputs { pods: &pods, hpas: Err("forbidden".to_owned()), ..inputs(&workload) };
         let recommended = containers(&[("gone", "requests.cpu=1"), ("mesh", "requests.cpu=20m")]);
         let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut notices).unwrap();
         assert_eq!(fitted.containers(), &containers(&[("mesh", "requests.cpu=20m")]));

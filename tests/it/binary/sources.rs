@@ -1,6 +1,9 @@
 //! Third-party recommendation sources and `--follow`, on the sandbox.
 
+use std::fmt::Write as _;
 use std::time::Duration;
+
+use serde_json::json;
 
 use super::process::{Cluster, TestDir};
 
@@ -56,13 +59,62 @@ async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
     cluster.sandbox.apply_yaml(range).await.unwrap();
     let (without_istio_proxy, _) = VPA.split_once("    - {containerName: istio").unwrap();
     workdir.put("vpa.yaml", without_istio_proxy);
-    let planned = workdir.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
+    // The pods are older than the default limit, so it would be added.
+    let planned = workdir.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json", "--allow-one-way"]);
     assert_eq!(
         planned.stderr,
         "vpa.yaml:2 adjusted to the LimitRange of namespace shop, as the VPA does: \
          app requests.cpu 100m instead of 150m, app requests.memory 80Mi instead of 96Mi\n"
     );
     assert!(planned.stdout.contains("160Mi"), "{}", planned.stdout);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_a_resize_cannot_apply_do_not_stop_a_report() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let mut report =
+        "Namespace,Name,Pods,Old Pods,Type,Container,Severity,CPU Diff,CPU Requests,CPU Limits,Memory Diff,\
+                      Memory Requests,Memory Limits\n"
+            .to_owned();
+    for (name, resources) in
+        [("db", "{limits: {cpu: 200m, memory: 1Gi}}"), ("bare", "{}"), ("open", "{requests: {cpu: 100m, memory: 1Gi}}")]
+    {
+        let manifest = format!(
+            "{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: {name}, namespace: shop}}, spec: {{replicas: 1, \
+             selector: {{matchLabels: {{app: {name}}}}}, template: {{metadata: {{labels: {{app: {name}}}}}, \
+             spec: {{containers: [{{name: app, image: x, resources: {resources}}}]}}}}}}}}"
+        );
+        cluster.sandbox.apply_yaml(&manifest).await.unwrap();
+        cluster.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods("shop", name) == 1).await.unwrap();
+        writeln!(report, "shop,{name},1,0,Deployment,app,OK,,1 -> 50m,unset,,1Gi -> 300Mi,1Gi -> 300Mi").unwrap();
+    }
+    workdir.put("krr.csv", report);
+    let run = |line: &str| workdir.run(&format!("{line} -n shop -f krr.csv").split(' ').collect::<Vec<_>>());
+    run("plan deployment/bare").assert_error(7, &["none of the recommended values", "BestEffort"]);
+    run("plan deployment/db --strict").assert_error(7, &["Guaranteed", "omit --strict"]);
+    assert!(!run("plan --allow-one-way").stderr.contains("deployment/open"));
+    assert!(run("job").stdout.contains("Rolls out 2 recommendations"));
+
+    let rolled_out = run("rollout --steps=100% --pause=0s --min-ready=0s --yes");
+    assert_eq!(rolled_out.code, Some(0), "{rolled_out:?}");
+    for skipped in [
+        "deployment/bare can take none",
+        "deployment/db: app: requests.cpu 50m,",
+        "deployment/open: app: limits.memory 300Mi,",
+    ] {
+        assert!(rolled_out.stderr.contains(skipped), "{rolled_out:?}");
+    }
+    let view = cluster.sandbox.view();
+    let resources = |name: &str| {
+        let pod = view.list("pods", "shop").into_iter().find(|pod| pod["metadata"]["labels"]["app"] == name).unwrap();
+        pod["spec"]["containers"][0]["resources"].clone()
+    };
+    let guaranteed = json!({"cpu": "200m", "memory": "300Mi"});
+    assert_eq!(resources("db"), json!({"requests": guaranteed, "limits": guaranteed}));
+    assert_eq!(resources("open"), json!({"requests": {"cpu": "50m", "memory": "300Mi"}}));
+    assert_eq!(run("plan --exit-code").code, Some(0));
+    assert_eq!(run("rollback --yes").code, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
