@@ -32,6 +32,8 @@ pub fn main() -> ExitCode {
     commands::completion::complete_if_requested(commands::command);
     // Fails only if the embedding program has already installed a provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
+    #[cfg(unix)]
+    raise_open_file_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -43,4 +45,20 @@ pub fn main() -> ExitCode {
     // Do not wait for abandoned requests.
     runtime.shutdown_background();
     ExitCode::from(code)
+}
+
+/// Raises the soft limit, as kubectl does. It is 256 on macOS, and over HTTP/1.1 each run of a fleet has its own sockets.
+#[cfg(unix)]
+fn raise_open_file_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+    /// The most that every version of macOS accepts, whatever the hard limit.
+    const OPEN_MAX: u64 = 10_240;
+
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.map_or(OPEN_MAX, |hard| hard.min(OPEN_MAX));
+    if limit.current.is_some_and(|soft| soft < wanted) {
+        // Most commands need only a few files.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit });
+    }
 }

@@ -19,3 +19,4 @@ pub(crate) mod response_cache;
 pub(crate) mod tls;
 pub(crate) mod transport;
 pub(crate) mod warnings;
+mod watch_connections;

@@ -1,13 +1,15 @@
 //! The HTTP transport. It replaces kube's, which supports only HTTP/1.1: with HTTP/2, all patches share one connection
-//! and watches share another. kube's layers still add the credentials and headers.
+//! and watches share others. kube's layers still add the credentials and headers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures::FutureExt as _;
+use bytes::Bytes;
+use futures::{FutureExt as _, TryFutureExt as _};
 use http::{HeaderValue, Request, Uri};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::rt::{Read, Write};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
@@ -22,6 +24,7 @@ use tower::{BoxError, Service, ServiceBuilder, ServiceExt as _};
 use tower_http::decompression::DecompressionLayer;
 
 use super::middleware::is_stream;
+use super::watch_connections::WatchConnections;
 use super::{proxy, tls};
 
 /// HTTP/2 keep-alive interval and timeout. A dead connection is detected within their sum.
@@ -94,18 +97,16 @@ where
     let http1_client = pooled_client(connector.clone(), tls, config, /* http2 */ false)?;
     let default_client =
         if http2 { pooled_client(connector.clone(), tls, config, http2)? } else { http1_client.clone() };
-    // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
-    let stream_client = if http2 { pooled_client(connector, tls, config, http2)? } else { http1_client.clone() };
+    // Watches get their own connections. Queued behind many responses, a watch falls behind and the server closes it.
+    let watch_connections = Arc::new(WatchConnections::new(|| {
+        if http2 { pooled_client(connector.clone(), tls, config, http2) } else { Ok(http1_client.clone()) }
+    })?);
     let send = tower::service_fn(move |request: Request<Body>| {
-        let client = if request.headers().contains_key(http::header::UPGRADE) {
-            // WebSocket upgrades require HTTP/1.1.
-            &http1_client
-        } else if is_stream(&request) {
-            &stream_client
-        } else {
-            &default_client
-        };
-        client.clone().oneshot(request)
+        // WebSocket upgrades require HTTP/1.1.
+        let is_upgrade = request.headers().contains_key(http::header::UPGRADE);
+        let reserved = (is_stream(&request) && !is_upgrade).then(|| watch_connections.reserve());
+        let client = if is_upgrade { &http1_client } else { reserved.as_deref().unwrap_or(&default_client) };
+        client.clone().oneshot(request).map_ok(|response| response.map(|body| holding(body, reserved)))
     });
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
@@ -115,6 +116,14 @@ where
         .map_err(BoxError::from)
         .service(send);
     Ok(Client::new(service, config.default_namespace.clone()))
+}
+
+/// A body that keeps `value` until it is dropped.
+fn holding<T: Send + 'static>(body: Incoming, value: T) -> impl hyper::body::Body<Data = Bytes, Error = hyper::Error> {
+    body.map_frame(move |frame| {
+        let _held = &value;
+        frame
+    })
 }
 
 /// kube's TLS config, with kapr's client certificate and server certificate verifier.
