@@ -245,7 +245,8 @@ impl AnalysisState {
         let Some(&(_, first_name, first_due)) = schedule.iter().min_by_key(|(_, _, due)| *due) else {
             return AnalysisAction::Query(Vec::new());
         };
-        let is_too_late = first_due.max(now) >= self.deadline(policy, server, pending);
+        // Not `now`: a measurement that fell due in time is made, however long the last one waited for its turn.
+        let is_too_late = first_due >= self.deadline(policy, server, pending);
         if is_too_late
             && !pending.iter().any(|(_, name)| state(name).awaits_deciding_window(policy))
             && let Some((name, reason)) = self.worst_undecided(pending)

@@ -56,8 +56,19 @@ impl Rollout {
         settled.map(|(uid, _)| uid).collect()
     }
 
-    /// Sends the queries of an early check, if one is due and the step has a pod to judge.
+    /// Notes that the early check has returned, even if its step is over.
+    pub(super) fn receive_early_check(&mut self, observation: &Observation<'_>) {
+        if observation.measured.iter().flatten().any(|completed| completed.query_set.is_early) {
+            self.is_checking_early = false;
+        }
+    }
+
+    /// Sends the queries of an early check, if one is due and the step has a pod to judge. A run has one in flight at
+    /// most, or a fleet's checks would fill the queue of a slow Prometheus faster than it drains.
     pub(super) fn start_early_check(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        if self.is_checking_early {
+            return;
+        }
         let Some(step) = self.early_check_step() else { return };
         let (policy, server) = (&self.run.started.policy.analysis, server_timing(&self.run));
         if self.early_checked_at.is_some_and(|at| observation.connected_now.since(at) < early::period(policy, &server))
@@ -79,6 +90,7 @@ impl Rollout {
             let window = (end, early::lookback(policy, &server));
             let queries = early::build_queries(&evaluators(policy), &selector, window, baseline_at(&self.run));
             out.queries = Some(queries).filter(|queries| !queries.is_empty());
+            self.is_checking_early = out.queries.is_some();
         }
     }
 

@@ -56,6 +56,8 @@ pub struct Rollout {
     pub(super) analysis: Option<AnalysisProgress>,
     /// When this process last queried for the early check.
     pub(super) early_checked_at: Option<ConnectedInstant>,
+    /// The queries of an early check have not returned yet.
+    pub(super) is_checking_early: bool,
     pub(super) adopting: AdoptionProgress,
     pub(super) startup: StartupState,
     /// The earlier runs, for the health recheck.
@@ -140,6 +142,7 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     let mut blockers = PatchBlockers::default();
     if !rollout.is_finished() {
         rollout.startup.receive(observation);
+        rollout.receive_early_check(observation);
         let responded = rollout.handle_responses(observation, &mut out);
         rollout.handle_stop(observation, &mut out);
         if observation.outage.is_none() && !rollout.is_finished() {
@@ -193,6 +196,7 @@ impl Rollout {
             throttle: PatchThrottle::Unthrottled,
             analysis: None,
             early_checked_at: None,
+            is_checking_early: false,
             adopting: AdoptionProgress::default(),
             startup: StartupState::default(),
             history: Vec::new(),

@@ -222,6 +222,15 @@ fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclu
 }
 
 #[test]
+fn a_result_that_arrives_after_the_timeout_does_not_cost_the_last_measurement() {
+    let mut harness = harness();
+    harness.round(GATE_OPENS, &inconclusive());
+    let late = GATE_OPENS + 2 * TIMEOUT;
+    harness.round(late, &inconclusive());
+    assert!(matches!(harness.decides(late), AnalysisDecision::Inconclusive { .. }));
+}
+
+#[test]
 fn a_gate_that_never_opens_is_inconclusive_at_the_timeout() {
     let mut harness = harness();
     harness.gate.opens = None;
