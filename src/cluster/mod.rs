@@ -23,6 +23,7 @@ pub mod eviction;
 pub(crate) mod gitops;
 pub(crate) mod kube_cluster;
 pub(crate) mod persist;
+mod port_forward;
 pub mod rbac;
 pub(crate) mod service_client;
 pub(crate) mod startup;

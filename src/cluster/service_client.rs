@@ -1,24 +1,20 @@
 //! HTTP access to in-cluster Services, through the API server's service proxy or a port-forward.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::rt::TokioIo;
+use http_body_util::BodyExt as _;
 use k8s_openapi::api::core::v1::{Pod, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
 
 use super::ClusterError;
 use super::client::connection::Connection;
 use super::errors::format_error;
+use super::port_forward::{ForwardPool, ForwardTls, ForwardedConnection};
 
 /// A response with a streaming body.
 pub(crate) struct ServiceResponse {
@@ -46,17 +42,18 @@ pub struct ServiceInfo {
     pub ports: Vec<(String, u16)>,
 }
 
-/// A client for in-cluster Services.
+/// A client for in-cluster Services. It reuses its port-forwards, so each Service needs its own client for those.
 #[derive(Clone)]
 pub(crate) struct ServiceClient {
     client: kube::Client,
     /// For port-forwards, which are long-lived: no deadline or retries.
     streaming: kube::Client,
+    forwards: ForwardPool,
 }
 
 impl ServiceClient {
     pub(crate) fn new(connection: &Connection) -> Self {
-        Self { client: connection.write.clone(), streaming: connection.watch.clone() }
+        Self { client: connection.write.clone(), streaming: connection.watch.clone(), forwards: ForwardPool::default() }
     }
 
     /// Sends a request whose path already targets the service proxy. The API server strips `Authorization`.
@@ -68,43 +65,27 @@ impl ServiceClient {
 
     /// Sends a request through a port-forward to one of the Service's running pods. `service_port` is a name or a
     /// number, and may be omitted if the Service has only one port. With `tls`, the certificate must be for
-    /// `SERVICE.NAMESPACE.svc`.
+    /// `SERVICE.NAMESPACE.svc`. The request may be sent twice.
     pub(crate) async fn through_port_forward(
         &self,
         namespace: &str,
         service: &str,
         service_port: Option<&str>,
         tls: Option<ClientConfig>,
-        mut request: http::Request<Vec<u8>>,
+        request: &http::Request<Vec<u8>>,
     ) -> Result<ServiceResponse, ServiceError> {
+        // The pod of an idle connection may be gone.
+        if let Some(idle) = self.forwards.take()
+            && let Ok(response) = self.forwards.send(idle, request.clone()).await
+        {
+            return Ok(response);
+        }
         let (pod, port) = self.resolve_backend(namespace, service, service_port).await?;
         let api = Api::<Pod>::namespaced(self.streaming.clone(), namespace);
-        let mut forward = api.portforward(&pod, &[port]).await.map_err(|error| service_error(&error))?;
-        let stream = forward
-            .take_stream(port)
-            .ok_or_else(|| ServiceError::Unreachable("the port-forward opened no stream".to_owned()))?;
-        let host = http::HeaderValue::from_str(&format!("localhost:{port}"));
-        request.headers_mut().extend(host.ok().map(|host| (http::header::HOST, host)));
-        let stream = match tls {
-            Some(config) => start_tls(config, format!("{service}.{namespace}.svc"), stream).await?,
-            None => Box::new(stream),
-        };
-        let unreachable_error =
-            |error: hyper::Error| ServiceError::Unreachable(format!("pod {pod}, port {port}: {error}"));
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(unreachable_error)?;
-        let connection_task = tokio::spawn(async move {
-            // Connection errors surface when the body is read.
-            let _ = connection.await;
-            // The task owns the port-forward to keep it open until the connection ends.
-            drop(forward);
-        });
-        let response = sender.send_request(request.map(|body| Full::new(Bytes::from(body)))).await;
-        let response = response.map_err(|error| {
-            connection_task.abort();
-            unreachable_error(error)
-        })?;
-        Ok(service_response(response))
+        let forward = api.portforward(&pod, &[port]).await.map_err(|error| service_error(&error))?;
+        let tls = tls.map(|config| ForwardTls { config, host: format!("{service}.{namespace}.svc") });
+        let connection = ForwardedConnection::open(forward, pod, port, tls).await?;
+        self.forwards.send(connection, request.clone()).await
     }
 
     /// Every Service of the cluster.
@@ -156,21 +137,6 @@ impl ServiceClient {
     }
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
-
-async fn start_tls(
-    config: ClientConfig,
-    host: String,
-    stream: impl Stream + 'static,
-) -> Result<Box<dyn Stream>, ServiceError> {
-    let failed = |error: &dyn std::fmt::Display| ServiceError::Unreachable(format!("TLS to {host}: {error}"));
-    let name = ServerName::try_from(host.clone()).map_err(|error| failed(&error))?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| failed(&error))?;
-    Ok(Box::new(stream))
-}
-
 fn target_port(pod: &DynamicObject, port: &ServicePort) -> Option<u16> {
     let number = match &port.target_port {
         None => port.port.into(),
@@ -196,7 +162,7 @@ fn service_info(service: Service) -> ServiceInfo {
     }
 }
 
-fn service_response<B>(response: http::Response<B>) -> ServiceResponse
+pub(super) fn service_response<B>(response: http::Response<B>) -> ServiceResponse
 where
     B: hyper::body::Body<Data = Bytes> + Send + 'static,
     B::Error: std::fmt::Display,

@@ -25,6 +25,7 @@ use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::metrics::PrometheusClients;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::checks;
@@ -57,6 +58,7 @@ pub struct Session {
     /// The cluster runs inside this process, as in `demo`, so an interrupted run cannot be resumed.
     pub is_embedded: bool,
     query_permits: Arc<Semaphore>,
+    prometheus: Arc<PrometheusClients>,
     terminal: Terminal,
 }
 
@@ -116,6 +118,7 @@ impl Session {
             in_flight: InFlightByNode::default(),
             is_embedded: false,
             query_permits: Arc::clone(&Scope::current().query_permits),
+            prometheus: Arc::clone(&Scope::current().prometheus),
             terminal,
         })
     }
@@ -145,6 +148,7 @@ impl Session {
             field_manager: &self.field_manager,
             is_read_only: self.is_read_only,
             query_permits: &self.query_permits,
+            prometheus: &self.prometheus,
         }
     }
 

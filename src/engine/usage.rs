@@ -18,7 +18,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
 use crate::core::usage::{Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
-use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus, connect};
+use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus};
 
 /// The limit on concurrent history queries, each of which may scan weeks of data.
 const CONCURRENCY: usize = 4;
@@ -83,7 +83,7 @@ impl PreflightRunner<'_> {
         let scope = only.map_or(SelectorScope::Namespace(&first.namespace), SelectorScope::Workload);
         let source = &self.find_prometheus(source, scope, "usage history", notices).await?;
         let reader = UsageReader::new(targets, source, period);
-        let connect = |namespace: &str| connect(source, self.connection, namespace);
+        let connect = |namespace: &str| self.prometheus.connect(source, self.connection, namespace);
         let usage = Box::pin(read_usage(reader, connect, self.query_permits, progress)).await;
         usage.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))
     }

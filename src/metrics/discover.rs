@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 
-use super::{Metrics as _, connect};
+use super::{Metrics as _, PrometheusClients};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceInfo;
 use crate::core::analysis::selector::SeriesSelector;
@@ -131,31 +131,32 @@ impl PrometheusCandidate {
 
     async fn query(
         &self,
+        clients: &PrometheusClients,
         connection: &Connection,
         selector: &SeriesSelector<'_>,
         now: Timestamp,
     ) -> Result<QueryResult, String> {
         let queries = PROBE_METRICS.map(|metric| format!("{metric}{{{}}}", selector.matchers()));
-        let client = connect(&self.source(selector.source), connection, selector.namespace());
-        let client = client.map_err(|error| error.kind.to_string())?;
-        let response = tokio::time::timeout(PROBE_TIMEOUT, client.query_all(&queries, now)).await;
-        response.map_err(|_| "timed out".to_owned())?.map_err(|error| error.kind.to_string())
+        let client = clients.connect(&self.source(selector.source), connection, selector.namespace());
+        let client = client.map_err(|error| error.kind.to_string())?.with_time_limit(PROBE_TIMEOUT);
+        client.query_all(&queries, now).await.map_err(|error| error.kind.to_string())
     }
 
     /// Queries through the proxy. If that fails, as where a firewall separates the API server from the pods, switches
     /// to a port-forward that works.
     async fn probe(
         &mut self,
+        clients: &PrometheusClients,
         connection: &Connection,
         selector: &SeriesSelector<'_>,
         now: Timestamp,
     ) -> Result<QueryResult, String> {
-        let response = self.query(connection, selector, now).await;
+        let response = self.query(clients, connection, selector, now).await;
         if response.is_ok() {
             return response;
         }
         let forwarded = Self { via: ServiceTransport::PortForward, ..self.clone() };
-        let Ok(result) = forwarded.query(connection, selector, now).await else { return response };
+        let Ok(result) = forwarded.query(clients, connection, selector, now).await else { return response };
         *self = forwarded;
         Ok(result)
     }
@@ -186,6 +187,7 @@ fn candidates(services: &[ServiceInfo]) -> Vec<PrometheusCandidate> {
 
 /// The settings of the only server that has series for the selector's pods.
 pub(crate) async fn discover(
+    clients: &PrometheusClients,
     connection: &Connection,
     services: &[ServiceInfo],
     selector: &SeriesSelector<'_>,
@@ -204,7 +206,8 @@ pub(crate) async fn discover(
     if candidates.len() > MAX_CANDIDATES {
         return refuse(format!("too many Prometheus Services to probe ({})", candidates.len()));
     }
-    let responses = join_all(candidates.iter_mut().map(|candidate| candidate.probe(connection, selector, now))).await;
+    let responses =
+        join_all(candidates.iter_mut().map(|candidate| candidate.probe(clients, connection, selector, now))).await;
     choose(&candidates, &responses).map(|candidate| candidate.source(selector.source))
 }
 

@@ -8,11 +8,12 @@ use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use futures::stream;
 use percent_encoding::percent_decode_str;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Identity, Url, redirect};
 
 use super::error::{MetricsError, MetricsErrorKind};
 use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
+use super::queue::MAX_IN_FLIGHT;
 use super::{tls, token_command};
 use crate::core::analysis::source::PrometheusSource;
 
@@ -48,9 +49,12 @@ impl HttpTransport {
                 self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(query.form)
             }
         };
-        request = request.headers(headers(&self.source)?).headers(authorization(&self.source).await?);
+        request = request.headers(headers(&self.source)?);
+        let authorization = authorization(&self.source).await?;
+        request = request.headers(authorization.clone());
         let response = request.send().await.map_err(|error| MetricsErrorKind::Unreachable(root_cause(&error)))?;
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        discard_if_rejected(&self.source, &authorization, status);
         let body = stream::try_unfold(response, |mut response| async move {
             let chunk = response.chunk().await.map_err(|error| MetricsErrorKind::Truncated(root_cause(&error)))?;
             Ok(chunk.map(|chunk| (chunk, response)))
@@ -68,8 +72,8 @@ impl Transport for HttpTransport {
         secrets(&self.source)
     }
 
-    fn renew_token(&self) -> bool {
-        renew_token(&self.source)
+    fn renews_token(&self) -> bool {
+        renews_token(&self.source)
     }
 }
 
@@ -114,14 +118,23 @@ pub(super) async fn authorization(source: &PrometheusSource) -> Result<HeaderMap
         |_| MetricsErrorKind::Settings("the token file has characters that a header cannot contain".to_owned());
     let mut value = HeaderValue::from_str(&credentials).map_err(invalid)?;
     value.set_sensitive(true);
-    Ok(HeaderMap::from_iter([(reqwest::header::AUTHORIZATION, value)]))
+    Ok(HeaderMap::from_iter([(AUTHORIZATION, value)]))
 }
 
-/// Discards the token of a command. Returns whether a command or a file may have a newer token.
-pub(super) fn renew_token(source: &PrometheusSource) -> bool {
-    source.token_command.as_deref().inspect(|command| token_command::expire(command)).is_some()
-        || source.bearer_token_file.is_some()
-        || !source.header_files.is_empty()
+/// Discards the token of a command if the server answered `authorization` with 401.
+pub(super) fn discard_if_rejected(source: &PrometheusSource, authorization: &HeaderMap, status: u16) {
+    let sent = authorization.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    if status == 401
+        && let Some(command) = &source.token_command
+        && let Some(token) = sent
+    {
+        token_command::expire(command, token);
+    }
+}
+
+/// Whether a command or a file may have a newer token.
+pub(super) fn renews_token(source: &PrometheusSource) -> bool {
+    source.token_command.is_some() || source.bearer_token_file.is_some() || !source.header_files.is_empty()
 }
 
 /// Every secret that is sent, including file contents, for redacting responses.
@@ -149,8 +162,10 @@ fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
     let is_plain_http =
         source.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| url.scheme() == "http");
     // A redirect usually leads to a login page. Report it rather than follow it with the token.
-    let mut builder =
-        crate::http_client::builder(is_plain_http).redirect(redirect::Policy::none()).connect_timeout(CONNECT_TIMEOUT);
+    let mut builder = crate::http_client::builder(is_plain_http)
+        .redirect(redirect::Policy::none())
+        .connect_timeout(CONNECT_TIMEOUT)
+        .pool_max_idle_per_host(MAX_IN_FLIGHT);
     if let Some(config) = tls::config(source)? {
         return builder.tls_backend_preconfigured(config).build().map_err(tls_error);
     }

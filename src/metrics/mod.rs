@@ -1,10 +1,12 @@
 //! The metrics client and its transports. Sends queries and parses results; `core` judges them.
 
+mod clients;
 mod discover;
 mod error;
 mod http;
 mod parse;
 mod prometheus;
+mod queue;
 mod service;
 mod tls;
 mod token_command;
@@ -14,13 +16,12 @@ use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use jiff::Timestamp;
 
+pub use self::clients::PrometheusClients;
 pub(crate) use self::discover::{DiscoveryFailure, discover};
 pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;
-pub use self::prometheus::{Method, Prometheus, QueryRequest, QueryResponse, Transport};
-use self::service::InClusterTransport;
+pub use self::prometheus::{ClockReading, Method, Prometheus, QueryRequest, QueryResponse, Transport};
 
-use crate::cluster::client::connection::Connection;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
 
@@ -56,25 +57,4 @@ pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsE
         (None, _) => Ok(()),
     };
     result.map_err(|kind| MetricsError::new(&source.to_string(), kind))
-}
-
-/// Creates a client for the configured server and transport, scoped to a namespace. Credential files are read on use.
-pub fn connect(
-    source: &PrometheusSource,
-    connection: &Connection,
-    namespace: &str,
-) -> Result<Prometheus, MetricsError> {
-    let name = source.to_string();
-    let missing = source.missing_secret_flags();
-    if !missing.is_empty() {
-        let message = format!("its password or token was not stored with the run: pass {}", missing.join(" and "));
-        return Err(MetricsError::new(&name, MetricsErrorKind::Settings(message)));
-    }
-    validate_address(source)?;
-    let transport: Box<dyn Transport> = match (&source.url, &source.service) {
-        (Some(url), _) => Box::new(HttpTransport::new(url, source)?),
-        (None, Some(service)) => Box::new(InClusterTransport::new(connection, service, source)),
-        (None, None) => return Err(MetricsError::new(&name, MetricsErrorKind::NotConfigured)),
-    };
-    Ok(Prometheus::new(name, transport).for_namespace(namespace, &source.label_names))
 }

@@ -3,21 +3,24 @@
 
 use std::fmt;
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
 use http::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 
 use super::Metrics;
 use super::error::{MetricsError, MetricsErrorKind, redact, without_query};
 use super::parse::{self, Body, ParseOptions};
+use super::queue::QueryQueue;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::LabelNames;
 use crate::core::time::elapsed;
@@ -104,16 +107,32 @@ pub trait Transport: Send + Sync {
         Vec::new()
     }
 
-    /// Discards a token that the server has rejected. Returns whether the next request may have another one.
-    fn renew_token(&self) -> bool {
+    /// Whether the request after a 401 may have another token.
+    fn renews_token(&self) -> bool {
         false
     }
+}
+
+/// A result, and how long the server took for it: without the time in the queue and without earlier attempts.
+struct Answer {
+    result: QueryResult,
+    round_trip: Duration,
+}
+
+/// The server's time, and the duration of the request that has just returned it.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockReading {
+    pub server_time: Timestamp,
+    pub round_trip: Duration,
 }
 
 /// A client for a Prometheus-compatible server.
 pub struct Prometheus {
     name: String,
-    transport: Box<dyn Transport>,
+    transport: Arc<dyn Transport>,
+    queue: Arc<QueryQueue>,
+    /// Limits a query with all its retries. Like every timeout, it starts when the query leaves the queue.
+    time_limit: Option<Duration>,
     parse_options: ParseOptions,
     /// The namespace being queried. Multi-tenant proxies require it as a parameter.
     namespace: String,
@@ -122,7 +141,24 @@ pub struct Prometheus {
 impl Prometheus {
     /// `name` is the server's location for messages, without secrets.
     pub fn new(name: String, transport: Box<dyn Transport>) -> Self {
-        Self { name, transport, parse_options: ParseOptions::default(), namespace: String::new() }
+        Self::shared(name, transport.into(), Arc::new(QueryQueue::new()))
+    }
+
+    pub(super) fn shared(name: String, transport: Arc<dyn Transport>, queue: Arc<QueryQueue>) -> Self {
+        Self {
+            name,
+            transport,
+            queue,
+            time_limit: None,
+            parse_options: ParseOptions::default(),
+            namespace: String::new(),
+        }
+    }
+
+    #[must_use]
+    pub(super) const fn with_time_limit(mut self, limit: Duration) -> Self {
+        self.time_limit = Some(limit);
+        self
     }
 
     /// Sets the namespace and label names.
@@ -139,22 +175,40 @@ impl Prometheus {
         self
     }
 
-    async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<QueryResult, MetricsError> {
-        let mut result = (self.exchange_with_retries(&form(query, at)).await)
-            .map_err(|error_kind| MetricsError::new(&self.name, error_kind.redacted(&self.transport.secrets())))?;
-        // Read the secret files only if there are warnings to redact.
-        if !result.warnings.is_empty() {
-            let secrets = self.transport.secrets();
-            result.warnings.iter_mut().for_each(|text| redact(text, &secrets));
-        }
-        Ok(result)
+    /// Reads the server's clock, to compare it with the local one.
+    pub async fn read_clock(&self) -> Result<ClockReading, MetricsError> {
+        let Answer { result, round_trip } = self.query("time()", None).await?;
+        let Some(series) = result.series.first() else {
+            let kind = MetricsErrorKind::Malformed("time() returned no result".to_owned());
+            return Err(MetricsError::new(&self.name, kind));
+        };
+        Ok(ClockReading { server_time: series.summary.last.at, round_trip })
     }
 
-    /// Retries a throttled query with backoff, and a rejected one once with a new token.
-    async fn exchange_with_retries(&self, form: &str) -> Result<QueryResult, MetricsErrorKind> {
+    async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<Answer, MetricsError> {
+        let mut answer = (self.queue.run(self.exchange_within_limit(&form(query, at))).await)
+            .map_err(|error_kind| MetricsError::new(&self.name, error_kind.redacted(&self.transport.secrets())))?;
+        // Read the secret files only if there are warnings to redact.
+        if !answer.result.warnings.is_empty() {
+            let secrets = self.transport.secrets();
+            answer.result.warnings.iter_mut().for_each(|text| redact(text, &secrets));
+        }
+        Ok(answer)
+    }
+
+    async fn exchange_within_limit(&self, form: &str) -> Result<Answer, MetricsErrorKind> {
+        let exchange = Box::pin(self.exchange_with_retries(form));
+        let Some(limit) = self.time_limit else { return exchange.await };
+        timeout(limit, exchange).await.unwrap_or(Err(MetricsErrorKind::Timeout(limit)))
+    }
+
+    /// Retries a throttled query with backoff, and a rejected one once with a new token. The query keeps its turn during
+    /// the pause, so that a server that throttles gets fewer queries.
+    async fn exchange_with_retries(&self, form: &str) -> Result<Answer, MetricsErrorKind> {
         let (mut throttled, mut has_renewed) = (0, false);
         loop {
-            let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form.to_owned()));
+            let sent_at = Instant::now();
+            let request = timeout(CLIENT_TIMEOUT, self.exchange(form.to_owned()));
             match request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT))) {
                 Err(MetricsErrorKind::Unavailable { status, retry_after, .. })
                     if throttled < MAX_THROTTLED_RETRIES
@@ -163,12 +217,12 @@ impl Prometheus {
                     tokio::time::sleep(Duration::from_secs(1 << throttled).max(retry_after.unwrap_or_default())).await;
                     throttled += 1;
                 }
-                Err(MetricsErrorKind::Forbidden { status: 401, message }) if self.transport.renew_token() => {
+                Err(MetricsErrorKind::Forbidden { status: 401, message }) if self.transport.renews_token() => {
                     if std::mem::replace(&mut has_renewed, true) {
                         return Err(MetricsErrorKind::TokenRejected(message));
                     }
                 }
-                response => return response,
+                response => return response.map(|result| Answer { result, round_trip: sent_at.elapsed() }),
             }
         }
     }
@@ -209,18 +263,11 @@ impl fmt::Debug for Prometheus {
 
 impl Metrics for Prometheus {
     fn instant_query<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<QueryResult, MetricsError>> {
-        self.query(query, Some(at)).boxed()
+        self.query(query, Some(at)).map_ok(|answer| answer.result).boxed()
     }
 
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>> {
-        async move {
-            let response = self.query("time()", None).await?;
-            let reported = response.series.first().map(|series| series.summary.last.at);
-            reported.ok_or_else(|| {
-                MetricsError::new(&self.name, MetricsErrorKind::Malformed("time() returned no result".to_owned()))
-            })
-        }
-        .boxed()
+        self.read_clock().map_ok(|reading| reading.server_time).boxed()
     }
 }
 

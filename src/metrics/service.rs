@@ -4,14 +4,14 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
 use super::error::MetricsErrorKind;
-use super::http::{authorization, headers, renew_token, secrets};
+use super::http::{authorization, discard_if_rejected, headers, renews_token, secrets};
 use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
 use super::tls;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
 
-/// Connects to a Service with the transport in `source.via`. A port-forward is opened for each query.
+/// Connects to a Service with the transport in `source.via`.
 pub(super) struct InClusterTransport {
     client: ServiceClient,
     service: ServiceRef,
@@ -35,7 +35,8 @@ impl InClusterTransport {
             ServiceTransport::PortForward => {
                 let request = port_forward_request(&query, &self.source).await?;
                 let tls = if *https { tls::config(&self.source)? } else { None };
-                self.client.through_port_forward(namespace, name, port.as_deref(), tls, request).await
+                let response = self.client.through_port_forward(namespace, name, port.as_deref(), tls, &request).await;
+                response.inspect(|response| discard_if_rejected(&self.source, request.headers(), response.status))
             }
         };
         let ServiceResponse { status, headers, body } = response.map_err(into_error_kind)?;
@@ -53,8 +54,8 @@ impl Transport for InClusterTransport {
         secrets(&self.source)
     }
 
-    fn renew_token(&self) -> bool {
-        self.source.via == ServiceTransport::PortForward && renew_token(&self.source)
+    fn renews_token(&self) -> bool {
+        self.source.via == ServiceTransport::PortForward && renews_token(&self.source)
     }
 }
 

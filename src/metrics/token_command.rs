@@ -1,5 +1,4 @@
-//! Bearer tokens from `--prometheus-token-command`. All clients of a process share them, because a fleet has one client
-//! for each workload.
+//! Bearer tokens from `--prometheus-token-command`. All clients of a process share them.
 
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -50,9 +49,14 @@ pub(super) async fn token(command: &str) -> Result<String, MetricsErrorKind> {
     Ok(token)
 }
 
-/// Makes the next query run the command again.
-pub(super) fn expire(command: &str) {
-    tokens().entry(command.to_owned()).or_default().valid_until = None;
+/// Makes the next query run the command again, unless it has already replaced the `rejected` token. All queries in
+/// flight are rejected together.
+pub(super) fn expire(command: &str, rejected: &str) {
+    if let Some(tokens) = tokens().get_mut(command)
+        && tokens.printed.last().is_some_and(|current| current == rejected)
+    {
+        tokens.valid_until = None;
+    }
 }
 
 pub(super) fn secrets(command: &str) -> Vec<String> {

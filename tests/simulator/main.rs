@@ -49,6 +49,8 @@ mod scenario;
 #[cfg(test)]
 mod sequence;
 #[cfg(test)]
+mod shared_prometheus;
+#[cfg(test)]
 mod shrink;
 #[cfg(test)]
 mod simulation;

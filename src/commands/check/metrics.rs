@@ -8,14 +8,14 @@ use super::{Check, Group};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceClient;
 use crate::commands::args::prometheus::PrometheusFlags;
-use crate::commands::environment;
+use crate::commands::environment::{self, Scope};
 use crate::core::analysis::evaluator::{NAMES, evaluators};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::preflight::query_range;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::PrometheusSource;
 use crate::engine::preflight::{find_http_source, skew};
-use crate::metrics::{Metrics as _, MetricsError, Prometheus, connect, discover};
+use crate::metrics::{Metrics as _, MetricsError, Prometheus, discover};
 use crate::render::term::text::sanitize;
 
 /// With a larger skew, samples would be attributed to the wrong phase of a resize.
@@ -41,18 +41,16 @@ pub(crate) async fn metrics_group(connection: &Connection, flags: &PrometheusFla
 async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -> Vec<Check> {
     const ID: &str = "prometheus-answers";
     let hint = "Prometheus is required only for analysis, usage history and recommend";
-    let server = match connect(source, connection, &connection.namespace) {
+    let server = match Scope::current().prometheus.connect(source, connection, &connection.namespace) {
         Ok(server) => server,
         Err(error) => return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)],
     };
-    let clock = environment::current();
-    let started_at = clock.now();
-    let server_time = match server.time().await {
-        Ok(server_time) => server_time,
+    let reading = match server.read_clock().await {
+        Ok(reading) => reading,
         Err(error) => return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)],
     };
-    let now = clock.now();
-    let skew = skew(server_time, started_at, now);
+    let now = environment::current().now();
+    let skew = skew(reading, now);
     let reachability = if skew > TOLERATED_SKEW {
         let text = format!("{source} is reachable, but its clock differs from this machine's by {}s", skew.as_secs());
         let hint = "synchronize the clocks: the skew delays the first measurement of each step";
@@ -124,7 +122,7 @@ async fn discovery_checks(connection: &Connection, settings: &PrometheusSource) 
     // Discovery sends only instant selectors, so the lookback is unused.
     let selector = SeriesSelector { scope, source: settings, lookback: Duration::ZERO };
     let now = environment::current().now();
-    match discover(connection, &services, &selector, now).await {
+    match discover(&Scope::current().prometheus, connection, &services, &selector, now).await {
         Ok(source) => {
             let mut checks = vec![Check::pass(ID, format!("discovered {}", sanitize(&source.to_string())))];
             checks.extend(prometheus_checks(connection, &source).await);

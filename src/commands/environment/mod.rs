@@ -21,6 +21,7 @@ use super::ui::signals::Signals;
 use crate::clock::Clock;
 use crate::cluster::client::environment::{self as client, Transport};
 use crate::engine::{ProcessIdentity, query_permits};
+use crate::metrics::PrometheusClients;
 use crate::metrics::trust::TrustStore;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,6 +66,7 @@ pub(crate) struct Scope {
     /// Set once the command line handles signals.
     pub signals: Mutex<Option<Signals>>,
     pub query_permits: Arc<Semaphore>,
+    pub prometheus: Arc<PrometheusClients>,
     pub trusted: TrustStore,
     tasks: Mutex<Vec<AbortHandle>>,
 }
@@ -77,7 +79,7 @@ impl Scope {
     fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
         let (stdin, signals, tasks) = Default::default();
         let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
-        Arc::new(Self { environment, stdin, signals, query_permits, trusted, tasks })
+        Arc::new(Self { environment, stdin, signals, query_permits, prometheus: Arc::default(), trusted, tasks })
     }
 
     /// The scope of the running command line. Outside of one, as in shell completion, that of the process.

@@ -18,8 +18,8 @@ use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::pod::PodView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::time::{after, elapsed};
-use crate::metrics::{DiscoveryFailure, Metrics, MetricsError, connect, discover};
+use crate::core::time::elapsed;
+use crate::metrics::{ClockReading, DiscoveryFailure, Metrics, MetricsError, discover};
 
 /// Who asked for `auto`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl PreflightRunner<'_> {
         if !policy.is_enabled() || !policy.prometheus.is_configured() {
             return Ok(None);
         }
-        Ok(Some(Box::new(connect(&policy.prometheus, self.connection, namespace)?)))
+        Ok(Some(Box::new(self.prometheus.connect(&policy.prometheus, self.connection, namespace)?)))
     }
 
     /// The Prometheus to use for these pods: `source` if it is configured, or else the only discovered server that has
@@ -65,7 +65,7 @@ impl PreflightRunner<'_> {
         }
         let selector = SeriesSelector { scope, source, lookback: Duration::ZERO };
         let discovered = match self.cluster.services(self.connection).await {
-            Ok(services) => discover(self.connection, &services, &selector, self.clock.now()).await,
+            Ok(services) => discover(self.prometheus, self.connection, &services, &selector, self.clock.now()).await,
             Err(error) => {
                 Err(DiscoveryFailure { reason: format!("discovery failed: {error}"), candidates: Vec::new() })
             }
@@ -95,14 +95,6 @@ impl PreflightRunner<'_> {
         Ok(spec)
     }
 
-    /// The local time, and the server's offset from it.
-    async fn measure_skew(&self, metrics: &dyn Metrics) -> Result<(Timestamp, Duration), MetricsError> {
-        let sent_at = self.clock.now();
-        let server_time = metrics.time().await?;
-        let now = self.clock.now();
-        Ok((now, skew(server_time, sent_at, now)))
-    }
-
     /// Resolves the analysis settings and rejects those that cannot reach a verdict. Measures Prometheus's scrape
     /// interval, ingestion delay and clock skew.
     pub(super) async fn check_analysis(
@@ -119,12 +111,14 @@ impl PreflightRunner<'_> {
         let unusable = PreflightError::AnalysisUnusable;
         let query_failed = |error: MetricsError| unusable(error.to_string());
         let mut policy = self.with_prometheus(spec, "the analysis", &mut report.notices).await?.policy.analysis;
-        let metrics = connect(&policy.prometheus, self.connection, &spec.recommendation.workload.namespace);
+        let metrics =
+            self.prometheus.connect(&policy.prometheus, self.connection, &spec.recommendation.workload.namespace);
         let metrics = metrics.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))?;
         // The scrape interval is not known yet, so this checks the lookback against the collection lag only.
         check_lookback(&policy, Duration::ZERO).map_err(unusable)?;
-        let now;
-        (now, timing.skew) = self.measure_skew(&metrics).await.map_err(query_failed)?;
+        let reading = metrics.read_clock().await.map_err(query_failed)?;
+        let now = self.clock.now();
+        timing.skew = skew(reading, now);
         check_skew(timing.skew).map_err(unusable)?;
         let probe =
             SeriesProbe { metrics: &metrics, expected: &expected_pods(report, spec, pods), now, skew: timing.skew };
@@ -253,8 +247,8 @@ pub(crate) async fn find_http_source(
     Ok(None)
 }
 
-/// The absolute offset of the server's clock from the local time at the midpoint of the request.
-pub fn skew(server_time: Timestamp, sent_at: Timestamp, now: Timestamp) -> Duration {
-    let middle = after(sent_at, elapsed(sent_at, now) / 2);
+/// The absolute offset of the server's clock from the local time at the midpoint of a request that ended `now`.
+pub fn skew(ClockReading { server_time, round_trip }: ClockReading, now: Timestamp) -> Duration {
+    let middle = now.checked_sub(round_trip / 2).unwrap_or(now);
     elapsed(server_time, middle).max(elapsed(middle, server_time))
 }

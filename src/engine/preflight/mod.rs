@@ -47,6 +47,7 @@ use crate::core::preflight::{
 use crate::core::run::effect::Resize;
 use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
 use crate::core::startup::StartupMode;
+use crate::metrics::PrometheusClients;
 use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};
 
 /// The clients and identity for preflight reads.
@@ -63,6 +64,7 @@ pub struct PreflightRunner<'a> {
     pub is_read_only: bool,
     /// Limits the concurrent history queries.
     pub query_permits: &'a tokio::sync::Semaphore,
+    pub prometheus: &'a PrometheusClients,
 }
 
 /// How much to check.

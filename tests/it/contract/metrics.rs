@@ -18,7 +18,7 @@ use kapr::core::analysis::source::{PrometheusSource, ServiceTransport};
 use kapr::core::analysis::window::Window;
 use kapr::core::model::pod::{PodUid, PodView};
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, connect};
+use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, PrometheusClients};
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
@@ -228,12 +228,14 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
         via: ServiceTransport::PortForward,
         ..PrometheusSource::default()
     };
-    let prometheus = connect(&source(format!("{}/relay:web", cluster.namespace)), &connection, &cluster.namespace)
+    let prometheus = PrometheusClients::default()
+        .connect(&source(format!("{}/relay:web", cluster.namespace)), &connection, &cluster.namespace)
         .expect("valid settings");
     let server_time = now(&prometheus).await;
     let result = prometheus.instant_query("up", server_time).await.expect("an answer");
     assert!(!result.series.is_empty());
-    let wrong = connect(&source(format!("{}/relay:grpc", cluster.namespace)), &connection, &cluster.namespace)
+    let wrong = PrometheusClients::default()
+        .connect(&source(format!("{}/relay:grpc", cluster.namespace)), &connection, &cluster.namespace)
         .expect("valid settings");
     let error = wrong.time().await.expect_err("no such port").kind;
     assert!(matches!(&error, MetricsErrorKind::Settings(text) if text.contains("has no such port")), "{error}");

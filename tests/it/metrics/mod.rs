@@ -5,6 +5,7 @@ mod large;
 mod responses;
 mod retry_after;
 pub mod servers;
+mod shared;
 mod transports;
 
 use futures::future::BoxFuture;

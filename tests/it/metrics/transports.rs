@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use kapr::cluster::client::connection::Connection;
 use kapr::core::analysis::source::PrometheusSource;
-use kapr::metrics::{Metrics as _, MetricsErrorKind, connect};
+use kapr::metrics::{Metrics as _, MetricsErrorKind, PrometheusClients};
 use kapr::sandbox::{PrometheusMode, Sandbox, SandboxConfig};
 use serde_json::json;
 use wiremock::matchers::{body_string_contains, header, path};
@@ -66,6 +66,26 @@ async fn a_token_command_runs_again_only_after_a_rejection() {
 
     let error = prometheus.time().await.unwrap_err();
     assert!(error.to_string().ends_with("(401): REDACTED has expired") && !error.is_permanent(), "{error}");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn queries_that_are_rejected_together_run_the_token_command_once() {
+    let server = MockServer::start().await;
+    // The rejections arrive one after another, as from a busy server.
+    for order in 0..8 {
+        let rejection = ResponseTemplate::new(401).set_delay(std::time::Duration::from_millis(30 * order));
+        let is_expired = Mock::given(header("authorization", "Bearer token-1"));
+        is_expired.respond_with(rejection).up_to_n_times(1).mount(&server).await;
+    }
+    let response = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
+    Mock::given(path("/api/v1/query")).respond_with(response).mount(&server).await;
+    let folder = tempfile::tempdir().unwrap();
+    let runs = folder.path().join("runs");
+    let command = format!("echo >>'{0}'; echo token-$(($(wc -l <'{0}')))", runs.display());
+    let prometheus = prometheus_client(&server.uri(), |source| source.token_command = Some(command));
+    futures::future::try_join_all((0..8).map(|_| prometheus.time())).await.unwrap();
+    assert_eq!(std::fs::read(&runs).unwrap().len(), 2);
 }
 
 #[cfg(unix)]
@@ -137,7 +157,8 @@ fn service(text: &str) -> PrometheusSource {
 #[tokio::test(start_paused = true)]
 async fn a_service_is_queried_through_the_api_server() {
     let (sandbox, connection) = sandbox().await;
-    let prometheus = connect(&service("default/prom:http-web"), &connection, "default").unwrap();
+    let prometheus =
+        PrometheusClients::default().connect(&service("default/prom:http-web"), &connection, "default").unwrap();
     assert_eq!(prometheus.time().await.unwrap().as_second(), sandbox.now().as_second());
     let request = sandbox.requests().pop().unwrap();
     assert_eq!(
@@ -151,11 +172,11 @@ async fn a_service_is_queried_through_the_api_server() {
     assert!(error.to_string().starts_with(expected), "{error}");
     assert!(!error.is_permanent());
 
-    let web = connect(&service("default/web:http-web"), &connection, "default").unwrap();
+    let web = PrometheusClients::default().connect(&service("default/web:http-web"), &connection, "default").unwrap();
     assert!(web.time().await.unwrap_err().to_string().contains("no endpoints available"));
-    let missing = connect(&service("default/nothing"), &connection, "default").unwrap();
+    let missing = PrometheusClients::default().connect(&service("default/nothing"), &connection, "default").unwrap();
     assert!(missing.time().await.unwrap_err().to_string().contains("not found"));
-    assert!(connect(&PrometheusSource::default(), &connection, "default").is_err());
+    assert!(PrometheusClients::default().connect(&PrometheusSource::default(), &connection, "default").is_err());
 }
 
 #[tokio::test(start_paused = true)]
