@@ -238,7 +238,8 @@ impl Live<'_> {
         cause: &Cause,
         crashed: &[UnhealthyPod],
     ) -> (usize, Vec<Problem>) {
-        let (values, is_requested) = (ChangedValues::of(run), matches!(cause, Cause::Requested { .. }));
+        let values = ChangedValues::of(run, &self.workload.template);
+        let is_requested = matches!(cause, Cause::Requested { .. });
         let kept = self.named(|pod| values.are_on(pod));
         let from_before = self
             .named(|pod| resize::reports_values(pod, &run.started.target) && !values.are_on(pod))
@@ -246,7 +247,7 @@ impl Live<'_> {
         let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
         let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
         let earlier = record.compacted.runs.iter().rfind(|run| run.leaves_values()).filter(|run| run.is_validated());
-        let brings_values = is_requested && values.any_is_in(&self.workload.template) && self.awaits_new_pods();
+        let brings_values = is_requested && values.any_is_in_template() && self.awaits_new_pods();
         let problems = [
             kept.map(|pods| Problem::KeepsValues { pods }),
             earlier.and_then(|earlier| self.unready(&earlier.started, run, crashed)),

@@ -1,20 +1,21 @@
 //! Which pods have values because of a run, including pods that it never selected, and what a rollback restores on them.
 
 use std::cmp::Reverse;
-use std::convert::identity;
 use std::sync::Arc;
 
 use crate::core::journal::{PodDisposition, RecordedPod, Run, most_frequent};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod_health::restart_counts;
 use crate::core::model::resize;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey, value_of};
 use crate::core::model::workload::WorkloadView;
 use crate::core::run::outcome::RunOutcome;
 
 /// The values that a run changed.
 pub(crate) struct ChangedValues<'a> {
     run: &'a Run,
+    /// The workload's current template.
+    template: &'a ContainerResources,
     /// The most frequent baseline of the original pods, which stands in for that of a pod created later.
     usual_baseline: ContainerResources,
 }
@@ -23,12 +24,12 @@ pub(crate) struct ChangedValues<'a> {
 type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
 
 impl<'a> ChangedValues<'a> {
-    pub(crate) fn of(run: &'a Run) -> Self {
+    pub(crate) fn of(run: &'a Run, template: &'a ContainerResources) -> Self {
         let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
         let has_original = run.pods.values().any(|pod| !pod.is_late);
         let baselines = run.pods.values().filter(|pod| !has_original || !pod.is_late).map(|pod| &*pod.baseline);
         let usual = most_frequent(baselines).into_iter().min_by_key(|(old, pods)| (Reverse(*pods), !differs(old)));
-        Self { run, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
+        Self { run, template, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
     }
 
     /// The values that the run set on the pod.
@@ -50,8 +51,10 @@ impl<'a> ChangedValues<'a> {
             let recorded = self.run.pods.get(&pod.uid).map(|pod| pod.baseline.get(*name).and_then(|old| old.get(*key)));
             has(pod, *change) && recorded.is_none_or(|old| old == Some(*value))
         };
-        let counts = self.counts_as_present(self.usual_changes(pod).map(|change| has(pod, change)));
-        self.usual_changes(pod).filter(|change| counts && is_inherited(change)).collect()
+        if self.keeps_some_on_purpose(pod) {
+            return Vec::new();
+        }
+        self.usual_changes(pod).filter(is_inherited).collect()
     }
 
     /// Whether the run selected the pod and changed a value.
@@ -63,20 +66,21 @@ impl<'a> ChangedValues<'a> {
         self.own_changes(pod).any(|change| has(pod, change)) || !self.inherited(pod).is_empty()
     }
 
-    pub(super) fn any_is_in(&self, template: &ContainerResources) -> bool {
+    pub(super) fn any_is_in_template(&self) -> bool {
         changes(&self.run.started.target, &self.usual_baseline).any(|(name, key, value, _)| {
-            template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
+            self.template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
         })
     }
 
-    /// Whether a pod that was made from a template has the run's values, given which of them it has. One is enough until the
-    /// run is rolled back, because a release may have changed the others. After that, keeping some is a deliberate choice.
-    fn counts_as_present(&self, mut found: impl Iterator<Item = bool>) -> bool {
-        if matches!(self.run.outcome(), Some(RunOutcome::RolledBack { .. })) {
-            found.reduce(|all, next| all && next).unwrap_or(false)
-        } else {
-            found.any(identity)
-        }
+    /// Whether the pod's template has kept some of a rolled-back run's values on purpose, because it has put back another.
+    /// A value that a release has changed, and a container that is injected or gone, show no such choice.
+    fn keeps_some_on_purpose(&self, pod: &PodView) -> bool {
+        let is_put_back = |change @ (name, key, _, old): Change<'_>| {
+            let Some(container) = pod.containers.get(name.as_str()) else { return false };
+            let earlier = [old, value_of(&self.run.started.template, name, key)];
+            self.template.contains_key(name) && !has(pod, change) && earlier.contains(&container.desired.get(key))
+        };
+        matches!(self.run.outcome(), Some(RunOutcome::RolledBack { .. })) && self.usual_changes(pod).any(is_put_back)
     }
 
     /// The pods that were created with some of the run's values, each with the values to restore. If the run selected
@@ -119,14 +123,15 @@ fn has(pod: &PodView, (name, key, value, _): Change<'_>) -> bool {
 
 /// Whether a rollback would restore any of these pods.
 pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> bool {
-    let values = ChangedValues::of(run);
+    let values = ChangedValues::of(run, &workload.template);
     pods.iter().any(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none() && values.are_on(pod))
 }
 
 /// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its
 /// values, and without those that are gone.
 pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
-    let (mut current, inheriting) = (run.clone(), ChangedValues::of(run).inheriting_pods(workload, pods.iter()));
+    let mut current = run.clone();
+    let inheriting = ChangedValues::of(run, &workload.template).inheriting_pods(workload, pods.iter());
     let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
     current.pods = pods.iter().filter_map(recorded).collect();
     current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {

@@ -94,7 +94,8 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
     let older = PodView { created_at: Some(Timestamp::MIN), ..pod(3, NEW) };
     let pods = [pod(0, NEW), pod(2, "requests.cpu=250m,limits.memory=1Gi"), older, pod(4, "requests.cpu=300m")];
     let run = ended(undone()).run.unwrap();
-    let found = ChangedValues::of(&run).inheriting_pods(&workload(NEW), pods.iter());
+    let web = workload(NEW);
+    let found = ChangedValues::of(&run, &web.template).inheriting_pods(&web, pods.iter());
     assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
 }
 
@@ -107,6 +108,20 @@ fn a_release_after_a_rollback_may_keep_some_of_the_values() {
     };
     assert!(keeps("requests.cpu=250m,limits.memory=1Gi"));
     assert!(!keeps("requests.cpu=10m,limits.memory=1Gi"));
+    assert!(keeps("requests.cpu=300m,limits.memory=1Gi"), "a new amount puts nothing back");
+}
+
+#[rstest]
+#[case::injected(&[("app", NEW), ("mesh", OLD)])]
+#[case::removed(&[("app", NEW)])]
+fn a_container_outside_the_template_does_not_hide_values_that_came_back(#[case] on_pod: &[(&str, &str)]) {
+    let mut run = ended(undone()).run.unwrap();
+    run.started.target = containers(&[("app", NEW), ("mesh", NEW)]);
+    for recorded in run.pods.values_mut() {
+        recorded.baseline = containers(&[("app", OLD), ("mesh", OLD)]).into();
+    }
+    let released = PodView { containers: testing::pod(on_pod).containers, ..pod(2, NEW) };
+    assert!(rollback::has_pods_to_restore(&run, &workload(NEW), &[released]));
 }
 
 #[test]
@@ -138,7 +153,8 @@ fn newer_pods_with_the_values_do_not_outvote_the_original_baseline() {
     let late = RecordedPod { baseline: containers(&[("app", NEW)]).into(), is_late: true, ..original };
     let pods = [2, 3, 4].map(|index| pod(index, NEW));
     run.pods.extend(pods.iter().map(|pod| (pod.uid.clone(), late.clone())));
-    let found = ChangedValues::of(&run).inheriting_pods(&workload(NEW), pods.iter());
+    let web = workload(NEW);
+    let found = ChangedValues::of(&run, &web.template).inheriting_pods(&web, pods.iter());
     assert_eq!(
         found.into_iter().map(|(_, baseline)| baseline).collect::<Vec<_>>(),
         vec![containers(&[("app", OLD)]); 3]
