@@ -37,6 +37,9 @@ pub(super) struct Chooser<'a> {
 impl Chooser<'_> {
     pub(super) async fn choose(&self, present: &Present) -> CommandResult<Choice> {
         let mut standing = present.standing.clone();
+        if let Some(workload) = &present.workload {
+            standing = standing.for_template(&workload.template);
+        }
         let mut values = standing.values_with_all_restored();
         let (mut reason, mut restored) = (standing.last_lapse().map(ToString::to_string), standing.restored.clone());
         if values.is_empty() {

@@ -217,6 +217,21 @@ impl Standing {
         self
     }
 
+    /// Drops the values of injected containers if only they have outlasted a lapse. No template can keep them, so the
+    /// lapse is why there is nothing to keep.
+    #[must_use]
+    pub(crate) fn for_template(mut self, template: &ContainerResources) -> Self {
+        if !self.lapsed.is_empty() && !self.has_values_for(template) {
+            self.validated.clear();
+        }
+        self
+    }
+
+    /// Whether values stand for a container of the template.
+    pub(crate) fn has_values_for(&self, template: &ContainerResources) -> bool {
+        self.values().keys().any(|name| template.contains_key(name))
+    }
+
     /// The values that the template should have.
     pub fn values(&self) -> ContainerResources {
         self.values_with(self.restored.as_ref())

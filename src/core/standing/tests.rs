@@ -153,6 +153,25 @@ fn only_the_reverted_values_of_the_last_run_are_revived() {
     assert_eq!(revived(&["persisted cpu=50m", "failed cpu=60m"]), ContainerResources::new());
 }
 
+#[rstest]
+#[case::overtaken(&["validated cpu=50m proxy=20m"], "cpu=300m", "", false)]
+#[case::overtaken_in_another_run(&["validated cpu=50m", "validated proxy=20m"], "cpu=300m", "", false)]
+#[case::beside_other_values(&["validated cpu=50m proxy=20m"], "", "cpu=50m proxy=20m", true)]
+#[case::alone(&["validated proxy=20m"], "", "proxy=20m", false)]
+fn an_injected_container_does_not_hide_a_lapse(
+    #[case] runs: &[&str],
+    #[case] release: &str,
+    #[case] expected: &str,
+    #[case] has_values_for_template: bool,
+) {
+    let template = values("cpu=100m mem=128Mi", release);
+    let pod = testing::pod(&[("app", "requests.cpu=50m"), ("proxy", "requests.cpu=20m")]);
+    let facts = Facts { runs: &record(runs).all_runs(), denied: &BTreeMap::new(), template: &template, pods: &[&pod] };
+    let standing = Standing::of_facts(&facts).for_template(&template);
+    assert_eq!(standing.values(), values("", expected));
+    assert_eq!(standing.has_values_for(&template), has_values_for_template);
+}
+
 #[test]
 fn a_manifest_raises_only_where_no_run_has_seen_its_higher_values() {
     let record = record(&["persisted cpu=50m", "validated cpu=40m / cpu=50m / cpu=50m"]);

@@ -53,6 +53,7 @@ impl PreflightRunner<'_> {
         let (record, pods) = (self.open(&workload).await?.record, self.cluster.pods(&workload).await?.pods);
         let standing = Standing::of(&record, Some(&workload), pods.iter());
         let standing = if selected == Selected::Implicitly { standing } else { standing.revived(&record) };
+        let standing = standing.for_template(&workload.template);
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
         if !has_values && !is_named {
             return Ok(AdoptionCheck::LeftOut {
@@ -62,7 +63,8 @@ impl PreflightRunner<'_> {
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
         let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
-        let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values));
+        let deploys_values = is_deploy && standing.has_values_for(&workload.template);
+        let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || deploys_values);
         let next_pod = self.check_admission(&workload, &pods, &standing).await?;
         let not_admitted = next_pod.objection.map(|objection| {
             let error = PreflightError::NotAdmitted { workload: reference.clone(), objection, is_validated: true };
