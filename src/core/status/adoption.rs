@@ -1,4 +1,4 @@
-//! Whether `adopt` would be refused, so that `status` suggests only commands that work.
+//! Whether `adopt` or `rollout` would be refused, so that `status` suggests only commands that work.
 
 use super::{Status, suggestion};
 use crate::core::adopt::preflight::check_workload;
@@ -31,11 +31,32 @@ pub(super) fn pods_blocker(
 ) -> Option<AdoptionBlocker> {
     let workload = observation.workload.view()?;
     let pods = observation.pods.values().filter(|pod| !pod.terminating);
-    let adoptable = AdoptableValues::of(record, standing, workload, pods.clone()).ok()?;
-    adoptable.count_pods_to_resize(record, workload, pods.clone(), server_minor).err()?;
-    let can_resize =
-        plan(workload, pods, &adoptable.values, &Policy::default(), server_minor).eligible().next().is_some();
+    let adoptable = AdoptableValues::of(record, &named(standing, record), workload, pods.clone()).ok()?;
+    adoptable.count_pods_to_resize(record, workload, pods, server_minor).err()?;
+    let can_resize = has_eligible_pod(&adoptable.values, observation, server_minor);
     Some(if can_resize { AdoptionBlocker::Pods(adoptable.values) } else { AdoptionBlocker::NoEligiblePods })
+}
+
+/// What stands for a suggested `adopt`, which names the workload and so takes up reverted values again.
+fn named(standing: &Standing, record: &Record) -> Standing {
+    standing.clone().revived(record)
+}
+
+fn has_eligible_pod(values: &ContainerResources, observation: &Observation<'_>, server_minor: u32) -> bool {
+    let pods = observation.pods.values().filter(|pod| !pod.terminating);
+    let Some(workload) = observation.workload.view() else { return false };
+    plan(workload, pods, values, &Policy::default(), server_minor).eligible().next().is_some()
+}
+
+/// The values of a suggested `rollout`: those to accept, or else those that stand.
+fn rollout_values(standing: &Standing) -> ContainerResources {
+    if let Todo::Accept(values) = &standing.todo { values.clone() } else { standing.values() }
+}
+
+/// Whether a suggested `rollout` has values, and a pod to validate them on.
+pub(super) fn can_roll_out(standing: &Standing, observation: &Observation<'_>, server_minor: u32) -> bool {
+    let values = rollout_values(standing);
+    !values.is_empty() && has_eligible_pod(&values, observation, server_minor)
 }
 
 impl Status {
@@ -43,22 +64,22 @@ impl Status {
     pub(crate) fn next_commands(&self) -> Vec<Suggestion> {
         let suggest = |subcommand| suggestion(subcommand, &self.workload, self.deployer.as_ref());
         let rollout = |values: &ContainerResources| suggest("rollout").with_flags(&format_set_flags(values));
-        let resolve = |subcommand: &&'static str| match (*subcommand, &self.adoption_blocker, &self.standing.todo) {
-            ("rollout", _, Todo::Accept(values)) => rollout(values),
-            ("rollout", ..) => rollout(&self.standing.values()),
-            ("adopt", Some(AdoptionBlocker::Pods(values)), _) => {
+        let resolve = |subcommand: &&'static str| match (*subcommand, &self.adoption_blocker) {
+            ("rollout", _) => rollout(&rollout_values(&self.standing)),
+            ("adopt", Some(AdoptionBlocker::Pods(values))) => {
                 rollout(values).with_flags(if self.deployer.is_none() { " --persist=adopt" } else { "" })
             }
-            ("adopt", Some(_), _) => suggest("export"),
-            (subcommand, ..) => suggest(subcommand),
+            ("adopt", Some(_)) => suggest("export"),
+            (subcommand, _) => suggest(subcommand),
         };
-        let has_values = !self.standing.values().is_empty() || matches!(self.standing.todo, Todo::Accept(_));
-        self.subcommands.iter().filter(|subcommand| has_values || **subcommand != "rollout").map(resolve).collect()
+        // Reverted values do not stand, so nothing replaces the `adopt` that would take them up again.
+        let omits_adopt = self.adoption_blocker.is_some() && matches!(self.standing.todo, Todo::Accept(_));
+        self.subcommands.iter().filter(|subcommand| !omits_adopt || **subcommand != "adopt").map(resolve).collect()
     }
 
     /// The values that `adopt` would write by itself, if that is suggested.
     pub(crate) fn values_to_adopt(&self, template: &ContainerResources) -> Option<ContainerResources> {
-        let mut values = self.standing.values();
+        let mut values = named(&self.standing, &self.record).values();
         values.retain(|name, _| template.contains_key(name));
         (self.deployer.is_none() && self.subcommands.contains(&"adopt") && !values.is_empty()).then_some(values)
     }

@@ -239,10 +239,13 @@ pub fn status(
     let parent = view.and_then(|view| view.related.first()).filter(|_| workload.kind.may_have_parent());
     let standing = Standing::of(&record, view, observation.pods.values());
     let subcommands = view.zip(run).map(|(view, run)| next_subcommands(view, run, &holder, &standing, &final_check));
+    let mut subcommands = subcommands.unwrap_or_else(|| vec!["history"]);
+    subcommands
+        .retain(|subcommand| *subcommand != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
     Status {
         adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
         standing,
-        subcommands: subcommands.unwrap_or_else(|| vec!["history"]),
+        subcommands,
         required_collision_count: argo::required_collision_count(observation, &record),
         unhealthy: final_check.crashed().to_vec(),
         final_check,
