@@ -184,7 +184,7 @@ impl<'a> ControlRequest<'a> {
         let mut targets = Vec::new();
         for session in &clusters.sessions {
             let workloads = args.resolve(session).await?.into_iter();
-            targets.extend(workloads.map(|workload| Target { session, operation: Operation::Control(self, workload) }));
+            targets.extend(workloads.map(|workload| Target::new(session, Operation::Control(self, workload))));
         }
         match fleet {
             Some(fleet) => {

@@ -92,7 +92,7 @@ pub(crate) type HistoryResult = Result<Vec<UsageHistory>, PreflightError>;
 /// Reads each target's usage history for a plan. Targets with the same cluster, Prometheus and period share queries.
 pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult> {
     let mut histories = vec![Ok(Vec::new()); targets.len()];
-    let requests = targets.iter().enumerate().filter_map(|(index, Target { session, operation })| {
+    let requests = targets.iter().enumerate().filter_map(|(index, Target { session, operation, .. })| {
         let Operation::Rollout(args, spec) = operation else { return None };
         let span = args.history.or(spec.policy.require_history).filter(|_| args.dry_run != DryRun::None)?;
         Some((index, *session, &**spec, span))
@@ -156,7 +156,7 @@ pub(crate) async fn read_only_preflight(
 async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     let histories = read_histories(targets).await;
-    for (index, (Target { session, operation }, history)) in targets.iter().zip(histories).enumerate() {
+    for (index, (Target { session, operation, .. }, history)) in targets.iter().zip(histories).enumerate() {
         let Operation::Rollout(args, spec) = operation else { continue };
         let report = read_only_preflight(session, args, spec, history, args.survey_depth()).await?;
         inform(&report.notices);

@@ -50,7 +50,7 @@ pub(super) async fn refuse_incomplete(workloads: &mut [Surveyed<'_>], mode: Mode
 }
 
 /// Why `resume` cannot complete the target's rollout. `None` if it can, or if the command is not `resume`.
-async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Option<Incomplete>> {
+async fn assess(Target { session, operation, .. }: &Target<'_>) -> CommandResult<Option<Incomplete>> {
     let target = match operation {
         Operation::Control(request, target) if request.action == ControlAction::Resume => target,
         Operation::Control(..) | Operation::Rollout(..) => return Ok(None),

@@ -1,6 +1,7 @@
 //! The read-only pass over all workloads before the prompt: totals, order, and which workloads cannot start.
 
 use futures::stream::{StreamExt as _, iter};
+use tokio::time::Instant;
 
 use crate::commands::args::rollout::RolloutArgs;
 use crate::commands::control::{ControlRequest, ControlTarget, require_permissions};
@@ -16,8 +17,9 @@ use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::start_decision::StartDecision;
+use crate::engine::Shutdown;
 use crate::engine::preflight::{PreflightDepth, PreflightFailure};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::mode::OutputFlag;
 use crate::render::{control, plan as plan_view};
 
@@ -100,20 +102,21 @@ pub(super) async fn survey<'a>(
         session.start_informers(in_cluster.map(Target::workload));
     }
     let (total, histories) = (targets.len(), plan::read_histories(&targets).await);
-    let survey_one = |(target, history): (Target<'a>, HistoryResult)| async move {
+    let survey_one = |(mut target, history): (Target<'a>, HistoryResult)| async move {
         let session = target.session;
         let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
-        let result = match &target.operation {
-            Operation::Rollout(args, spec) => survey_rollout(session, (args, depth), spec, history, &mut member).await,
-            Operation::Control(request, selected) => survey_control(session, *request, selected, &mut member).await,
-        };
+        let began = Instant::now();
+        let result = survey_target(&target, depth, history, &mut member).await;
+        target.survey_time = began.elapsed();
         let lacks_room = result.as_ref().is_err_and(CommandError::is_lack_of_room);
         let frees_room = matches!(result, Ok(SurveyResult::Pending { frees_room: true }));
         let (outcome, error) = match result {
             Ok(SurveyResult::Pending { .. }) => (None, None),
             Ok(SurveyResult::NothingToDo(outcome)) => (Some(outcome), None),
             Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
-            Err(error) if error.is_failure() => (Some(not_tried(&error)), Some(error)),
+            Err(error) if error.is_failure() || matches!(error.kind, ErrorKind::Stopped(_)) => {
+                (Some(not_tried(&error)), Some(error))
+            }
             Ok(SurveyResult::NotFound(error)) | Err(error) => (Some(failed(&error)), Some(error)),
         };
         Some(Surveyed { target, member, outcome, error, lacks_room, frees_room })
@@ -124,6 +127,24 @@ pub(super) async fn survey<'a>(
         .inspect(|_| progress::advance());
     let mode = clusters.sessions[0].mode();
     progress::during(mode, "planning", Some(total), surveyed.filter_map(std::future::ready).collect()).await
+}
+
+/// Shares the time limit of the target's own preflight. Signals still end the process by themselves.
+async fn survey_target(
+    target: &Target<'_>,
+    depth: PreflightDepth,
+    history: HistoryResult,
+    member: &mut FleetMember,
+) -> CommandResult<SurveyResult> {
+    let session = target.session;
+    let read = Box::pin(async {
+        match &target.operation {
+            Operation::Rollout(args, spec) => survey_rollout(session, (args, depth), spec, history, member).await,
+            Operation::Control(request, selected) => survey_control(session, *request, selected, member).await,
+        }
+    });
+    let shutdown = target.preflight_shutdown(&Shutdown::default());
+    shutdown.unless_requested(read).await.map_err(|reason| target.stopped_in_preflight(reason))?
 }
 
 async fn survey_rollout(

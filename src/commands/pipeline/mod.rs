@@ -155,6 +155,8 @@ pub(crate) fn warn_skipped(context: Option<&str>, error: &CommandError) {
 pub struct Target<'a> {
     pub session: &'a Session,
     pub operation: Operation<'a>,
+    /// How long the survey of a fleet has taken for it, which counts toward the time limit of its preflight.
+    pub survey_time: Duration,
 }
 
 pub enum Operation<'a> {
@@ -198,7 +200,11 @@ impl Prepared {
     }
 }
 
-impl Target<'_> {
+impl<'a> Target<'a> {
+    pub(crate) const fn new(session: &'a Session, operation: Operation<'a>) -> Self {
+        Self { session, operation, survey_time: Duration::ZERO }
+    }
+
     pub(crate) fn spec(&self) -> Option<&RunSpec> {
         match &self.operation {
             Operation::Rollout(_, spec) => Some(spec),
@@ -230,7 +236,14 @@ impl Target<'_> {
 
     /// Stops a preflight that begins now.
     pub(crate) fn preflight_shutdown(&self, command: &Shutdown) -> Shutdown {
-        command.child(self.timeout().map(|limit| limit.saturating_add(PREFLIGHT_GRACE)))
+        command
+            .child(self.timeout().map(|limit| limit.saturating_add(PREFLIGHT_GRACE).saturating_sub(self.survey_time)))
+    }
+
+    pub(crate) fn stopped_in_preflight(&self, reason: StopReason) -> CommandError {
+        let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "interrupted" };
+        let message = format!("{cause} before {} was changed", self.workload());
+        CommandError::from_message(ErrorKind::Stopped(reason), message)
     }
 
     pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
@@ -260,8 +273,7 @@ impl Target<'_> {
         };
         let args = ControlArgs { timeout: self.timeout(), ..ControlArgs::default() };
         let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
-        let resume =
-            Target { session: self.session, operation: Operation::Control(request, self.workload().clone().into()) };
+        let resume = Target::new(self.session, Operation::Control(request, self.workload().clone().into()));
         while outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
             let Some(next) = Box::pin(resume.run_once(None, None)).await? else { break };
@@ -285,11 +297,7 @@ impl Target<'_> {
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
         let warn = |warnings: &[String]| session.warn(warnings);
         let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
-        let stopped = |reason: StopReason| {
-            let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "interrupted" };
-            let message = format!("{cause} before {} was changed", self.workload());
-            CommandError::from_message(ErrorKind::Stopped(reason), message)
-        };
+        let stopped = |reason| self.stopped_in_preflight(reason);
         let prepared = match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
             Preflight::Ready(prepared) => prepared.into_planned(confirmed.unwrap_or(&PlannedChecks::default()))?,
             Preflight::NothingToDo(reason) => return Err(reason),

@@ -94,7 +94,7 @@ impl RolloutArgs {
     }
 
     pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
-        Target { session, operation: Operation::Rollout(self, Box::new(spec)) }
+        Target::new(session, Operation::Rollout(self, Box::new(spec)))
     }
 }
 
@@ -125,7 +125,7 @@ pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandRe
     match &targets[..] {
         _ if args.fleet.is_set() => Box::pin(fleet::run(targets, clusters, options)).await,
         [_, _, ..] => Box::pin(fleet::sequence::run(targets, clusters, options)).await,
-        [Target { session, operation: Operation::Rollout(_, spec) }] if args.follow => {
+        [Target { session, operation: Operation::Rollout(_, spec), .. }] if args.follow => {
             follow::run(args, session, (**spec).clone()).await
         }
         _ => run_in_sequence(&targets).await,
