@@ -13,21 +13,25 @@ use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::persist::{OPT_OUT, Probe, TemplateResources};
-use crate::core::preflight::next_pod::{Answer, DryRuns, NextPod};
+use crate::core::preflight::next_pod::{Answer, DryRuns, NextPod, TemplateChange};
 use crate::core::startup::trial::exceeds_quota;
 
+/// The ordinal of a StatefulSet's dry-run pod. The name of an existing pod would be a conflict.
+const UNUSED_ORDINAL: &str = "99999";
+
 impl KubeCluster {
-    /// Asks admission about the template with `target`. It is compared with the template with `undone`, the values
-    /// that a rollback has restored.
+    /// Asks admission about the template after the change.
     pub(crate) async fn next_pod(
         &self,
         workload: &WorkloadView,
-        target: &ContainerResources,
-        undone: &ContainerResources,
+        change: &TemplateChange,
     ) -> Result<NextPod, ClusterError> {
+        let TemplateChange { values: target, undone } = change;
+        if target.is_empty() || workload.reference.kind.has_immutable_template() {
+            return Ok(NextPod::default());
+        }
         let object = get_resolved_workload(&self.read, &workload.reference).await?.unwrap_or_default();
         let Some(live) = TemplateResources::of(&object) else {
             return Ok(NextPod::unanswered("the pod template cannot be read"));
@@ -77,6 +81,7 @@ impl KubeCluster {
         let reference = &workload.reference;
         let owner = workload.pod_owners.first().unwrap_or(&workload.uid);
         let mut pod = pod_from_template(object, reference, owner, Some(template));
+        name_like_controller(&mut pod["metadata"], workload);
         pod["metadata"]["annotations"][OPT_OUT] = "off".into();
         let params = PostParams { dry_run: true, ..PostParams::default() };
         let request = core_requests(reference, "pods").create(&params, pod.to_string().into_bytes());
@@ -84,6 +89,32 @@ impl KubeCluster {
         answer(send_json(&self.read, request).await, "create pods".to_owned(), parse)
             .map_err(|error| ClusterError::of(format!("cannot dry-run a new pod of {reference}"), &error))
     }
+}
+
+/// Adds the name and the labels that the controller gives a pod, because a policy may select pods by them.
+fn name_like_controller(metadata: &mut Value, workload: &WorkloadView) {
+    let name = &workload.reference.name;
+    let hash = workload.template_hash.as_deref().unwrap_or("unknown");
+    let labels = match workload.reference.kind {
+        WorkloadKind::Deployment => vec![("pod-template-hash", hash.to_owned())],
+        WorkloadKind::Rollout => vec![("rollouts-pod-template-hash", hash.to_owned())],
+        WorkloadKind::DaemonSet => vec![("controller-revision-hash", hash.to_owned())],
+        WorkloadKind::StatefulSet => vec![
+            ("controller-revision-hash", hash.to_owned()),
+            ("statefulset.kubernetes.io/pod-name", format!("{name}-{UNUSED_ORDINAL}")),
+            ("apps.kubernetes.io/pod-index", UNUSED_ORDINAL.to_owned()),
+        ],
+        WorkloadKind::ReplicaSet | WorkloadKind::Job => Vec::new(),
+    };
+    for (label, value) in labels {
+        metadata["labels"][label] = value.into();
+    }
+    if workload.reference.kind == WorkloadKind::StatefulSet {
+        metadata["name"] = format!("{name}-{UNUSED_ORDINAL}").into();
+    }
+    let owner = if workload.reference.kind.has_replica_sets() { format!("{name}-{hash}") } else { name.clone() };
+    metadata["generateName"] = format!("{owner}-").into();
+    metadata["ownerReferences"][0]["name"] = owner.into();
 }
 
 /// The template that a controller would make its pods from.

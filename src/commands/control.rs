@@ -239,6 +239,9 @@ impl<'a> ControlRequest<'a> {
             check_preemption(&capacity, &run, self.allow_preemption).map_err(refuse)?;
             warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
         }
+        if self.action == ControlAction::Resume {
+            warnings.extend(session.preflight().check_resumed_persistence(workload, record).await?);
+        }
         Ok(Ok(SelectedRun { run, intent, metrics, warnings }))
     }
 

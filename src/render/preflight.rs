@@ -127,7 +127,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::PersistUnsupported { workload, .. } => {
             vec![OMIT_PERSIST.into(), hint!["then put them into your manifest: ", command("export", workload)]]
         }
-        E::NotAdmitted { workload, is_validated, .. } => not_admitted_hints(workload, *is_validated),
+        E::NotAdmitted { workload, is_on_pods, .. } => not_admitted_hints(workload, *is_on_pods),
         E::NotAdoptable(inner) => [single(OMIT_ADOPT), hints(inner)].concat(),
         E::LastStepIncomplete { .. } => single("end --steps with 100%"),
         E::UnhealthyPods { workload, can_roll_back, .. } => unhealthy_hints(workload, *can_roll_back),
@@ -150,9 +150,9 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
     }
 }
 
-fn not_admitted_hints(workload: &WorkloadRef, is_validated: bool) -> Vec<Hint> {
-    let choose = Hint::from("nothing was changed; roll out values that admission leaves as they are");
-    if is_validated {
+fn not_admitted_hints(workload: &WorkloadRef, is_on_pods: bool) -> Vec<Hint> {
+    let choose = Hint::from("nothing was changed; roll out values that admission accepts unchanged");
+    if is_on_pods {
         vec![choose, hint!["to take the values off the pods: ", command("rollback", workload)]]
     } else {
         vec![choose, "without --persist only the running pods get the values".into()]

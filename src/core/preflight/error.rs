@@ -60,8 +60,8 @@ pub enum PreflightError {
     /// The workload's kind or template does not support `--persist`. `reason` is also the warning of a run that
     /// cannot persist its values.
     NotPersistable { workload: WorkloadRef, reason: String },
-    /// Admission would reject or change the template or a new pod. If the values are validated, the pods have them.
-    NotAdmitted { workload: WorkloadRef, objection: Objection, is_validated: bool },
+    /// Admission would reject or change the template or a new pod. `is_on_pods`: a run has applied the values.
+    NotAdmitted { workload: WorkloadRef, objection: Objection, is_on_pods: bool },
     /// `--persist=adopt` cannot work, for the reason that `adopt` would give.
     NotAdoptable(Box<Self>),
     /// `--persist=adopt` with steps that do not select every pod.

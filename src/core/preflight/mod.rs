@@ -463,7 +463,7 @@ fn persist_error(
         return Some(PreflightError::NotAdoptable(Box::new(error.clone())));
     }
     let objection = next_pod.objection.clone()?;
-    Some(PreflightError::NotAdmitted { workload: workload.clone(), objection, is_validated: false })
+    Some(PreflightError::NotAdmitted { workload: workload.clone(), objection, is_on_pods: false })
 }
 
 /// The error if an evicted pod could be recreated from an older template.

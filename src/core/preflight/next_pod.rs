@@ -14,9 +14,52 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::core::adopt::with_live_requests;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values, value_of};
+use crate::core::model::resources::{
+    ContainerResources, ResourceKey, Resources, entries, format_values, from_entries, value_of,
+};
+use crate::core::model::workload::WorkloadView;
 use crate::core::persist::TemplateResources;
+use crate::core::standing::Standing;
+
+/// What keeping a workload's values changes in its template.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct TemplateChange {
+    /// The values that the template lacks, without the restored ones.
+    pub values: ContainerResources,
+    /// The values that a rollback has restored. They count as today's, so that an undo raises no objection.
+    pub undone: ContainerResources,
+}
+
+impl TemplateChange {
+    /// The template gets the values that stand together with `target`, the values of a run that has yet to pass.
+    pub(crate) fn new(
+        workload: &WorkloadView,
+        pods: &[PodView],
+        standing: &Standing,
+        target: &ContainerResources,
+    ) -> Self {
+        let undone = standing.restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
+        let kept = from_entries(entries(&standing.values()).chain(entries(target)));
+        let mut values = ContainerResources::new();
+        // An injected container is in no template.
+        for (name, in_template) in &workload.template {
+            let today = in_template.overlaid(&undone.get(name).copied().unwrap_or_default());
+            let changes = kept.get(name).map(|kept| kept.changes_from(&today)).unwrap_or_default();
+            if !changes.is_empty() {
+                values.insert(name.clone(), changes);
+            }
+        }
+        let owned = pods.iter().filter(|pod| workload.owns(pod));
+        Self { values: with_live_requests(values, &workload.template, owned), undone }
+    }
+
+    /// The change that the undo makes, for a warning.
+    pub(crate) fn of_undo(&self) -> Self {
+        Self { values: self.undone.clone(), undone: ContainerResources::new() }
+    }
+}
 
 /// The object of a dry run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -161,8 +204,12 @@ fn find<T: Admitted>(object: Object, target: &ContainerResources, dry_runs: &Dry
         (Answer::Rejected(reason), Answer::Admitted(_) | Answer::OverQuota(_)) => {
             Finding::Objection(Objection::Rejected { object, reason: reason.clone() })
         }
-        (Answer::Rejected(reason), Answer::Rejected(_)) => {
+        (Answer::Rejected(reason), Answer::Rejected(today)) if reason == today => {
             Finding::NotChecked(format!("today's values are rejected too: {reason}"))
+        }
+        // Only the first rejection is reported, so each may hide the other.
+        (Answer::Rejected(reason), Answer::Rejected(today)) => {
+            Finding::NotChecked(format!("today's values are rejected too: {today}; the new ones: {reason}"))
         }
         (Answer::Forbidden(permission), _) | (Answer::Rejected(_), Answer::Forbidden(permission)) => {
             Finding::NotChecked(format!("no permission to {permission}"))

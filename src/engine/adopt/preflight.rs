@@ -10,14 +10,14 @@ use crate::core::adopt::helm;
 use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight as adoption;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, entries, from_entries, value_of};
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::PreflightError;
-use crate::core::preflight::next_pod::NextPod;
+use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::standing::Standing;
 use crate::core::startup::StartupMode;
-use crate::engine::preflight::{PreflightFailure, PreflightRunner, TemplateChange};
+use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
 /// How a workload of `adopt` was selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,9 +65,10 @@ impl PreflightRunner<'_> {
         let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
         let deploys_values = is_deploy && standing.has_values_for(&workload.template);
         let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || deploys_values);
-        let next_pod = self.check_admission(&workload, &pods, &standing).await?;
+        let change = TemplateChange::new(&workload, &pods, &standing, &ContainerResources::new());
+        let next_pod = self.require_next_pod(&workload, &change).await?;
         let not_admitted = next_pod.objection.map(|objection| {
-            let error = PreflightError::NotAdmitted { workload: reference.clone(), objection, is_validated: true };
+            let error = PreflightError::NotAdmitted { workload: reference.clone(), objection, is_on_pods: true };
             PreflightFailure::Refused(error)
         });
         let checked = match not_admitted {
@@ -79,6 +80,10 @@ impl PreflightRunner<'_> {
                 match Adoptable::check(workload, &record, &standing, &pods, options, self.version.minor, now) {
                     Ok(mut adoptable) => {
                         adoptable.warnings.extend(next_pod.not_checked);
+                        let undo = self.try_next_pod(&adoptable.workload, &change.of_undo()).await;
+                        adoptable
+                            .warnings
+                            .extend(undo.objection.map(|objection| format!("with the restored values, {objection}")));
                         self.check_template(adoptable, &pods, options).await
                     }
                     Err(error) => Err(PreflightFailure::Refused(error)),
@@ -95,22 +100,6 @@ impl PreflightRunner<'_> {
             }
             result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }
-    }
-
-    /// Asks admission about the values that stand. Restored values raise no objection, because an undo is never
-    /// stopped.
-    async fn check_admission(
-        &self,
-        workload: &WorkloadView,
-        pods: &[PodView],
-        standing: &Standing,
-    ) -> Result<NextPod, ClusterError> {
-        let undone = standing.restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
-        let standing_values = standing.values();
-        let values = from_entries(
-            entries(&standing_values).filter(|(name, key, value)| value_of(&undone, name, *key) != Some(*value)),
-        );
-        self.require_next_pod(&TemplateChange { workload, pods, values: &values, undone: &undone }).await
     }
 
     async fn check_template(

@@ -9,7 +9,6 @@ mod verify;
 
 pub(crate) use self::analysis::find_http_source;
 pub use self::analysis::skew;
-pub(crate) use self::next_pod::TemplateChange;
 pub(crate) use self::permissions::run_permissions;
 
 use std::collections::BTreeSet;

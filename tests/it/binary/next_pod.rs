@@ -119,4 +119,34 @@ async fn an_undo_is_not_stopped() {
     let output =
         workdir.run(&["adopt", "deploy/web", "-n", "shop", "-y", "--hold-timeout=1s", "--", "touch", "deployed"]);
     assert!(workdir.dir.path().join("deployed").exists(), "{output:?}");
+    assert!(warnings(&output).contains("with the restored values, new pods would be rejected"), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_values_of_an_earlier_run_are_persisted_too() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    reject_pods_with(&cluster, "\"20m\"");
+    assert_eq!(rollout(&workdir, "20m", &[]).code, Some(0));
+    let memory = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.memory=50Mi", "--persist=adopt", "-y"];
+    workdir.run(&memory).assert_error(7, &[RATIO]);
+}
+
+/// The policy is newer than the run, and selects pods by the label of their ReplicaSet.
+#[tokio::test(flavor = "multi_thread")]
+async fn resume_asks_again() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let start = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=20m", "--persist=adopt", "-y"];
+    assert_eq!(workdir.run(&[&start[..], &["--timeout=2s"]].concat()).code, Some(5));
+    cluster.sandbox.intercept(Some(Arc::new(|_, request: &LoggedRequest| {
+        let body = String::from_utf8_lossy(&request.body);
+        let is_selected = request.path.ends_with("/pods") && body.contains("pod-template-hash");
+        if is_selected && body.contains("\"20m\"") {
+            Fault::Error(StatusError::new(400, "", RATIO))
+        } else {
+            Fault::None
+        }
+    })));
+    workdir.run(&["resume", "deploy/web", "-n", "shop", "-y"]).assert_error(7, &[RATIO, "rollback"]);
 }

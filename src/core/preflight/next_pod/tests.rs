@@ -65,6 +65,11 @@ fn objections(#[case] future: Answer<PodView>, #[case] today: Answer<PodView>, #
 
 #[rstest]
 #[case::rejected_today_too(rejected(), rejected(), "today's values are rejected too: ratio")]
+#[case::rejected_today_for_another_reason(
+    rejected(),
+    Answer::Rejected("only controllers".to_owned()),
+    "today's values are rejected too: only controllers; the new ones: ratio"
+)]
 #[case::full_quota(over_quota(), admitted(TODAY), "exceeded quota: team")]
 #[case::forbidden(Answer::Forbidden("create pods".to_owned()), rejected(), "no permission to create pods")]
 #[case::nothing_to_compare_with(
