@@ -103,8 +103,7 @@ fn an_early_check_waits_for_the_one_before() {
 
         let mut rounds = arrivals.lock().unwrap().clone();
         rounds.dedup();
-        assert!(rounds.len() >= 8, "the checks go on: {rounds:?}");
-        let overlaps = rounds.windows(2).filter(|pair| pair[1] - pair[0] < DELAY).count();
-        assert!(overlaps <= 1, "only the measurement may overlap a check: {rounds:?}");
+        // Preflight and the first checks. The measurement comes later, and may overlap a check.
+        assert!(rounds[..8].windows(2).all(|pair| pair[1] - pair[0] >= DELAY), "{rounds:?}");
     }));
 }

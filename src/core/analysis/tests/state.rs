@@ -250,6 +250,7 @@ fn the_timeout_restarts_for_a_confirming_measurement() {
     assert!(matches!(harness.next(GATE_OPENS + 100), AnalysisAction::Wait { .. }));
     harness.round(GATE_OPENS + WINDOW, &inconclusive());
     assert!(matches!(harness.next(GATE_OPENS + WINDOW + 20), AnalysisAction::Query(_)));
+    harness.round(GATE_OPENS + WINDOW + 50, &inconclusive());
     assert!(matches!(harness.decides(GATE_OPENS + WINDOW + 60), AnalysisDecision::Inconclusive { .. }));
 }
 
