@@ -1,14 +1,14 @@
 //! A fleet and a slow Prometheus: the runs share its queue, and waiting there costs none of them its result.
 
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use kapr::sandbox::{Fault, PROMETHEUS_SERVICE, Phase, Sandbox};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::environment::{NAMESPACE, start_cluster};
-use crate::process::{Launch, WallClock};
+use crate::process::{EventHook, Launch, WallClock};
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 use crate::simulation::paused_runtime;
 
@@ -72,15 +72,28 @@ fn a_fleet_passes_with_eight_queries_in_flight() {
         let clock = WallClock::new();
         let sandbox = cluster(WORKLOADS).await;
         let arrivals = slow_down_queries(&sandbox, QUERY_TIME);
-        let launch = Launch { stdin: recommendations(), ..Launch::new(1, &clock, std::slice::from_ref(&sandbox)) };
+        let first_end = Arc::new(OnceLock::new());
+        let ended = Arc::clone(&first_end);
+        let on_event: EventHook = Arc::new(move |event| {
+            if event["kind"] == "Result" {
+                ended.get_or_init(Instant::now);
+            }
+        });
+        let launch = Launch {
+            stdin: recommendations(),
+            on_event: Some(on_event),
+            ..Launch::new(1, &clock, std::slice::from_ref(&sandbox))
+        };
         let line = format!(
             "rollout -f - --analyze cpu-throttling --parallel {WORKLOADS} --steps 100% --pause 0s --lookback 2m \
-             --analysis-timeout 10s --yes"
+             --analysis-timeout 10s --yes -o json"
         );
         let (exit_code, output) = timeout(Duration::from_hours(1), launch.start(&line).finish()).await.unwrap();
         assert_eq!(exit_code, 0, "{output:#?}");
 
-        let arrivals = arrivals.lock().unwrap();
+        // A run that ends cancels its early check, and the arrivals do not show that.
+        let mut arrivals = arrivals.lock().unwrap();
+        arrivals.retain(|at| at < first_end.get().unwrap());
         let in_flight =
             |at: &Instant| arrivals.iter().filter(|other| (**other..**other + QUERY_TIME).contains(at)).count();
         assert_eq!(arrivals.iter().map(in_flight).max(), Some(8));
