@@ -63,8 +63,7 @@ impl PreflightRunner<'_> {
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
         let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
-        let deploys_values = is_deploy && standing.has_values_for(&workload.template);
-        let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || deploys_values);
+        let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values));
         let change = TemplateChange::new(&workload, &pods, &standing, &ContainerResources::new());
         let next_pod = self.require_next_pod(&workload, &change).await?;
         let not_admitted = next_pod.objection.map(|objection| {

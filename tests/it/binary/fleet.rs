@@ -141,7 +141,7 @@ async fn a_large_fleet_lists_and_watches_each_kind_once() {
         let reads = reads.map(|request| if request.query.contains("watch=true") { "watch" } else { "list" });
         assert_eq!(reads.collect::<Vec<_>>(), ["list", "watch"], "{kind}");
     }
-    assert_eq!(requests_for_one_workload(&log).len(), 11, "{:#?}", requests_for_one_workload(&log));
+    assert_eq!(requests_for_one_workload(&log).len(), 14, "{:#?}", requests_for_one_workload(&log));
 
     // Again, with an existing record and lease.
     let recommendations = std::fs::read_to_string(workdir.dir.path().join("all.yaml")).unwrap();
@@ -150,7 +150,7 @@ async fn a_large_fleet_lists_and_watches_each_kind_once() {
     let output = rollout(&workdir, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
     assert_eq!(outcomes(&output), counts(&[("rolled back", 1), ("validated", 19)]), "{output:?}");
     let log = cluster.sandbox.requests();
-    assert_eq!(requests_for_one_workload(&log).len(), 11, "{:#?}", requests_for_one_workload(&log));
+    assert_eq!(requests_for_one_workload(&log).len(), 14, "{:#?}", requests_for_one_workload(&log));
 }
 
 /// The requests for `w7`, an arbitrary workload. Of its resizes, only dry runs are included.
