@@ -2,8 +2,9 @@
 //!
 //! An absent value is distinct from zero: no operation here adds or drops a key implicitly.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::fmt;
+use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +30,25 @@ pub struct Resources {
     pub limits: Amounts,
 }
 
-/// Requests and limits by container name.
-pub type ContainerResources = BTreeMap<String, Resources>;
+/// Requests and limits by container name. It can be read as that map, or one [`Setting`] at a time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ContainerResources(BTreeMap<String, Resources>);
+
+/// The place of one value in a pod, such as `requests.cpu` of the container `app`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Slot {
+    pub container: String,
+    pub key: ResourceKey,
+}
+
+/// One value in its place, such as 250m for `requests.cpu` of the container `app`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Setting {
+    pub slot: Slot,
+    /// Millicores or bytes, depending on the slot's key.
+    pub amount: u64,
+}
 
 /// One of the four resizable values, named by its path in `resources`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -223,6 +241,128 @@ impl fmt::Display for Resources {
     }
 }
 
+impl ContainerResources {
+    pub const fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    /// Whether no container is listed.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The names of the containers.
+    pub fn into_keys(self) -> impl Iterator<Item = String> {
+        self.0.into_keys()
+    }
+
+    /// The requests and limits of each container.
+    pub fn into_values(self) -> impl Iterator<Item = Resources> {
+        self.0.into_values()
+    }
+
+    /// Every value, ordered by slot.
+    pub fn settings(&self) -> impl Iterator<Item = Setting> {
+        self.0.iter().flat_map(|(container, resources)| {
+            resources
+                .present()
+                .map(|(key, amount)| Setting { slot: Slot { container: container.clone(), key }, amount })
+        })
+    }
+
+    /// The millicores or bytes in a slot.
+    pub fn amount(&self, slot: &Slot) -> Option<u64> {
+        self.0.get(&slot.container)?.get(slot.key)
+    }
+
+    /// Whether the setting's slot has exactly its amount.
+    pub fn has(&self, setting: &Setting) -> bool {
+        self.amount(&setting.slot) == Some(setting.amount)
+    }
+
+    /// Sets one value, and adds its container if necessary.
+    pub fn set(&mut self, setting: Setting) {
+        self.0.entry(setting.slot.container).or_default().set(setting.slot.key, Some(setting.amount));
+    }
+}
+
+impl fmt::Debug for ContainerResources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Deref for ContainerResources {
+    type Target = BTreeMap<String, Resources>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for ContainerResources {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
+
+impl<const N: usize> From<[(String, Resources); N]> for ContainerResources {
+    fn from(containers: [(String, Resources); N]) -> Self {
+        Self(containers.into())
+    }
+}
+
+impl FromIterator<(String, Resources)> for ContainerResources {
+    fn from_iter<I: IntoIterator<Item = (String, Resources)>>(containers: I) -> Self {
+        Self(containers.into_iter().collect())
+    }
+}
+
+/// Of two settings for one slot, the later counts.
+impl FromIterator<Setting> for ContainerResources {
+    fn from_iter<I: IntoIterator<Item = Setting>>(settings: I) -> Self {
+        let mut values = Self::new();
+        for setting in settings {
+            values.set(setting);
+        }
+        values
+    }
+}
+
+/// Replaces whole containers, as a map does.
+impl Extend<(String, Resources)> for ContainerResources {
+    fn extend<I: IntoIterator<Item = (String, Resources)>>(&mut self, containers: I) {
+        self.0.extend(containers);
+    }
+}
+
+impl IntoIterator for ContainerResources {
+    type Item = (String, Resources);
+    type IntoIter = btree_map::IntoIter<String, Resources>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<'a> IntoIterator for &'a ContainerResources {
+    type Item = (&'a String, &'a Resources);
+    type IntoIter = btree_map::Iter<'a, String, Resources>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.iter()
+    }
+}
+
+impl<'a> IntoIterator for &'a mut ContainerResources {
+    type Item = (&'a String, &'a mut Resources);
+    type IntoIter = btree_map::IterMut<'a, String, Resources>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.iter_mut()
+    }
+}
+
 /// Each value with its container and key.
 pub(crate) fn entries(values: &ContainerResources) -> impl Iterator<Item = (&String, ResourceKey, u64)> {
     values.iter().flat_map(|(name, resources)| resources.present().map(move |(key, value)| (name, key, value)))
@@ -323,6 +463,16 @@ mod tests {
             want.changes_from(&parse_resources("requests.cpu=100m,limits.memory=128Mi")),
             parse_resources("requests.cpu=250m")
         );
+    }
+
+    #[test]
+    fn of_two_settings_for_one_slot_the_later_counts() {
+        let app = |text| ContainerResources::from([("app".to_owned(), parse_resources(text))]);
+        let earlier = app("requests.cpu=100m,limits.memory=128Mi");
+        let later = app("requests.cpu=250m");
+        let both: ContainerResources = earlier.settings().chain(later.settings()).collect();
+        assert_eq!(both, app("requests.cpu=250m,limits.memory=128Mi"));
+        assert_eq!(earlier.settings().map(|setting| both.has(&setting)).collect::<Vec<_>>(), [false, true]);
     }
 
     #[test]

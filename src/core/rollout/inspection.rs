@@ -215,6 +215,7 @@ mod tests {
     use super::*;
     use crate::core::journal::RunStarted;
     use crate::core::model::pod::{PodView, ResizeCondition};
+    use crate::core::model::resources::ContainerResources;
     use crate::core::model::workload::WorkloadKind;
     use crate::core::run::cause::Cause;
     use crate::core::run::observation::ObservedWorkload;
@@ -265,7 +266,7 @@ mod tests {
             adoption: None,
             startup: None,
             has_trial_pod: false,
-            unrestored_template: BTreeMap::new(),
+            unrestored_template: ContainerResources::new(),
             preempted: Vec::new(),
             resumed: None,
         }

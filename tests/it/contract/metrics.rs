@@ -17,6 +17,7 @@ use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::source::{PrometheusSource, ServiceTransport};
 use kapr::core::analysis::window::Window;
 use kapr::core::model::pod::{PodUid, PodView};
+use kapr::core::model::resources::ContainerResources;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, PrometheusClients};
 use serde_json::{Value, json};
@@ -77,7 +78,8 @@ async fn states_at(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -
     let partial = |pod| serde_json::from_value::<PartialPod>(serde_json::to_value(pod).expect("json")).expect("a pod");
     let views = pods.items.iter().filter_map(|pod| pod_view(&partial(pod), &interner));
     let views = views.map(|view| (view.uid.clone(), view)).collect::<BTreeMap<PodUid, PodView>>();
-    let (no_restarts, no_baseline) = (BTreeMap::new(), BTreeMap::new());
+    let no_restarts = BTreeMap::new();
+    let no_baseline = ContainerResources::new();
     let uid_and_name = |view: &'_ PodView| (view.uid.clone(), view.name.to_string());
     let named = views.values().map(uid_and_name).collect::<Vec<_>>();
     let canaries = named
