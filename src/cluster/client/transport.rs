@@ -98,8 +98,9 @@ where
     let default_client =
         if http2 { pooled_client(connector.clone(), tls, config, http2)? } else { http1_client.clone() };
     // Watches get their own connections. Queued behind many responses, a watch falls behind and the server closes it.
-    let watch_connections = Arc::new(WatchConnections::new(|| {
-        if http2 { pooled_client(connector.clone(), tls, config, http2) } else { Ok(http1_client.clone()) }
+    let watch_connections = Arc::new(WatchConnections::new({
+        let http1_client = &http1_client;
+        move || if http2 { pooled_client(connector.clone(), tls, config, http2) } else { Ok(http1_client.clone()) }
     })?);
     let send = tower::service_fn(move |request: Request<Body>| {
         // WebSocket upgrades require HTTP/1.1.

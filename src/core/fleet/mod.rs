@@ -310,7 +310,7 @@ mod tests {
             assert_eq!(fleet.start_next(), Some(raise));
             fleet.ended(raise, DONE);
         }
-        assert_eq!(std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>(), Vec::from_iter(10..18));
+        assert_eq!(std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>(), (10..18).collect::<Vec<_>>());
         fleet.ended(10, outcome);
         assert_eq!(std::iter::from_fn(|| fleet.start_next()).count(), started);
     }
