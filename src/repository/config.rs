@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::live::LiveSource;
+use crate::core::model::workload::WorkloadRef;
 use crate::source::diagnostic::InputError;
 use crate::source::text::{Document, documents};
 
@@ -64,6 +66,17 @@ impl RepositoryConfig {
 }
 
 impl ChartEntry {
+    /// An entry that only identifies a live workload.
+    pub(crate) fn key(workload: &WorkloadRef, live: &LiveSource) -> Self {
+        Self {
+            namespace: workload.namespace.clone(),
+            workload: workload.to_string(),
+            cluster: Some(live.cluster.clone()),
+            owner: live.owner().map(|owner| owner.to_string()),
+            ..Self::default()
+        }
+    }
+
     fn id(&self) -> (&str, &str, Option<&str>, Option<&str>) {
         (&self.namespace, &self.workload, self.cluster.as_deref(), self.owner.as_deref())
     }

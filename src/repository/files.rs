@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::git_commits::{Blob, Tree};
 use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
 use crate::manifest::path::json_documents;
@@ -34,31 +35,73 @@ pub struct Files {
     aliases: BTreeSet<String>,
     /// The committed contents of files that were deleted from the work tree.
     deleted: BTreeMap<String, String>,
+    /// For the files of a commit, those that are read from git, because the work tree has other contents or none.
+    blobs: BTreeMap<String, Blob>,
     /// The documents of those `texts` that have been searched for values.
     parsed: RefCell<BTreeMap<String, Arc<[Value]>>>,
 }
 
 impl Files {
     /// Reads the work tree at `root`. `names`: the files that git tracks.
-    pub fn read(root: &Path, mut names: BTreeSet<String>) -> Self {
-        let (mut texts, mut links) = (BTreeMap::new(), BTreeMap::new());
-        names.retain(|name| {
-            let path = root.join(name);
-            let Ok(metadata) = path.symlink_metadata() else { return false };
-            if metadata.is_symlink() {
-                let target = path.read_link().ok().filter(|target| target.is_relative());
-                let target = target.and_then(|target| join(folder(name), &target.to_string_lossy()));
-                links.extend(target.map(|target| (name.clone(), target)));
-                return links.contains_key(name);
+    pub fn read(root: &Path, names: BTreeSet<String>) -> Self {
+        let mut files = Self::empty(root);
+        names.into_iter().for_each(|name| files.add_from_work_tree(name));
+        files.with_links_resolved()
+    }
+
+    /// The files of a commit. Those that the work tree at `root` has unchanged are read from there.
+    pub(crate) fn of_commit(root: &Path, tree: Tree) -> std::io::Result<Self> {
+        let mut files = Self::empty(root);
+        for (name, blob) in tree.blobs {
+            // A sparse checkout lacks files without differing.
+            if !tree.differing.contains(&name) && root.join(&name).symlink_metadata().is_ok() {
+                files.add_from_work_tree(name);
+            } else if blob.is_link {
+                let target = blob.read(root, &name)?;
+                files.add_link(name, Path::new(&*String::from_utf8_lossy(&target)));
+            } else {
+                if is_yaml(&name) {
+                    let text = String::from_utf8(blob.read(root, &name)?).ok();
+                    files.texts.extend(text.map(|text| (name.clone(), text)));
+                }
+                files.names.insert(name.clone());
+                files.blobs.insert(name, blob);
             }
-            if is_yaml(name) {
-                texts.extend(std::fs::read_to_string(&path).ok().map(|text| (name.clone(), text)));
-            }
+        }
+        Ok(files.with_links_resolved())
+    }
+
+    fn empty(root: &Path) -> Self {
+        let (names, texts, links, aliases, deleted, blobs, parsed) = Default::default();
+        Self { root: root.to_owned(), names, texts, links, aliases, deleted, blobs, parsed }
+    }
+
+    fn add_from_work_tree(&mut self, name: String) {
+        let path = self.root.join(&name);
+        let Ok(metadata) = path.symlink_metadata() else { return };
+        if let Some(target) = metadata.is_symlink().then(|| path.read_link().ok()).flatten() {
+            self.add_link(name, &target);
+        } else if metadata.is_file() {
             // A submodule is listed as a directory.
-            metadata.is_file()
-        });
-        let (aliases, deleted, parsed) = Default::default();
-        let mut files = Self { root: root.to_owned(), names, texts, links, aliases, deleted, parsed };
+            if is_yaml(&name) {
+                self.texts.extend(std::fs::read_to_string(&path).ok().map(|text| (name.clone(), text)));
+            }
+            self.names.insert(name);
+        }
+    }
+
+    /// Ignores a link that leaves the work tree.
+    fn add_link(&mut self, name: String, target: &Path) {
+        if target.is_relative()
+            && let Some(target) = join(folder(&name), &target.to_string_lossy())
+        {
+            self.links.insert(name.clone(), target);
+            self.names.insert(name);
+        }
+    }
+
+    fn with_links_resolved(self) -> Self {
+        let mut files = self;
         files.links = files.links.keys().map(|link| (link.clone(), files.canonical(link))).collect();
         let mut aliases = BTreeMap::new();
         for (link, target) in &files.links {
@@ -79,6 +122,9 @@ impl Files {
 
     /// The contents of any tracked file, before any edit.
     pub fn contents(&self, name: &str) -> std::io::Result<Vec<u8>> {
+        if let Some(blob) = self.blobs.get(name) {
+            return blob.read(&self.root, name);
+        }
         self.deleted.get(name).map_or_else(|| std::fs::read(self.root.join(name)), |text| Ok(text.clone().into()))
     }
 

@@ -216,11 +216,11 @@ impl Git {
         }
     }
 
-    async fn query(&self, subcommand: &'static str, options: &[&str]) -> Result<String, GitError> {
+    pub(super) async fn query(&self, subcommand: &'static str, options: &[&str]) -> Result<String, GitError> {
         self.run(subcommand, options, std::iter::empty(), "").await
     }
 
-    async fn run(
+    pub(super) async fn run(
         &self,
         subcommand: &'static str,
         options: &[&str],
@@ -265,6 +265,6 @@ fn new_files<'a>(writes: &[Write<'a>]) -> Vec<&'a str> {
     writes.iter().filter(|write| write.before.is_none()).map(|write| write.file).collect()
 }
 
-fn split_nul(listed: &str) -> impl Iterator<Item = &str> {
+pub(super) fn split_nul(listed: &str) -> impl Iterator<Item = &str> {
     listed.split('\0').filter(|name| !name.is_empty())
 }

@@ -1,11 +1,13 @@
 //! Resource changes in a git work tree: `discovery/` finds the source of a workload, `edit/` finds and verifies the edit,
 //! `render/` runs kustomize and Helm on a scratch copy, `consumers/` reads what cannot be rendered, and `git.rs` commits.
+//! `committed.rs` reads the values that a commit renders.
 //!
 //! Only `git.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 mod advice;
+pub(crate) mod committed;
 mod config;
 mod consumers;
 pub(crate) mod deploy;
@@ -14,6 +16,7 @@ mod edit;
 pub(crate) mod error;
 pub mod files;
 pub(crate) mod git;
+pub(crate) mod git_commits;
 mod json;
 pub mod live;
 mod render;
@@ -102,13 +105,7 @@ impl Repository {
         let config_text = self.snapshot().text(CONFIG_FILE);
         let config = RepositoryConfig::read(config_text.as_deref().unwrap_or_default())
             .map_err(|error| PlacementError::uneditable(error, CONFIG_FILE))?;
-        let mut entry = ChartEntry {
-            namespace: workload.namespace.clone(),
-            workload: workload.to_string(),
-            cluster: Some(live.cluster.clone()),
-            owner: live.owner().map(|owner| owner.to_string()),
-            ..ChartEntry::default()
-        };
+        let mut entry = ChartEntry::key(workload, live);
         let saved = config.find_entry(&entry).cloned();
         let search = |options: &PlacementOptions| self.search(workload, live, desired, options);
         let search_entry = |chart: &ChartEntry| {

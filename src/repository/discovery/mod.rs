@@ -4,6 +4,7 @@ mod application_set;
 mod candidates;
 pub(crate) mod catalog;
 pub(crate) mod distance;
+pub(crate) mod footprint;
 pub(crate) mod helmfile;
 mod owner;
 pub(crate) mod pipeline;

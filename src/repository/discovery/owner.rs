@@ -60,8 +60,10 @@ impl SourceResolver {
         let branch = |revision: &str| revision.trim_start_matches("refs/heads/").to_owned();
         if OwnerKind::of(owner) != Some(OwnerKind::Application) {
             // Flux reports a git revision as `BRANCH@sha1:COMMIT`, and an OCI artifact as `TAG@sha256:DIGEST`.
-            let applied = string(&owner["status"]["lastAppliedRevision"]).split_once("@sha1:");
-            return applied.into_iter().map(|(revision, _)| branch(revision)).collect();
+            // A pinned commit is `sha1:COMMIT`.
+            let applied = string(&owner["status"]["lastAppliedRevision"]);
+            let revision = applied.split_once("@sha1:").map(|(name, _)| name).or(applied.strip_prefix("sha1:"));
+            return revision.into_iter().map(branch).collect();
         }
         let mut sources = application_sources(owner).iter().collect::<Vec<_>>();
         sources.retain(|source| source["chart"].is_null() && !self.is_unrelated_repository(&source["repoURL"]));

@@ -218,7 +218,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The pipelines that end in this owner.
-    fn owned_by(&self, owner: &GitOpsOwner) -> Vec<Pipeline> {
+    pub(super) fn owned_by(&self, owner: &GitOpsOwner) -> Vec<Pipeline> {
         self.owned_by_ancestor(owner, &[])
     }
 
@@ -274,7 +274,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The candidates for a workload without a known Argo CD or Flux owner.
-    fn unowned_pipelines(&self) -> Vec<Pipeline> {
+    pub(super) fn unowned_pipelines(&self) -> Vec<Pipeline> {
         if let Some(file) = &self.options.values_file {
             return self.pipelines_reading_values(file);
         }

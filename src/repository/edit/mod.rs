@@ -8,6 +8,6 @@ mod patches;
 mod probe;
 mod risks;
 pub(crate) mod search;
-mod target;
+pub(crate) mod target;
 mod templates;
 mod verify;

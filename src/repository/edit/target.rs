@@ -13,6 +13,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::json::{self, JsonPath, last_key, string};
 use crate::repository::render::build::Build;
 
+#[derive(Clone)]
 pub(crate) enum Target {
     /// A map of `requests` and `limits`.
     Block(JsonPath),
@@ -22,7 +23,7 @@ pub(crate) enum Target {
 
 impl Target {
     /// `object`: the rendered workload, or the values of an unrenderable chart.
-    pub(super) fn find(
+    pub(crate) fn find(
         lookup: &Lookup<'_>,
         selected: &CandidateSource,
         object: &Value,
@@ -80,7 +81,7 @@ impl Target {
         target.ok_or(PlacementError::UnknownKey { container: name, reason })
     }
 
-    pub(super) fn read(&self, object: &Value) -> Resources {
+    pub(crate) fn read(&self, object: &Value) -> Resources {
         match self {
             Self::Block(path) => json::resources(json::get(object, path)),
             Self::Flat { keys, live } => live.overlaid(&flat_keys::read(object, keys)),
@@ -88,7 +89,7 @@ impl Target {
     }
 
     /// The request or limit at a path.
-    pub(super) fn key_at(&self, path: &[Segment]) -> Option<ResourceKey> {
+    pub(crate) fn key_at(&self, path: &[Segment]) -> Option<ResourceKey> {
         ResourceKey::ALL.into_iter().find(|key| match self {
             Self::Block(block) => path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)),
             Self::Flat { keys, .. } => keys.get(key).is_some_and(|own| own == path),

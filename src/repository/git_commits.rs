@@ -1,0 +1,159 @@
+//! Queries about commits and remote-tracking branches. None of them contacts a remote.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use super::git::{Git, GitError, split_nul};
+
+/// Matches a line that may set a request or limit, as a pattern for `git diff -G`.
+const RESOURCE_LINE: &str = "-G[cC][pP][uU]|[mM]emory";
+
+/// A file of a commit.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Blob {
+    id: String,
+    pub is_link: bool,
+}
+
+/// The files of a commit.
+#[derive(Debug)]
+pub(crate) struct Tree {
+    pub blobs: BTreeMap<String, Blob>,
+    /// The paths at which the work tree has something else.
+    pub differing: BTreeSet<String>,
+}
+
+/// A remote-tracking branch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct RemoteBranch {
+    pub remote: String,
+    pub branch: String,
+    pub commit: String,
+}
+
+impl RemoteBranch {
+    /// `origin/main`.
+    pub(crate) fn name(&self) -> String {
+        format!("{}/{}", self.remote, self.branch)
+    }
+}
+
+impl Blob {
+    /// The contents as a checkout would have them, which decrypts a file of git-crypt. Blocks.
+    pub(crate) fn read(&self, root: &Path, path: &str) -> io::Result<Vec<u8>> {
+        let mut command = std::process::Command::new("git");
+        command.arg("-C").arg(root).arg("cat-file");
+        if self.is_link {
+            command.arg("blob");
+        } else {
+            command.arg("--filters").arg(format!("--path={path}"));
+        }
+        let output = command.arg(&self.id).stdin(std::process::Stdio::null()).output()?;
+        if output.status.success() {
+            Ok(output.stdout)
+        } else {
+            Err(io::Error::other(format!("git cannot read {path} of a commit")))
+        }
+    }
+}
+
+impl Git {
+    /// The ID of the commit that a full ref name or `HEAD` names.
+    pub(crate) async fn commit_of(&self, name: &str) -> Result<Option<String>, GitError> {
+        let found = self.query_optional("rev-parse", &["--verify", "--quiet", &format!("{name}^{{commit}}")]).await?;
+        Ok(found.map(|id| id.trim().to_owned()))
+    }
+
+    /// `None` if the histories have no common commit, as in a shallow clone.
+    pub(crate) async fn merge_base(&self, one: &str, other: &str) -> Result<Option<String>, GitError> {
+        Ok(self.query_optional("merge-base", &[one, other]).await?.map(|id| id.trim().to_owned()))
+    }
+
+    /// The tree that a merge would have. `None` if there is a conflict, or git is older than 2.38.
+    pub(crate) async fn merged_tree(&self, one: &str, other: &str) -> Option<String> {
+        let tree = self.query("merge-tree", &["--write-tree", "--no-messages", one, other]).await.ok()?;
+        Some(tree.trim().to_owned())
+    }
+
+    pub(crate) async fn changed_files(&self, from: &str, to: &str) -> Result<BTreeSet<String>, GitError> {
+        self.diff_names(&[from, to]).await
+    }
+
+    /// The files in which a line about CPU or memory differs.
+    pub(crate) async fn changed_resource_files(&self, from: &str, to: &str) -> Result<BTreeSet<String>, GitError> {
+        self.diff_names(&[RESOURCE_LINE, from, to]).await
+    }
+
+    async fn diff_names(&self, arguments: &[&str]) -> Result<BTreeSet<String>, GitError> {
+        let options = [&["--name-only", "-z", "--no-renames", "--no-ext-diff"], arguments, &["--"]].concat();
+        Ok(split_nul(&self.query("diff", &options).await?).map(str::to_owned).collect())
+    }
+
+    /// The files of a commit or tree, without submodules.
+    pub(crate) async fn tree(&self, id: &str) -> Result<Tree, GitError> {
+        let listed = self.query("ls-tree", &["-r", "-z", "--full-tree", id]).await?;
+        // Each entry is `MODE TYPE ID`, a tab and the path.
+        let blob = |entry: &str| {
+            let (fields, path) = entry.split_once('\t')?;
+            let [mode, "blob", id] = fields.split(' ').collect::<Vec<_>>()[..] else { return None };
+            Some((path.to_owned(), Blob { id: id.to_owned(), is_link: mode == "120000" }))
+        };
+        Ok(Tree { blobs: split_nul(&listed).filter_map(blob).collect(), differing: self.diff_names(&[id]).await? })
+    }
+
+    /// `origin`, or else the only remote.
+    pub(crate) async fn main_remote(&self) -> Result<String, GitError> {
+        let listed = self.query("remote", &[]).await?;
+        Ok(if let [only] = listed.lines().collect::<Vec<_>>()[..] { only } else { "origin" }.to_owned())
+    }
+
+    pub(crate) async fn remote_branch(&self, remote: &str, branch: &str) -> Result<Option<RemoteBranch>, GitError> {
+        let commit = self.commit_of(&format!("refs/remotes/{remote}/{branch}")).await?;
+        Ok(commit.map(|commit| RemoteBranch { remote: remote.to_owned(), branch: branch.to_owned(), commit }))
+    }
+
+    /// The remote's default branch. Only `git clone` records it, so the usual names stand in.
+    pub(crate) async fn remote_default(&self, remote: &str) -> Result<Option<RemoteBranch>, GitError> {
+        let prefix = format!("refs/remotes/{remote}/");
+        let recorded = self.query_optional("symbolic-ref", &["--quiet", &format!("{prefix}HEAD")]).await?;
+        if let Some(branch) = recorded.as_ref().and_then(|name| name.trim().strip_prefix(&prefix)) {
+            return self.remote_branch(remote, branch).await;
+        }
+        for branch in ["main", "master", "trunk"] {
+            if let Some(found) = self.remote_branch(remote, branch).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Where a local branch is pushed: the remote branch of the same name, or else its upstream.
+    pub(crate) async fn pushed_branch(&self, branch: &str) -> Result<Option<RemoteBranch>, GitError> {
+        let format = "--format=%(push:remotename)%00%(upstream:remotename)%00%(upstream:remoteref)";
+        let listed = self.query("for-each-ref", &[format, &format!("refs/heads/{branch}")]).await?;
+        let [push_remote, upstream_remote, upstream] = listed.trim_end().split('\0').collect::<Vec<_>>()[..] else {
+            return Ok(None);
+        };
+        let remote = if push_remote.is_empty() { self.main_remote().await? } else { push_remote.to_owned() };
+        if let Some(same_name) = self.remote_branch(&remote, branch).await? {
+            return Ok(Some(same_name));
+        }
+        let Some(upstream) = upstream.strip_prefix("refs/heads/") else { return Ok(None) };
+        self.remote_branch(upstream_remote, upstream).await
+    }
+
+    /// Whether the commit is the tip of any remote-tracking branch.
+    pub(crate) async fn is_remote_tip(&self, commit: &str) -> Result<bool, GitError> {
+        let tips = self.query("for-each-ref", &[&format!("--points-at={commit}"), "refs/remotes/"]).await?;
+        Ok(!tips.trim().is_empty())
+    }
+
+    /// For a query that answers "none" by failing without a message.
+    async fn query_optional(&self, subcommand: &'static str, options: &[&str]) -> Result<Option<String>, GitError> {
+        match self.query(subcommand, options).await {
+            Err(GitError::Failed { output, .. }) if output.trim().is_empty() => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+}
