@@ -120,8 +120,9 @@ impl CommandError {
         self.error.downcast_ref().is_some_and(PreflightError::is_lack_of_room)
     }
 
+    /// Whether the record or the branch refuses these values, which says nothing about other workloads.
     pub(crate) fn is_denial(&self) -> bool {
-        matches!(self.error.downcast_ref(), Some(PreflightError::Denied { .. }))
+        matches!(self.error.downcast_ref(), Some(PreflightError::Denied { .. } | PreflightError::Branch { .. }))
     }
 
     /// The outcome of a workload whose command ended with this error.

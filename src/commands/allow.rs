@@ -14,16 +14,18 @@ use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::revision::{Revision, SHORT_LENGTH};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::review::withdrawal::{Withdrawal, withdrawals};
 use crate::core::suggestion::{command, hint};
 use crate::error::{CommandError, CommandResult};
-use crate::render::status::history;
+use crate::render::status::{history, withdrawn};
 
 /// The number of hex digits that `allow` accepts as a revision: from a short prefix to the full hash.
 const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;
 
 /// List the recommendations that failed on a workload
 ///
-/// A recommendation whose run failed is denied on that workload until you allow it. This command changes nothing.
+/// A recommendation whose run failed is denied on that workload until you allow it. Values that were rolled back
+/// by hand or reverted are listed apart: only `--from git` refuses them. This command changes nothing.
 #[derive(Args, Clone, Debug)]
 pub struct DeniedArgs {
     #[command(flatten)]
@@ -44,15 +46,50 @@ pub struct AllowArgs {
 pub(crate) async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "denied")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
-    let WorkloadRecord { record, .. } = read_workload_record(session, &reference).await?;
-    let table = |wide, columns| {
-        if record.compacted.denied.is_empty() {
+    let list = DenyList::read(session, &reference).await?;
+    let json = || history::denied_json(&reference, &list.record, &list.withdrawn);
+    show(session, json, |wide, columns| list.text(session, &reference, wide, columns))
+}
+
+/// A workload's denials and withdrawals.
+struct DenyList {
+    record: Record,
+    withdrawn: Vec<Withdrawal>,
+}
+
+impl DenyList {
+    async fn read(session: &Session, reference: &WorkloadRef) -> CommandResult<Self> {
+        let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
+        let template = session.find_workload(reference).await?.map(|workload| workload.template).unwrap_or_default();
+        Ok(Self { withdrawn: withdrawals(&record, &template), record })
+    }
+
+    /// A table for each part that is not empty.
+    fn text(&self, session: &Session, reference: &WorkloadRef, wide: bool, columns: usize) -> String {
+        let now = session.clock.now();
+        let mut tables = Vec::new();
+        if self.record.compacted.denied.is_empty() {
             write_stderr(&format!("no revision is denied on {reference}\n"));
-            return String::new();
+        } else {
+            tables.push(history::denied_table(&self.record, wide, columns, now));
         }
-        session.output.apply_no_headers(history::denied_table(&record, wide, columns, session.clock.now()))
-    };
-    show(session, || history::denied_json(&reference, &record), table)
+        if !self.withdrawn.is_empty() {
+            tables.push(withdrawn::table(&self.record, &self.withdrawn, wide, columns, now));
+        }
+        tables.into_iter().map(|table| session.output.apply_no_headers(table)).collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// The revisions that `allow` can lift, denials first.
+fn listed_revisions(record: &Record, withdrawn: &[Withdrawal]) -> Vec<Revision> {
+    let denied = record.compacted.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
+    let mut revisions = denied.collect::<Vec<_>>();
+    for withdrawal in withdrawn {
+        if !revisions.contains(&withdrawal.revision) {
+            revisions.push(withdrawal.revision.clone());
+        }
+    }
+    revisions
 }
 
 pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
@@ -74,7 +111,8 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
     let workload = session.workload(&reference).await?;
     let mut allowed = String::new();
     let entry = |record: &Record| {
-        let revision = find_revision(record, prefix, &reference)?;
+        let listed = listed_revisions(record, &withdrawals(record, &workload.template));
+        let revision = find_revision(&listed, prefix, &reference)?;
         allowed = revision.to_string();
         Ok(Some(Entry::Allowed { revision }))
     };
@@ -85,28 +123,19 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
 
 /// Lists the denied revisions. If there are any, the missing revision argument is a usage error.
 async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResult {
-    let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
-    let Some(revision) = record.compacted.denied.keys().next() else {
-        write_stderr(&format!("no revision is denied on {reference}\n"));
+    let list = DenyList::read(session, reference).await?;
+    let wide = false;
+    print(&list.text(session, reference, wide, stdout_columns()))?;
+    let Some(example) = listed_revisions(&list.record, &list.withdrawn).into_iter().next() else {
         return Ok(Exit::Done);
     };
-    let wide = false;
-    print(&session.output.apply_no_headers(history::denied_table(
-        &record,
-        wide,
-        stdout_columns(),
-        session.clock.now(),
-    )))?;
-    let example = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
     write_stderr("\n");
     session.suggest(hint!["to allow one: ", command("allow", reference).operand(example)]);
     Ok(Exit::Usage)
 }
 
-/// The only denied revision with this prefix.
-fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResult<Revision> {
-    let denied = record.compacted.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
-    let denied = denied.collect::<Vec<_>>();
+/// The only listed revision with this prefix.
+fn find_revision(denied: &[Revision], prefix: &str, workload: &WorkloadRef) -> CommandResult<Revision> {
     let matching = denied.iter().filter(|revision| revision.starts_with(prefix)).cloned().collect::<Vec<_>>();
     let list = |revisions: &[Revision], in_full: bool| {
         let text = |revision: &Revision| if in_full { revision.full().to_owned() } else { revision.to_string() };
@@ -115,7 +144,7 @@ fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> Comma
     let message = match matching.as_slice() {
         [one] => return Ok(one.clone()),
         [] if denied.is_empty() => format!("no revision is denied on {workload}"),
-        [] => format!("revision {prefix} is not denied on {workload}; denied revisions: {}", list(&denied, false)),
+        [] => format!("revision {prefix} is not denied on {workload}; denied revisions: {}", list(denied, false)),
         several => {
             // A prefix this long covers the short form, so only the full revisions can tell the matches apart.
             let in_full = prefix.len() >= SHORT_LENGTH;
@@ -159,7 +188,7 @@ mod tests {
     #[case(&[], "ffff", "no revision is denied on deployment/web (exit 7)")]
     fn resolves_a_revision_prefix(#[case] denied: &[&str], #[case] prefix: &str, #[case] want: &str) {
         let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-        let got = find_revision(&record(denied), prefix, &web);
+        let got = find_revision(&listed_revisions(&record(denied), &[]), prefix, &web);
         let got =
             got.map_or_else(|e| format!("{} (exit {})", e.error, e.exit().code()), |revision| revision.to_string());
         assert_eq!(got, want);

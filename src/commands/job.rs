@@ -46,6 +46,8 @@ const MAX_JOB_NAME_LEN: usize = 52;
 pub struct JobArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
+    #[command(flatten)]
+    pub git: super::branch::GitArgs,
     /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
@@ -72,8 +74,14 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
             format!("--name {name:?}: lower-case letters, digits and '-' only, at most {MAX_JOB_NAME_LEN} characters");
         return Err(CommandError::usage(message));
     }
-    let rollout = RolloutArgs { recommendation: args.recommendation.clone(), ..RolloutArgs::default() };
-    let (targets, _) = rollout.resolve(&clusters).await?;
+    let rollout =
+        RolloutArgs { recommendation: args.recommendation.clone(), git: args.git.clone(), ..RolloutArgs::default() };
+    let (targets, coverage) = rollout.resolve(&clusters).await?;
+    if coverage.is_partial {
+        return Err(
+            CommandError::refused("the Job would lack some of the branch's values").hint("name the workloads for it")
+        );
+    }
     let (mut specs, warnings) = fleet::pending_specs(targets, &clusters).await;
     session.warn(&warnings);
     if specs.is_empty() {

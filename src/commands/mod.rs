@@ -4,6 +4,7 @@
 pub(crate) mod adopt;
 pub(crate) mod allow;
 pub mod args;
+pub mod branch;
 pub(crate) mod check;
 pub(crate) mod commit;
 pub(crate) mod completion;

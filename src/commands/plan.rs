@@ -9,6 +9,7 @@ use super::args::formats;
 use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFormat};
 use super::args::recommendation::RecommendationArgs;
 use super::args::rollout::{DryRun, RolloutArgs};
+use super::branch::GitArgs;
 use super::fleet;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::session::{Session, inform, print};
@@ -32,6 +33,8 @@ use crate::render::plan;
 pub struct PlanArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
+    #[command(flatten)]
+    pub git: GitArgs,
     /// Exit with 10 if there is something to change
     ///
     /// Exit with 7 if the rollout would be refused, for example because the revision is denied or no pod is eligible.
@@ -52,15 +55,20 @@ pub(crate) struct PlanSummary {
 }
 
 pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let PlanArgs { recommendation, exit_code, history, fleet } = args;
+    let PlanArgs { recommendation, git, exit_code, history, fleet } = args;
     // A fleet's plan is a stream of events, like a rollout.
     formats::validate(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
-    let args = RolloutArgs { recommendation, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
+    let args = RolloutArgs { recommendation, git, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     let (targets, coverage) = args.resolve(&clusters).await?;
+    if args.report_unchanged_branch(&targets, &clusters, &coverage)? {
+        return Ok(Exit::Done);
+    }
     let summary = Box::pin(print_plan(&args, targets, &clusters, &coverage)).await?;
+    let is_unread = args.has_unread_values(&coverage);
     Ok(match exit_code {
-        true if summary.is_refused => Exit::Refused,
+        true if summary.is_refused || is_unread => Exit::Refused,
+        false if is_unread => Exit::PartiallyDone,
         true if summary.has_changes => Exit::ChangesPending,
         _ => Exit::Done,
     })

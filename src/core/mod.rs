@@ -34,6 +34,7 @@ pub mod preflight;
 pub(crate) mod recommend;
 pub(crate) mod report;
 pub mod respond;
+pub mod review;
 pub mod rollout;
 pub mod run;
 pub mod standing;

@@ -144,6 +144,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
 pub(crate) fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> RunSpec {
     let recommendation = serde_json::json!({"workload": workload, "containers": target});
     RunSpec {
+        branch: None,
         recommendation: serde_json::from_value(recommendation).unwrap(),
         policy: Policy::default(),
         origin: "--set".into(),

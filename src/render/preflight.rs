@@ -1,5 +1,6 @@
 //! The messages and hints of preflight errors, and the RBAC manifest that follows a permission error.
 
+mod branch;
 mod values;
 
 use std::fmt;
@@ -41,6 +42,7 @@ fn message(error: &PreflightError) -> String {
             let (run, by, at) = (denial.run, &denial.by, denial.at.strftime("%Y-%m-%d %H:%M:%SZ"));
             format!("revision {revision} is denied on {workload}: run {run} by {by} failed at {at}: {}", denial.cause)
         }
+        E::Branch { workload, objection } => format!("{workload}: {objection}"),
         E::NoEligiblePods { workload, reasons } => no_eligible_pods(workload, reasons),
         E::Irreversible(change) => change.to_string(),
         E::DryRunRejected { pod, reason, .. } => format!("pod {pod}: {reason}"),
@@ -105,6 +107,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::MissingPermissions(missing) => permission_hints(missing),
         E::ResizeForbidden(_) => vec![hint!["`", Suggestion::kapr("check"), "` lists the missing permissions"]],
         E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
+        E::Branch { workload, objection } => branch::hints(workload, objection),
         E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => {
             reasons.iter().take(MAX_LISTED).map(describe_reason).map(Hint::from).collect()
         }

@@ -19,6 +19,7 @@ use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::policy::startup_mode;
 use super::args::workload::full_name;
+use super::branch::{FROM_GIT, GitArgs};
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
 use super::session::{Session, shared_flags, stderr_columns, write_stderr_verbatim};
@@ -68,12 +69,20 @@ pub struct AdoptArgs {
     /// The workloads of these recommendations: a file, directory, URL or -
     ///
     /// May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current checkout has
-    /// values from `commit -f` that are not validated.
+    /// values that are not validated.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath, conflicts_with = "selector")]
     pub filename: Vec<String>,
     /// Process the directory given with -f recursively
     #[arg(short = 'R', long, requires = "filename")]
     pub recursive: bool,
+    /// With git: the workloads whose requests or limits the checked-out branch changes
+    ///
+    /// COMMAND is run only if HEAD is pushed, and its values are validated and not stale. kapr does not fetch, so let the
+    /// merge check the commit, as `gh pr merge --match-head-commit` does.
+    #[arg(long, value_name = "SOURCE", value_parser = [FROM_GIT], conflicts_with_all = ["workload", "selector", "filename"])]
+    pub from: Option<String>,
+    #[command(flatten)]
+    pub git: GitArgs,
     #[command(flatten)]
     pub contexts_arg: ContextsArg,
     /// Change this many workloads at a time
@@ -135,6 +144,10 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     formats::validate(&output.output, "adopt")?;
     if args.command.is_empty() && args.ends_with_separator {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
+    }
+    if args.from.is_some() && !args.waits_for_manifest() {
+        return Err(CommandError::usage("--from git requires the command that merges the branch, or --hold")
+            .hint("for example: kubectl kapr adopt --from git -- gh pr merge --squash"));
     }
     let Clusters { sessions, is_partial } = if args.contexts_arg.is_set() {
         Clusters::connect_contexts(

@@ -5,8 +5,10 @@ use futures::stream::{StreamExt as _, iter};
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
 use crate::commands::args::recommendation::{SourceArgs, file_flags};
 use crate::commands::args::workload::parse_all;
+use crate::commands::branch::merge;
 use crate::commands::commit::guard::check_deploy;
 use crate::commands::session::{Session, warn};
+use crate::commands::ui::progress;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::suggestion::Suggestion;
 use crate::engine::adopt::preflight::Selected;
@@ -27,6 +29,9 @@ pub(super) async fn select<'a>(
     args: &AdoptArgs,
     sessions: &'a [Session],
 ) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
+    if args.from.is_some() {
+        return select_from_git(args, sessions).await;
+    }
     let (mut selected, mut exists) = (Vec::new(), false);
     for session in sessions {
         let mut workloads = listed(args, session).await?;
@@ -45,6 +50,22 @@ pub(super) async fn select<'a>(
     Err(CommandError::refused(message).hint(Suggestion::kapr("status").with_flags(" -A")))
 }
 
+/// The workloads to hold while the branch is merged. Every cluster must allow the merge.
+async fn select_from_git<'a>(
+    args: &AdoptArgs,
+    sessions: &'a [Session],
+) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
+    let mut selected = Vec::new();
+    for session in sessions {
+        let checking = Box::pin(merge::check(&args.git, session));
+        let mut workloads = progress::during(session.mode(), "reading the branch", None, checking).await?;
+        // Without a run, the template has the values already.
+        retain_with_a_run(args, session, &mut workloads).await?;
+        selected.extend(workloads.into_iter().map(|workload| (session, workload)));
+    }
+    Ok(selected)
+}
+
 async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
     let namespace = session.connection.namespace.as_str();
     if let Some(selector) = &args.selector {
@@ -54,7 +75,7 @@ async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<Worklo
         return Ok(labelled);
     }
     if args.workload.is_empty() && args.filename.is_empty() {
-        return Err(CommandError::usage("name a workload, or several with -l SELECTOR or -f FILE"));
+        return Err(CommandError::usage("name a workload, or several with -l SELECTOR, -f FILE or --from git"));
     }
     if args.filename.is_empty() {
         return parse_all(&args.workload, namespace);

@@ -14,19 +14,20 @@ use super::workload::parse_all;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
+use crate::commands::branch::FROM_GIT;
 use crate::commands::environment::{Scope, Stream};
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::progress;
 use crate::core::digest::MAX_NAME_LEN;
 use crate::core::journal::Run;
 use crate::core::model::pod::{PodPhase, PodView};
-use crate::core::model::recommendation::is_valid_name;
+use crate::core::model::recommendation::{Recommendation, is_valid_name};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::recommender::{self, Delivery, FitError, FitInputs};
-use crate::core::run::policy::Policy;
+use crate::core::run::policy::{Policy, PolicyPatch};
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{sanitize, shell_quote};
@@ -50,10 +51,11 @@ pub struct SourceArgs {
     /// Process the directory used in -f, --filename recursively
     #[arg(short = 'R', long)]
     pub recursive: bool,
-    /// Read the values from an autoscaler, as vpa/NAME
+    /// Read the values from git, or from an autoscaler as vpa/NAME
     ///
-    /// Uses the recommendation of a VerticalPodAutoscaler in the cluster.
-    #[arg(long, value_name = "TYPE/NAME")]
+    /// With git, takes the requests and limits that the checked-out branch changes in the namespace, compared with the
+    /// deployed branch. With vpa/NAME, uses the recommendation of a VerticalPodAutoscaler in the cluster.
+    #[arg(long, value_name = "SOURCE")]
     pub from: Option<String>,
     /// New values: requests.cpu=250m,limits.memory=256Mi
     ///
@@ -89,6 +91,10 @@ impl SourceArgs {
     /// Whether no source was given.
     pub fn is_empty(&self) -> bool {
         self.filename.is_empty() && self.set.is_empty() && self.from.is_none() && !self.resources.is_set()
+    }
+
+    pub(crate) fn is_git(&self) -> bool {
+        self.from.as_deref() == Some(FROM_GIT)
     }
 
     /// The flags with which another command reads the same files; `None` for standard input, pipes, URLs and other sources.
@@ -292,9 +298,12 @@ async fn from_cluster(
     session: Option<&Session>,
 ) -> CommandResult<Vec<LoadedRecommendation>> {
     const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
+    if from == FROM_GIT {
+        return Err(CommandError::usage("only plan, rollout, job and adopt take --from git"));
+    }
     let vpa = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, MAX_NAME_LEN));
     let Some((_, name)) = vpa else {
-        return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME")));
+        return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME or git")));
     };
     let Some(session) = session else {
         let get = Suggestion::list("vpa", namespace).operand(name).with_flags(" -o yaml");
@@ -392,12 +401,23 @@ impl RecommendationArgs {
         let flags = self.policy.patch();
         let delivery = Delivery::resize(flags.allow_one_way == Some(true));
         let recommendations = SourceArgs { delivery, ..self.source.clone() }.read(scope, session).await?;
-        let specs = recommendations.into_iter().map(|loaded| RunSpec {
-            policy: flags.apply_to(loaded.policy.apply_to(Policy::default())),
-            recommendation: loaded.recommendation,
-            origin: loaded.origin.to_string(),
-        });
-        let mut specs = specs.collect::<Vec<_>>();
+        let spec =
+            |loaded: LoadedRecommendation| self.spec(loaded.recommendation, &loaded.policy, loaded.origin.to_string());
+        self.with_analysis_resolved(recommendations.into_iter().map(spec).collect(), session)
+    }
+
+    /// The flags override the source's `policy`.
+    pub(crate) fn spec(&self, recommendation: Recommendation, policy: &PolicyPatch, origin: String) -> RunSpec {
+        let policy = self.policy.patch().apply_to(policy.apply_to(Policy::default()));
+        RunSpec { recommendation, policy, origin, branch: None }
+    }
+
+    /// Adds the Prometheus of the environment variables, and validates the analysis.
+    pub(crate) fn with_analysis_resolved(
+        &self,
+        mut specs: Vec<RunSpec>,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<RunSpec>> {
         // The variables name the user's own Prometheus, which knows nothing of a demo.
         let uses_variables = session.is_none_or(|session| !session.is_embedded);
         for analysis in specs.iter_mut().filter(|_| uses_variables).map(|spec| &mut spec.policy.analysis) {

@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use super::fleet::FleetArgs;
 use super::global::DEFAULT_HEADING;
 use super::recommendation::RecommendationArgs;
+use crate::commands::branch::GitArgs;
 use crate::core::fleet::Parallel;
 use crate::core::preflight::RunSpec;
 use crate::engine::preflight::PreflightDepth;
@@ -21,6 +22,8 @@ use crate::engine::preflight::PreflightDepth;
 pub struct RolloutArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
+    #[command(flatten)]
+    pub git: GitArgs,
     /// Take over from another process that holds the workload's lease
     #[arg(long, help_heading = "Run options")]
     pub supersede: bool,

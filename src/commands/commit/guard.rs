@@ -1,14 +1,20 @@
-//! The check before the deploy command of `adopt -f`: the checkout has no proposed values that no run has validated.
+//! The check before the deploy command of `adopt -f`: the checkout has no values that no run has validated.
+//!
+//! On a review branch, `core::review` decides for each source that can be read. The trailers of `commit -f` cover the rest:
+//! the deployed branch, shallow clones, uncommitted changes, and sources that cannot be rendered.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::planner::Planner;
 use super::proposal::Proposal;
+use crate::commands::branch::{BranchReader, Survey, Touched, workloads_in};
 use crate::commands::session::{Session, warn};
 use crate::commands::ui::signals;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::review::Objection;
 use crate::core::standing::Verdict;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
@@ -34,10 +40,18 @@ pub(crate) async fn check_deploy(
         let is_reviewed = |own: &Proposal| is_shallow || proposals.iter().any(|other| other.workload == own.workload);
         let of_files = loaded.iter().map(Proposal::of).filter(is_reviewed).collect::<Vec<_>>();
         proposals.extend(of_files);
-        let problems = unvalidated(session, &git, &proposals, loaded).await?;
+        let BranchCheck { mut problems, decided } = check_branch(session, &git, loaded).await?;
+        proposals.retain(|proposal| !decided.contains(&proposal.workload));
+        problems.extend(unvalidated(session, &git, &proposals, loaded).await?);
         if !problems.is_empty() {
             let suggest = |verb| Suggestion::kapr(verb).with_flags(files);
             let error = CommandError::refused(format!("{REFUSAL}: {}", problems.join("; ")));
+            let rollout = Suggestion::kapr("rollout").in_namespace(&loaded[0].recommendation.workload.namespace);
+            let error = if decided.is_empty() {
+                error
+            } else {
+                error.hint(hint!["to validate what the branch has: ", rollout.with_flags(" --from git --verify")])
+            };
             return Err(error
                 .hint(hint![
                     "to validate the values that have not failed: ",
@@ -60,6 +74,52 @@ pub(crate) async fn check_deploy(
             .warn((!values.is_empty()).then(|| format!("not validated, and not held for: {}", format_values(&values))));
     }
     Ok(())
+}
+
+#[derive(Default)]
+struct BranchCheck {
+    problems: Vec<String>,
+    /// The workloads whose source was read, and has no uncommitted changes.
+    decided: BTreeSet<WorkloadRef>,
+}
+
+/// Reviews the namespaces of the files at HEAD, and at the pushed branch if that has newer commits.
+async fn check_branch(session: &Session, git: &Git, loaded: &[LoadedRecommendation]) -> CommandResult<BranchCheck> {
+    let mut check = BranchCheck::default();
+    let Some(head) = git.commit_of("HEAD").await? else { return Ok(check) };
+    let mut workloads = loaded.iter().map(|loaded| loaded.recommendation.workload.clone()).collect::<BTreeSet<_>>();
+    for namespace in workloads.iter().map(|workload| workload.namespace.clone()).collect::<BTreeSet<_>>() {
+        // `adopt -f` needs no permission to list them.
+        workloads.extend(workloads_in(session, &namespace).await.unwrap_or_default());
+    }
+    let mut commits = vec![("HEAD".to_owned(), head.clone())];
+    if let Some(branch) = git.branch().await
+        && let Some(pushed) = git.pushed_branch(&branch).await?
+        && git.merge_base(&pushed.commit, &head).await?.as_ref() != Some(&pushed.commit)
+    {
+        commits.push((pushed.name(), pushed.commit));
+    }
+    let dirty = git.dirty().await?;
+    for (name, commit) in commits {
+        let reader = BranchReader::open_at(session, git, Tools::default(), commit).await?;
+        let survey = Survey::read(session, &reader, workloads.iter().cloned().collect()).await?;
+        for Touched { workload, source, review } in survey.touched {
+            if source.is_deployed_branch {
+                continue;
+            }
+            if !review.unvalidated.is_empty() {
+                let reason = match review.objection {
+                    Some(objection @ Objection::Rejected(_)) => objection.to_string(),
+                    _ => format!("no run has validated the values ({})", format_values(&review.unvalidated)),
+                };
+                check.problems.push(format!("{workload}, at {name}: {reason}"));
+            }
+            if reader.head == head && !dirty.iter().any(|file| source.files.contains(file)) {
+                check.decided.insert(workload);
+            }
+        }
+    }
+    Ok(check)
 }
 
 /// A merge on the server deploys the pushed branch, which lacks the commits that replace failed values until they are pushed.

@@ -45,7 +45,7 @@ pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandErr
 }
 
 /// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     tools: &Tools,
     signals: &Signals,
     work: impl FnOnce() -> T + Send + 'static,
@@ -128,7 +128,9 @@ impl Planner {
         recommendation: &Recommendation,
         signals: &Signals,
     ) -> CommandResult<Result<Placement, Box<Refusal>>> {
-        let live = signals.interruptible("interrupted", self.live_source(session, &recommendation.workload)).await??;
+        let live = signals
+            .interruptible("interrupted", live_source(session, self.cluster_id.as_deref(), &recommendation.workload))
+            .await??;
         let (repository, desired, options) = (self.repository.clone(), recommendation.clone(), self.options.clone());
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
@@ -151,38 +153,42 @@ impl Planner {
             write_stderr(&format!("{workload}: still looking for the edit, after {renders}\n"));
         }
     }
+}
 
-    /// Reads the workload, its GitOps owner, and the installed Helm release. For a Flux `HelmRelease`, also reads the
-    /// owner that deploys it.
-    async fn live_source(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<LiveSource> {
-        let text = session.cluster.manifest(workload).await?.unwrap_or_default();
-        let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
-        let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-        // If the cluster ID is not readable, the workload's UID also tells clusters apart.
-        let cluster = self.cluster_id.clone().unwrap_or(workload_uid);
-        let context = session.connection.context.clone();
-        let mut live = LiveSource { workload: object, cluster, context, ..LiveSource::default() };
-        let owner = live.owner();
-        if let Some(owner) = &owner {
-            live.owners.extend(owner_object(session, owner).await);
-            let parent =
-                live.owners.first().filter(|_| owner.kind == OwnerKind::HelmRelease).and_then(GitOpsOwner::owner_of);
-            if let Some(parent) = parent {
-                live.owners.extend(owner_object(session, &parent).await);
-            }
+/// Reads the workload, its GitOps owner, and the installed Helm release. For a Flux `HelmRelease`, also reads the
+/// owner that deploys it.
+pub(crate) async fn live_source(
+    session: &Session,
+    cluster_id: Option<&str>,
+    workload: &WorkloadRef,
+) -> CommandResult<LiveSource> {
+    let text = session.cluster.manifest(workload).await?.unwrap_or_default();
+    let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
+    let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
+    // If the cluster ID is not readable, the workload's UID also tells clusters apart.
+    let cluster = cluster_id.map_or(workload_uid, str::to_owned);
+    let context = session.connection.context.clone();
+    let mut live = LiveSource { workload: object, cluster, context, ..LiveSource::default() };
+    let owner = live.owner();
+    if let Some(owner) = &owner {
+        live.owners.extend(owner_object(session, owner).await);
+        let parent =
+            live.owners.first().filter(|_| owner.kind == OwnerKind::HelmRelease).and_then(GitOpsOwner::owner_of);
+        if let Some(parent) = parent {
+            live.owners.extend(owner_object(session, &parent).await);
         }
-        // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
-        let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
-        let flux_helm_release = owner.as_ref().filter(|owner| owner.kind == OwnerKind::HelmRelease);
-        let owner_namespace = flux_helm_release.and_then(|owner| owner.namespace.as_deref());
-        let namespace = storage_namespace.or(owner_namespace).or(live.release_namespace());
-        // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
-        let may_be_helm = owner.is_none() || flux_helm_release.is_some();
-        if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| may_be_helm) {
-            live.release = gitops::helm_release(&session.connection, namespace, name).await;
-        }
-        Ok(live)
     }
+    // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
+    let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
+    let flux_helm_release = owner.as_ref().filter(|owner| owner.kind == OwnerKind::HelmRelease);
+    let owner_namespace = flux_helm_release.and_then(|owner| owner.namespace.as_deref());
+    let namespace = storage_namespace.or(owner_namespace).or(live.release_namespace());
+    // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
+    let may_be_helm = owner.is_none() || flux_helm_release.is_some();
+    if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| may_be_helm) {
+        live.release = gitops::helm_release(&session.connection, namespace, name).await;
+    }
+    Ok(live)
 }
 
 async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {

@@ -17,7 +17,7 @@ const REPLACED: &str = "Kapr-Replaced: ";
 const UID: &str = "Kapr-UID: ";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Proposal {
+pub(crate) struct Proposal {
     /// The short ID of its commit. Empty until it is committed.
     pub commit: String,
     pub workload: WorkloadRef,
@@ -60,7 +60,7 @@ impl Proposal {
     }
 
     /// A squashed commit has several, oldest first, and may indent them.
-    pub(super) fn in_message(commit: &str, message: &str) -> Vec<Self> {
+    pub(crate) fn in_message(commit: &str, message: &str) -> Vec<Self> {
         let lines = message.lines().map(str::trim).collect::<Vec<_>>();
         let read = |block: &[&str]| {
             let field = |name| block.iter().filter_map(move |line| line.strip_prefix(name)).map(str::to_owned);

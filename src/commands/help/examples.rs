@@ -7,6 +7,9 @@ pub(crate) const ROLLOUT: &str = "Examples:
   # Every workload in a file, with every check that is possible
   kubectl kapr rollout -f shop.yaml --verify
 
+  # The values that the checked-out pull request changes
+  kubectl kapr rollout -n shop --from git --verify
+
   # With the flags of `kubectl set resources`, approving each step
   kubectl kapr rollout deployment/web -c app --requests=cpu=250m --pause manual
 
@@ -25,7 +28,10 @@ pub(crate) const PLAN: &str = "Examples:
   kubectl kapr plan deployment/web -n shop --set requests.cpu=250m
 
   # Exit with 10 if there are changes to make
-  kubectl kapr plan -f web.yaml --exit-code";
+  kubectl kapr plan -f web.yaml --exit-code
+
+  # Check a pull request
+  kubectl kapr plan -n shop --from git --exit-code";
 
 pub(crate) const RECOMMEND: &str = "Examples:
   # Recommend values for every workload in a namespace, largest saving first
@@ -77,6 +83,10 @@ pub(crate) const ADOPT: &str = "Examples:
   # With GitOps: pause pod replacement while Argo CD syncs both workloads
   kubectl kapr adopt deployment/web deployment/api -n shop \\
       -- argocd app sync shop
+
+  # Merge the checked-out pull request once its values are validated
+  kubectl kapr adopt -n shop --from git -- gh pr merge --squash \\
+      --match-head-commit \"$(git rev-parse HEAD)\"
 
   # The same workloads and clusters as the rollout before it
   kubectl kapr adopt -f recommendations/ --contexts eu,us

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::{DryRun, RolloutArgs};
+use super::branch::{self, rollout::Loaded};
 use super::environment;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{
@@ -39,8 +40,15 @@ impl RolloutArgs {
         let (mut targets, mut coverage) = (Vec::new(), clusters.coverage());
         for session in &clusters.sessions {
             // Among several clusters, one that fails is skipped. A usage error always ends the command.
-            match progress::during(session.mode(), "reading recommendations", None, self.load(session)).await {
-                Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
+            match progress::during(session.mode(), "reading recommendations", None, self.load_any(session)).await {
+                Ok(Loaded { specs, is_partial }) => {
+                    targets.extend(specs.into_iter().map(|spec| self.target(session, spec)));
+                    coverage.is_partial |= is_partial;
+                    if is_partial {
+                        // A later wave must not take a workload that was not read for one that needs no change.
+                        coverage.reached.retain(|context| Some(context) != session.connection.context.as_ref());
+                    }
+                }
                 Err(error)
                     if clusters.sessions.len() > 1 && (error.kind == ErrorKind::Refused || error.is_failure()) =>
                 {
@@ -54,6 +62,38 @@ impl RolloutArgs {
             }
         }
         Ok((targets, coverage))
+    }
+
+    async fn load_any(&self, session: &Session) -> CommandResult<Loaded> {
+        if self.recommendation.source.is_git() {
+            return Box::pin(branch::rollout::load(&self.recommendation, &self.git, session)).await;
+        }
+        if self.git.is_set() {
+            return Err(CommandError::usage("--repo and --offline require --from git"));
+        }
+        Ok(Loaded { specs: self.load(session).await?, is_partial: false })
+    }
+
+    /// Says so if a branch changes nothing that a run could test, and returns whether it did.
+    pub(crate) fn report_unchanged_branch(
+        &self,
+        targets: &[Target<'_>],
+        clusters: &Clusters,
+        coverage: &Coverage,
+    ) -> CommandResult<bool> {
+        if !self.recommendation.source.is_git() || !targets.is_empty() {
+            return Ok(false);
+        }
+        if coverage.is_partial {
+            return Err(CommandError::refused("no context that could be read has anything to roll out"));
+        }
+        clusters.sessions[0].print_notice("nothing to roll out: the branch changes no value that can be resized")?;
+        Ok(true)
+    }
+
+    /// Whether a branch may have changes for which there is no target.
+    pub(crate) fn has_unread_values(&self, coverage: &Coverage) -> bool {
+        self.recommendation.source.is_git() && coverage.is_partial
     }
 
     /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
@@ -87,10 +127,10 @@ impl RolloutArgs {
         }
     }
 
-    /// Whether a file chooses the workloads, and no argument names them.
+    /// Whether a file or a branch chooses the workloads, and no argument names them.
     pub(crate) fn selects_by_file(&self) -> bool {
         let source = &self.recommendation.source;
-        source.workload.is_empty() && !source.filename.is_empty()
+        source.workload.is_empty() && (!source.filename.is_empty() || source.is_git())
     }
 
     pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
@@ -103,25 +143,43 @@ pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFla
     if args.follow && args.fleet.is_set() {
         return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
     }
+    if args.follow && args.recommendation.source.is_git() {
+        return Err(CommandError::usage(
+            "--follow cannot be used with --from git: it would roll out unreviewed commits",
+        ));
+    }
     run_in(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
 }
 
 /// Like [`run`], for clusters that are already connected.
 pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
     let (targets, coverage) = args.resolve(clusters).await?;
+    if args.report_unchanged_branch(&targets, clusters, &coverage)? {
+        return Ok(Exit::Done);
+    }
+    let exit = Box::pin(run_targets(args, targets, clusters, &coverage)).await?;
+    Ok(if args.has_unread_values(&coverage) { exit.max(Exit::PartiallyDone) } else { exit })
+}
+
+async fn run_targets(
+    args: &RolloutArgs,
+    targets: Vec<Target<'_>>,
+    clusters: &Clusters,
+    coverage: &Coverage,
+) -> CommandResult {
     if args.follow {
         follow::expect_followable(args, targets.len())?;
     }
     if args.dry_run != DryRun::None && !args.fleet.is_set() {
-        return Box::pin(plan::print_plan(args, targets, clusters, &coverage)).await.map(|_| Exit::Done);
+        return Box::pin(plan::print_plan(args, targets, clusters, coverage)).await.map(|_| Exit::Done);
     }
     if let Some(implied) = args.with_implied_fleet(targets.iter().filter_map(Target::spec)) {
         let targets = targets.iter().filter_map(|target| Some(implied.target(target.session, target.spec()?.clone())));
-        let mut options = fleet::Options::rollout(&implied, &coverage);
+        let mut options = fleet::Options::rollout(&implied, coverage);
         options.is_implied = !args.fleet.is_set();
         return Box::pin(fleet::run(targets.collect(), clusters, options)).await;
     }
-    let options = fleet::Options::rollout(args, &coverage);
+    let options = fleet::Options::rollout(args, coverage);
     match &targets[..] {
         _ if args.fleet.is_set() => Box::pin(fleet::run(targets, clusters, options)).await,
         [_, _, ..] => Box::pin(fleet::sequence::run(targets, clusters, options)).await,

@@ -17,6 +17,8 @@ use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]
 pub struct SafetyChecks {
+    /// Why the branch of `--from git` is refused.
+    pub branch_refusal: Option<PreflightError>,
     /// Why the requested startup check cannot run.
     pub startup_refusal: Option<PreflightError>,
     /// A warning about untested startup, or about the downtime of `replace` mode.

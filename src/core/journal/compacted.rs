@@ -1,6 +1,6 @@
 //! The compacted part of a record: summaries of finished runs, the deny-list and the persistence state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -91,6 +91,9 @@ pub struct CompactedHistory {
     pub runs: Vec<RunSummary>,
     /// By full revision hash.
     pub denied: BTreeMap<String, Denial>,
+    /// The runs whose values `allow` has lifted, although they were rolled back by hand or reverted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub allowed_runs: BTreeSet<u32>,
     /// The run whose values admission policies persist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistence: Option<Persistence>,
@@ -122,7 +125,9 @@ impl CompactedHistory {
     /// Drops the oldest runs beyond `RETAINED_RUNS`.
     pub(super) fn trim(&mut self) {
         let surplus = self.runs.len().saturating_sub(RETAINED_RUNS);
-        self.runs.drain(..surplus);
+        for dropped in self.runs.drain(..surplus) {
+            self.allowed_runs.remove(&dropped.started.run);
+        }
     }
 }
 

@@ -177,9 +177,7 @@ impl Record {
                 let denial = Denial { run, at, by: by.to_owned(), cause, target };
                 self.compacted.denied.insert(revision.full().to_owned(), denial);
             }
-            Entry::Allowed { revision } => {
-                self.compacted.denied.remove(revision.full());
-            }
+            Entry::Allowed { revision } => self.apply_allowed(&revision),
             Entry::SupersedeRequested { revision } => self.supersede_request = Some((revision, by.to_owned())),
             Entry::Persisted { revision } => self.apply_persisted(&revision, at),
             Entry::PersistenceCleared => self.apply_persistence_cleared(),
@@ -219,6 +217,14 @@ impl Record {
             }
         }
         Ok(self)
+    }
+
+    fn apply_allowed(&mut self, revision: &Revision) {
+        self.compacted.denied.remove(revision.full());
+        let may_be_withdrawn =
+            |run: &RunSummary| run.is_validated() || matches!(run.outcome.cause(), Some(Cause::Requested { .. }));
+        let runs = self.all_runs().into_iter().filter(|run| run.started.revision == *revision && may_be_withdrawn(run));
+        self.compacted.allowed_runs.extend(runs.map(|run| run.started.run));
     }
 
     /// Applies `RunStarted`: compacts the last run and, if it is superseded, inherits its pods, targets and adoption.

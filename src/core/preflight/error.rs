@@ -15,6 +15,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
+use crate::core::review;
 use crate::core::standing::Lapse;
 use crate::core::startup::trial_blocker::TrialBlocker;
 
@@ -30,6 +31,8 @@ pub enum PreflightError {
     ResizeForbidden(String),
     /// The revision failed on this workload before, and `allow` has not lifted the denial.
     Denied { workload: WorkloadRef, revision: Revision, denial: Box<Denial> },
+    /// The branch of `--from git` is stale, or has rejected values.
+    Branch { workload: WorkloadRef, objection: review::Objection },
     /// Every pod is ineligible. `reasons` has one (first pod, number of pods, reason) for each distinct reason.
     NoEligiblePods { workload: WorkloadRef, reasons: Vec<(Box<str>, usize, IneligibleReason)> },
     /// A change cannot be rolled back in place, and `--allow-one-way` is not set.

@@ -13,7 +13,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, 
 
 /// Why a resize cannot apply a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Obstacle {
+pub(crate) enum Obstacle {
     ChangesQos { from: &'static str, to: &'static str },
     AddsKey,
     RequestAboveLimit,
@@ -34,7 +34,7 @@ impl fmt::Display for Obstacle {
 }
 
 /// The pods that the values are for.
-pub(super) struct InPlace<'a> {
+pub(crate) struct InPlace<'a> {
     pub pods: &'a [PodView],
     /// The template's pod-level resources.
     pub pod_level: &'a Resources,
@@ -44,7 +44,7 @@ pub(super) struct InPlace<'a> {
 impl InPlace<'_> {
     /// Removes the values that cannot be applied, and returns them. A run does not change the result, so a rerun has
     /// the same revision.
-    pub(super) fn exclude(&self, values: &mut ContainerResources) -> BTreeMap<Obstacle, ContainerResources> {
+    pub(crate) fn exclude(&self, values: &mut ContainerResources) -> BTreeMap<Obstacle, ContainerResources> {
         let mut excluded = BTreeMap::<Obstacle, ContainerResources>::new();
         let added = from_entries(entries(values).filter(|(name, key, value)| self.is_added(name, *key, *value)));
         if !self.allow_one_way && !added.is_empty() {

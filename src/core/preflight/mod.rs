@@ -7,7 +7,7 @@ pub mod capacity;
 pub mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
-mod in_place;
+pub(crate) mod in_place;
 pub(crate) mod limit_range;
 pub mod next_pod;
 pub(crate) mod oom_denials;
@@ -21,6 +21,7 @@ mod selection;
 pub(crate) mod start_decision;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 
@@ -42,6 +43,7 @@ use super::model::recommendation::Recommendation;
 use super::model::revision::Revision;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use super::persist::{self, Persist, TemplateResources};
+use super::review::BranchValues;
 use super::run::observation::{DisruptionBudget, ResizePatchResult};
 use super::run::policy::Policy;
 use super::startup::StartupMode;
@@ -55,6 +57,8 @@ pub struct RunSpec {
     pub policy: Policy,
     /// The file, URL or object that the recommendation came from.
     pub origin: String,
+    /// With `--from git`, what the recommendation was derived from.
+    pub branch: Option<Arc<BranchValues>>,
 }
 
 /// The preflight's findings. Fields that this run does not need are empty.
@@ -199,7 +203,8 @@ impl PreflightReport {
     /// Why the run may not start, most relevant first.
     pub fn errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let reference = &self.workload.reference;
-        let mut errors = self.conflict_errors(spec);
+        let mut errors = Vec::from_iter(self.safety.branch_refusal.clone());
+        errors.extend(self.conflict_errors(spec));
         match self.start_decision(spec) {
             // A resumed run passed preflight when it started.
             StartDecision::Resume(run) => {

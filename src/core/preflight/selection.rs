@@ -5,7 +5,7 @@ use super::{PreflightReport, RunSpec};
 impl PreflightReport {
     /// Why a workload without an eligible pod has nothing to do.
     pub(crate) fn idle_reason(&self, spec: &RunSpec) -> Option<&'static str> {
-        if self.is_resumed(spec) || self.plan.eligible().next().is_some() {
+        if self.is_resumed(spec) || self.safety.branch_refusal.is_some() || self.plan.eligible().next().is_some() {
             None
         } else if self.plan.pods.is_empty() {
             (self.workload.replicas == 0).then_some("it is scaled to zero")

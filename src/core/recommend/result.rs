@@ -139,6 +139,7 @@ impl WorkloadRecommendation {
     /// A rollout of the recommendation with default settings.
     pub fn run_spec(&self) -> Option<RunSpec> {
         Some(RunSpec {
+            branch: None,
             recommendation: self.recommendation()?,
             policy: Policy::default(),
             origin: "recommend".to_owned(),

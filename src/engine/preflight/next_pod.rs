@@ -4,7 +4,8 @@ use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::ClusterError;
 use crate::core::journal::{Record, Run};
 use crate::core::model::pod::PodView;
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -50,9 +51,26 @@ impl PreflightRunner<'_> {
     ) -> Result<Vec<String>, PreflightFailure> {
         let will_persist = |run: &&Run| !run.started.policy.persist.is_none() && !is_ending(run);
         let Some(run) = record.active().filter(will_persist) else { return Ok(Vec::new()) };
+        self.require_no_objection(workload, record, &run.started.target).await
+    }
+
+    /// Refuses a deploy of the values that stand, if admission objects to them.
+    pub(crate) async fn require_admitted(&self, reference: &WorkloadRef) -> Result<(), PreflightFailure> {
+        let workload = self.workload(reference).await?;
+        let record = self.open(&workload).await?.record;
+        self.require_no_objection(&workload, &record, &ContainerResources::new()).await.map(drop)
+    }
+
+    /// `target` has the values of an active run. Returns the warnings.
+    async fn require_no_objection(
+        &self,
+        workload: &WorkloadView,
+        record: &Record,
+        target: &ContainerResources,
+    ) -> Result<Vec<String>, PreflightFailure> {
         let pods = self.cluster.cached_pods(workload).await?;
         let standing = Standing::of(record, Some(workload), pods.iter());
-        let change = TemplateChange::new(workload, &pods, &standing, &run.started.target);
+        let change = TemplateChange::new(workload, &pods, &standing, target);
         let next_pod = self.require_next_pod(workload, &change).await?;
         let Some(objection) = next_pod.objection else { return Ok(next_pod.not_checked) };
         let workload = workload.reference.clone();

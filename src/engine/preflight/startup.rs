@@ -12,13 +12,14 @@ use crate::core::evidence::preflight::{SafetyChecks, startup_note};
 use crate::core::evidence::recheck::unhealthy_pods;
 use crate::core::evidence::scope::Gap;
 use crate::core::final_check::FinalCheck;
-use crate::core::journal::Record;
+use crate::core::journal::{Record, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, contains_values};
 use crate::core::model::workload::{HoldMethod, WorkloadView};
 use crate::core::persist::{Persist, PolicyType};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
+use crate::core::review::Review;
 use crate::core::standing::Standing;
 use crate::core::startup::{StartupMode, preflight};
 
@@ -35,7 +36,13 @@ impl PreflightRunner<'_> {
         let is_last_run = record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision());
         let check = FinalCheck::of(record, workload, pods.iter(), now);
         let do_stand = || contains_values(&Standing::of(record, Some(workload), pods.iter()).values(), values);
+        // A rollback that has begun must be able to end.
+        let is_rolling_back = record.active().is_some_and(Run::is_rolling_back);
+        let branch = if is_rolling_back { None } else { spec.branch.as_ref() };
+        let objection = branch.and_then(|branch| Review::of(branch, workload, pods, record).objection);
+        let refusal = |objection| PreflightError::Branch { workload: workload.reference.clone(), objection };
         Ok(SafetyChecks {
+            branch_refusal: objection.map(refusal),
             unready: check.unready().filter(|_| is_last_run && !spec.policy.allow_unhealthy).cloned(),
             accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand(),
             is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),

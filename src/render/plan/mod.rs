@@ -310,7 +310,8 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     page.messages("too large", preflight.too_large_warning(spec));
     let shortages = preflight.shortages().into_iter().map(|shortage| format!("{shortage}: the rest would be Deferred"));
     page.messages("too full", shortages);
-    let mut errors = preflight.conflict_errors(spec);
+    let mut errors = Vec::from_iter(preflight.safety.branch_refusal.clone());
+    errors.extend(preflight.conflict_errors(spec));
     errors.extend(preflight.safety.errors(&preflight.record, spec));
     errors.extend(preflight.analysis_check.as_ref().err().cloned());
     errors.extend(preflight.capacity_errors(spec));

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::core::journal::{Approval, Denial, Record, RunSummary, StepRecord};
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::review::withdrawal::Withdrawal;
 use crate::core::status::history::HistoryEntry;
 use crate::render::analysis::timeline;
 use crate::render::rollout::{change, wording};
@@ -274,7 +275,7 @@ fn denials(record: &Record) -> Vec<(&str, &Denial)> {
     denials
 }
 
-pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record) -> Value {
+pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record, withdrawn: &[Withdrawal]) -> Value {
     let items = denials(record).into_iter().map(|(revision, denial)| {
         json!({
             "revision": revision,
@@ -286,7 +287,8 @@ pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record) -> Value {
             "values": denial.target,
         })
     });
-    json!({"kind": "DeniedList", "workload": workload, "items": items.collect::<Vec<_>>()})
+    let withdrawn = withdrawn.iter().map(super::withdrawn::json).collect::<Vec<_>>();
+    json!({"kind": "DeniedList", "workload": workload, "items": items.collect::<Vec<_>>(), "withdrawn": withdrawn})
 }
 
 #[cfg(test)]

@@ -1,0 +1,117 @@
+//! The branch that a cluster deploys, as far as the clone knows it, and its merge base with the commit under review.
+
+use std::collections::BTreeSet;
+
+use crate::error::CommandResult;
+use crate::render::term::text::shell_quote;
+use crate::repository::deploy::HEAD;
+use crate::repository::error::PlacementError;
+use crate::repository::git::Git;
+use crate::repository::git_commits::RemoteBranch;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Deployed {
+    pub branch: RemoteBranch,
+    /// The merge base.
+    pub base: String,
+    /// The files that differ between the merge base and the commit under review.
+    pub changed: BTreeSet<String>,
+    /// The tag or commit that the owner syncs. `branch` is then the default branch, whose merges deploy nothing.
+    pub pinned: Option<String>,
+    /// The checkout is on the local branch of that name.
+    pub is_checked_out: bool,
+}
+
+/// Why a workload's values cannot be read from git.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Problem {
+    pub message: String,
+    pub hint: String,
+}
+
+const USE_FILE: &str = "pass the values with -f FILE instead of --from git";
+
+impl Problem {
+    pub(super) fn of_source(error: &PlacementError) -> Self {
+        Self { message: error.to_string(), hint: USE_FILE.to_owned() }
+    }
+
+    pub(super) fn at(commit: &str, error: &PlacementError) -> Self {
+        Self { message: format!("at {commit}, {error}"), hint: format!("correct the source, or {USE_FILE}") }
+    }
+
+    fn not_fetched(remote: &str, branch: Option<&str>) -> Self {
+        let name = branch.unwrap_or("BRANCH");
+        let fetch = format!("git fetch {remote} {}", shell_quote(&format!("{name}:refs/remotes/{remote}/{name}")));
+        match branch {
+            Some(branch) => {
+                Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: fetch }
+            }
+            None => Self {
+                message: format!("the clone does not know the default branch of remote {remote}"),
+                hint: format!("run `{fetch}` and `git remote set-head {remote} BRANCH`, or {USE_FILE}"),
+            },
+        }
+    }
+}
+
+impl Deployed {
+    /// `revisions` are those that the workload's owner syncs.
+    pub(super) async fn find(
+        git: &Git,
+        head: &str,
+        revisions: &BTreeSet<String>,
+    ) -> CommandResult<Result<Self, Problem>> {
+        let remote = git.main_remote().await?;
+        let mut branches = Vec::new();
+        let mut pinned = None;
+        for revision in revisions.iter().filter(|revision| *revision != HEAD) {
+            match git.remote_branch(&remote, revision).await? {
+                Some(branch) => branches.push(branch),
+                None if is_pin(git, revision).await? => pinned = Some(revision.clone()),
+                None => return Ok(Err(Problem::not_fetched(&remote, Some(revision)))),
+            }
+        }
+        // An Application may take its chart from a tag, and its values from a branch.
+        if !branches.is_empty() || revisions.contains(HEAD) {
+            pinned = None;
+        }
+        if branches.is_empty() || revisions.contains(HEAD) {
+            let Some(default) = git.remote_default(&remote).await? else {
+                return Ok(Err(Problem::not_fetched(&remote, None)));
+            };
+            branches.push(default);
+        }
+        branches.sort_by_key(RemoteBranch::name);
+        branches.dedup();
+        if let [first, second, ..] = &branches[..] {
+            let message = format!("its owner syncs both {} and {}", first.name(), second.name());
+            return Ok(Err(Problem { message, hint: USE_FILE.to_owned() }));
+        }
+        let branch = branches.swap_remove(0);
+        let Some(base) = git.merge_base(&branch.commit, head).await? else {
+            let hint = if git.is_shallow().await { "git fetch --unshallow" } else { USE_FILE };
+            let message = format!("HEAD has no merge base with {}", branch.name());
+            return Ok(Err(Problem { message, hint: hint.to_owned() }));
+        };
+        let changed = git.changed_files(&base, head).await?;
+        let is_checked_out = git.branch().await.is_some_and(|local| local == branch.branch);
+        Ok(Ok(Self { branch, base, changed, pinned, is_checked_out }))
+    }
+
+    /// Whether it has commits that are not in the commit under review.
+    pub(super) fn has_advanced(&self) -> bool {
+        self.branch.commit != self.base
+    }
+}
+
+/// Whether a revision that is no known branch names a tag, a commit or a range of versions. Otherwise it is a branch
+/// that was not fetched.
+async fn is_pin(git: &Git, revision: &str) -> CommandResult<bool> {
+    let is_commit = revision.len() >= 7 && revision.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_range = revision.contains(['*', '^', '~', '<', '>', '=', ' ']);
+    if is_commit || is_range || revision.starts_with("refs/tags/") {
+        return Ok(true);
+    }
+    Ok(git.commit_of(&format!("refs/tags/{revision}")).await?.is_some())
+}

@@ -1,0 +1,275 @@
+//! Reads what HEAD, its merge base and the deployed branch give a workload. It reads commits, not the work tree.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::deployed::{Deployed, Problem};
+use crate::cluster::gitops;
+use crate::commands::commit::planner::{blocking, live_source};
+use crate::commands::commit::proposal::Proposal;
+use crate::commands::session::Session;
+use crate::commands::ui::signals::{self, Signals};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::review::BranchValues;
+use crate::error::{CommandError, CommandResult};
+use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery};
+use crate::repository::error::PlacementError;
+use crate::repository::files::Files;
+use crate::repository::git::Git;
+use crate::repository::{PlacementOptions, Renderer, Tools};
+
+pub(crate) struct BranchReader<'a> {
+    session: &'a Session,
+    git: Git,
+    tools: Tools,
+    signals: Signals,
+    cluster_id: Option<String>,
+    remotes: Vec<String>,
+    /// The commit under review.
+    pub head: String,
+    /// The index of each commit that has been read.
+    commits: Mutex<BTreeMap<String, Arc<Mutex<Committed>>>>,
+    /// What each set of synced revisions stands for.
+    deployed: Mutex<BTreeMap<BTreeSet<String>, Result<Arc<Deployed>, Problem>>>,
+}
+
+pub(crate) enum Reading {
+    /// The repository has no source of the workload.
+    Absent,
+    /// The branch changes none of its files.
+    Untouched(Arc<Deployed>),
+    Unreadable(Problem),
+    Read(Box<BranchSource>),
+}
+
+/// A source that the branch touches.
+pub(crate) struct BranchSource {
+    pub values: BranchValues,
+    pub deployed: Arc<Deployed>,
+    /// The checkout is on the deployed branch itself.
+    pub is_deployed_branch: bool,
+    /// The other fields of the pod template that the branch changes.
+    pub other_changes: Vec<String>,
+    /// Why the values were not found by a complete render.
+    pub unverified: Option<String>,
+    /// The files that it reads, at HEAD or at the merge base.
+    pub files: BTreeSet<String>,
+}
+
+impl<'a> BranchReader<'a> {
+    pub(crate) async fn open(session: &'a Session, git: &Git, tools: Tools) -> CommandResult<Self> {
+        let head = git.commit_of("HEAD").await?;
+        let head = head.ok_or_else(|| CommandError::refused("the repository has no commits"))?;
+        Self::open_at(session, git, tools, head).await
+    }
+
+    /// Reviews another commit than HEAD.
+    pub(crate) async fn open_at(session: &'a Session, git: &Git, tools: Tools, head: String) -> CommandResult<Self> {
+        Ok(Self {
+            session,
+            git: git.clone(),
+            tools,
+            signals: signals::current()?,
+            cluster_id: gitops::cluster_id(&session.connection).await,
+            remotes: git.remotes().await,
+            head,
+            commits: Mutex::default(),
+            deployed: Mutex::default(),
+        })
+    }
+
+    /// What the workload's source renders at a commit; `None` if it cannot be read. Each commit is indexed once.
+    pub(crate) async fn values_at(
+        &self,
+        workload: &WorkloadRef,
+        commit: &str,
+    ) -> CommandResult<Option<ContainerResources>> {
+        let Ok(query) = self.query(workload).await? else { return Ok(None) };
+        let at_head = self.render(&self.head, &query, None).await?.ok();
+        Ok(self.render(commit, &query, at_head.as_ref()).await?.ok().map(|rendition| rendition.values))
+    }
+
+    pub(crate) async fn read(&self, workload: &WorkloadRef) -> CommandResult<Reading> {
+        let query = match self.query(workload).await? {
+            Ok(query) => query,
+            Err(error) => return Ok(Reading::Unreadable(Problem::of_source(&error))),
+        };
+        let at_head = self.footprint(&self.head, &query).await?;
+        let deployed = match self.deployed(&query).await? {
+            Ok(deployed) => deployed,
+            // Its owner may sync a branch of another repository.
+            Err(_) if at_head.is_empty() => return Ok(Reading::Absent),
+            Err(problem) => return Ok(Reading::Unreadable(problem)),
+        };
+        let at_base = self.footprint(&deployed.base, &query).await?;
+        if at_head.is_empty() && at_base.is_empty() {
+            return Ok(Reading::Absent);
+        }
+        if !at_head.differs_from(&at_base, &deployed.changed) {
+            return Ok(Reading::Untouched(deployed));
+        }
+        let files = at_head.files.into_iter().chain(at_base.files).collect();
+        self.read_touched(query, deployed, files).await
+    }
+
+    async fn read_touched(
+        &self,
+        mut query: Arc<SourceQuery>,
+        deployed: Arc<Deployed>,
+        files: BTreeSet<String>,
+    ) -> CommandResult<Reading> {
+        let proposals = self.proposals(&query, &deployed, &files).await?;
+        let mut base = self.render(&deployed.base, &query, None).await?;
+        // `commit -f --file` has told these sources apart.
+        if let (Err(_), Some(file)) = (&base, proposals.iter().find_map(|proposal| proposal.file.clone())) {
+            Arc::make_mut(&mut query).options = PlacementOptions { file: Some(file), ..PlacementOptions::default() };
+            base = self.render(&deployed.base, &query, None).await?;
+        }
+        let base = match base {
+            Ok(base) => Some(base),
+            // The branch may be adding the manifest of a running workload.
+            Err(PlacementError::Absent { .. }) => None,
+            Err(error) => return Ok(Reading::Unreadable(Problem::of_source(&error))),
+        };
+        let head = match self.render(&self.head, &query, base.as_ref()).await? {
+            Ok(head) => head,
+            Err(PlacementError::Absent { .. }) if base.is_none() => return Ok(Reading::Absent),
+            Err(error) => return Ok(Reading::Unreadable(Problem::at("HEAD", &error))),
+        };
+        let base_values = base.as_ref().map_or_else(|| query.live_values(), |base| base.values.clone());
+        let mut values = BranchValues {
+            replaced: replaced(&proposals, &head.values),
+            deployed: base_values.clone(),
+            base: base_values,
+            head: head.values.clone(),
+            merged: None,
+        };
+        if let Some(base) = base.as_ref().filter(|_| deployed.has_advanced())
+            && let Err(problem) = self.read_deployed(&query, &deployed, base, &mut values).await?
+        {
+            return Ok(Reading::Unreadable(problem));
+        }
+        Ok(Reading::Read(Box::new(BranchSource {
+            values,
+            is_deployed_branch: deployed.is_checked_out,
+            deployed,
+            other_changes: base.map(|base| base.other_changes(&head)).unwrap_or_default(),
+            unverified: head.unverified,
+            files,
+        })))
+    }
+
+    /// Adds what the deployed branch has by now, and what a merge makes of that.
+    async fn read_deployed(
+        &self,
+        query: &Arc<SourceQuery>,
+        deployed: &Deployed,
+        base: &Rendition,
+        values: &mut BranchValues,
+    ) -> CommandResult<Result<(), Problem>> {
+        values.deployed = match self.render(&deployed.branch.commit, query, Some(base)).await? {
+            Ok(tip) => tip.values,
+            Err(error) => return Ok(Err(Problem::at(&deployed.branch.name(), &error))),
+        };
+        if values.deployed == values.base {
+            return Ok(Ok(()));
+        }
+        // A forge does not merge a conflict.
+        let Some(tree) = self.git.merged_tree(&deployed.branch.commit, &self.head).await else { return Ok(Ok(())) };
+        Ok(match self.render(&tree, query, Some(base)).await? {
+            Ok(merged) => {
+                values.merged = Some(merged.values);
+                Ok(())
+            }
+            Err(error) => Err(Problem::at("the merge", &error)),
+        })
+    }
+
+    /// The workload's commits of `commit -f`, oldest first, up to the first other commit that changes its files.
+    async fn proposals(
+        &self,
+        query: &SourceQuery,
+        deployed: &Deployed,
+        files: &BTreeSet<String>,
+    ) -> CommandResult<Vec<Proposal>> {
+        let changed = deployed.changed.intersection(files).map(String::as_str).collect::<Vec<_>>();
+        let commits = self.git.messages(&format!("{}..{}", deployed.base, self.head), "", &changed).await?;
+        let by_commit = commits.iter().rev().map(|(id, message)| Proposal::in_message(id, message));
+        let in_order = by_commit.take_while(|found| !found.is_empty()).flat_map(|found| found.into_iter().rev());
+        let uid = query.live.workload["metadata"]["uid"].as_str().unwrap_or_default();
+        Ok(in_order.filter(|proposal| proposal.workload == query.workload && proposal.uid == uid).collect())
+    }
+
+    async fn query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
+        let reading = live_source(self.session, self.cluster_id.as_deref(), workload);
+        let live = self.signals.interruptible("interrupted", reading).await??;
+        let query = SourceQuery { workload: workload.clone(), live, options: PlacementOptions::default() };
+        self.with(&self.head, move |head| Ok(Arc::new(SourceQuery { options: head.saved_options(&query)?, ..query })))
+            .await
+    }
+
+    async fn deployed(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Arc<Deployed>, Problem>> {
+        let query = query.clone();
+        let revisions = self.with(&self.head, move |head| head.synced_revisions(&query.live)).await?;
+        let known = self.deployed.lock().unwrap_or_else(PoisonError::into_inner).get(&revisions).cloned();
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let found = Deployed::find(&self.git, &self.head, &revisions).await?.map(Arc::new);
+        self.deployed.lock().unwrap_or_else(PoisonError::into_inner).insert(revisions, found.clone());
+        Ok(found)
+    }
+
+    async fn footprint(&self, commit: &str, query: &Arc<SourceQuery>) -> CommandResult<Footprint> {
+        let query = query.clone();
+        self.with(commit, move |committed| committed.footprint(&query)).await
+    }
+
+    async fn render(
+        &self,
+        commit: &str,
+        query: &Arc<SourceQuery>,
+        earlier: Option<&Rendition>,
+    ) -> CommandResult<Result<Rendition, PlacementError>> {
+        let query = query.clone();
+        let earlier = earlier.cloned();
+        self.with(commit, move |committed| committed.read(&query, earlier.as_ref())).await
+    }
+
+    /// Runs blocking work on the files of a commit or tree.
+    async fn with<T: Send + 'static>(
+        &self,
+        commit: &str,
+        work: impl FnOnce(&Committed) -> T + Send + 'static,
+    ) -> CommandResult<T> {
+        let committed = self.index(commit).await?;
+        let work = move || work(&committed.lock().unwrap_or_else(PoisonError::into_inner));
+        blocking(&self.tools, &self.signals, work).await
+    }
+
+    async fn index(&self, commit: &str) -> CommandResult<Arc<Mutex<Committed>>> {
+        let known = self.commits.lock().unwrap_or_else(PoisonError::into_inner).get(commit).cloned();
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let tree = self.git.tree(commit).await?;
+        let root = self.git.root.clone();
+        let remotes = self.remotes.clone();
+        let renderer = Renderer::new(self.tools.clone())?;
+        let build = move || Files::of_commit(&root, tree).map(|files| Committed::new(files, renderer, &remotes));
+        let built = blocking(&self.tools, &self.signals, build).await?;
+        let committed = Arc::new(Mutex::new(built.map_err(|error| CommandError::refused(error.to_string()))?));
+        self.commits.lock().unwrap_or_else(PoisonError::into_inner).insert(commit.to_owned(), committed.clone());
+        Ok(committed)
+    }
+}
+
+/// What the first proposal for each value has replaced, if HEAD still has a proposed value there.
+fn replaced(proposals: &[Proposal], head: &ContainerResources) -> ContainerResources {
+    let newest_first = proposals.iter().rev().flat_map(|proposal| proposal.replaced.settings());
+    let first: ContainerResources = newest_first.collect();
+    let proposed = proposals.iter().flat_map(|proposal| proposal.values.settings());
+    let kept = proposed.filter(|setting| head.has(setting)).map(|setting| setting.slot).collect::<BTreeSet<_>>();
+    first.settings().filter(|setting| kept.contains(&setting.slot)).collect()
+}
