@@ -1,4 +1,7 @@
 //! Why a container has no values that stand.
+//!
+//! Run 3 has validated 50m for a request, and a release has since set 300m. The container's [`Lapse`] is of run 3, with the
+//! value 50m and the reason [`LapseReason::Overtaken`] by 300m.
 
 use std::fmt;
 

@@ -1,33 +1,56 @@
 //! What the runs of a record say about each request and limit, without regard to the cluster.
+//!
+//! One request starts at 100m:
+//!
+//! | after | validated | undone | a template with 40m is restored to |
+//! |---|---|---|---|
+//! | run 1 validates 50m | 50m, by run 1 | | |
+//! | run 2 tries 40m, and is rolled back | 50m, by run 1 | 40m, which was 50m before | 50m |
+//! | run 3 validates 60m | 60m, by run 3 | the same, replaced by run 3 | nothing: 40m may now be a release |
+//! | run 4 validates 40m | 40m, by run 4 | | nothing |
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use super::is_target_of;
+use super::runs::baselines;
 use crate::core::journal::RunSummary;
-use crate::core::model::resources::{
-    ContainerResources, ResourceKey, contains_values, entries, from_entries, value_of,
-};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot, contains_values};
 use crate::core::run::outcome::RunOutcome;
-
-/// A container, and one of its requests or limits.
-pub(super) type Slot = (String, ResourceKey);
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Ledger {
-    /// Each slot's last validated value, and the number of the run that validated it.
-    pub validated: BTreeMap<Slot, (u64, u32)>,
+    /// Each slot's last validated value.
+    pub validated: BTreeMap<Slot, Validated>,
     /// Oldest first.
     undone: Vec<Undone>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Validated {
+    pub amount: u64,
+    /// The number of the run that validated it.
+    pub run: u32,
 }
 
 /// A run whose values did not last, without those that a later run has validated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Undone {
     run: u32,
-    /// Its values were taken back. Otherwise they were only left unvalidated.
-    is_rejected: bool,
+    fate: Fate,
     changes: BTreeMap<Slot, Change>,
+}
+
+/// What became of the values of a run that does not count as validated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fate {
+    /// The run was aborted or superseded before its last step passed.
+    Abandoned,
+    /// It was rolled back before its last step passed.
+    Failed,
+    /// Its last step had passed, and then its values were taken back.
+    Retracted,
+    /// Its last step had passed, and then its rollback was aborted.
+    AbandonedAfterPassing,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +70,50 @@ pub struct Restored {
     pub values: ContainerResources,
 }
 
+/// Selects the rejected values for which [`Ledger::restored`] returns the old ones.
+#[derive(Clone, Copy)]
+pub(super) enum Rejected<'a> {
+    All,
+    /// Those that no later run has replaced.
+    Unreplaced,
+    /// The unreplaced ones that the template has.
+    InTemplate(&'a ContainerResources),
+    /// The unreplaced ones that a manifest has, and replaced ones if it was last written before their replacement.
+    InManifest {
+        manifest: &'a ContainerResources,
+        /// The last run whose values were written to it.
+        committed: Option<u32>,
+        /// The validated values that stand. They are written over a replaced value anyway.
+        standing: &'a ContainerResources,
+    },
+}
+
+impl Fate {
+    fn of(run: &RunSummary) -> Self {
+        let has_passed = run.validated_at().is_some();
+        let is_rolled_back = run.outcome.cause().is_some();
+        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
+        if has_passed && (is_rolled_back || is_superseded) {
+            Self::Retracted
+        } else if has_passed {
+            Self::AbandonedAfterPassing
+        } else if is_rolled_back {
+            Self::Failed
+        } else {
+            Self::Abandoned
+        }
+    }
+
+    const fn has_passed(self) -> bool {
+        matches!(self, Self::Retracted | Self::AbandonedAfterPassing)
+    }
+
+    /// Whether the values were taken back. Otherwise they were only left unvalidated.
+    const fn is_rejection(self) -> bool {
+        matches!(self, Self::Failed | Self::Retracted)
+    }
+}
+
 impl Ledger {
     /// `runs` is oldest first.
     pub(super) fn of(runs: &[RunSummary]) -> Self {
@@ -57,106 +124,163 @@ impl Ledger {
         ledger
     }
 
-    /// A run validates its target together with the values that earlier runs had left on all of its pods. Validated values
-    /// that some of its pods have stay.
+    /// A run decides on every slot of its containers: it validates its target, and the other slots keep only what its
+    /// pods have [`inherited`].
     fn validate(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
-        for (name, target) in &run.started.target {
+        let has_selected_pods = !run.baselines.is_empty();
+        for (container, target) in &run.started.target {
             for key in ResourceKey::ALL {
-                let (slot, olds) = ((name.clone(), key), baselines(run, name, key).collect::<Vec<_>>());
-                let inherited = |value: u64| {
-                    let source = earlier.iter().rfind(|source| {
-                        (source.is_validated() || source.leaves_values()) && is_target_of(source, (name, key, value))
-                    })?;
-                    let is_on_all = olds.iter().all(|old| *old == Some(value));
-                    let run = if source.is_validated() { Some(source) } else { is_on_all.then_some(run) };
-                    Some((value, run?.started.run))
+                let slot = Slot { container: container.clone(), key };
+                let validated = match target.get(key) {
+                    Some(amount) => Some(Validated { amount, run: run.started.run }),
+                    None if has_selected_pods => inherited(run, earlier, &slot),
+                    None => continue,
                 };
-                let claim = match target.get(key) {
-                    Some(value) => Some((value, run.started.run)),
-                    // It has selected no pod.
-                    None if olds.is_empty() => continue,
-                    None => olds.iter().flatten().copied().filter_map(inherited).max_by_key(|(_, run)| *run),
+                let Some(validated) = validated else {
+                    self.validated.remove(&slot);
+                    continue;
                 };
-                self.validated.remove(&slot);
-                if let Some(claim) = claim {
-                    // A rejection outlasts the earlier value that its rollback has restored.
-                    for undone in self.undone.iter_mut().filter(|_| claim.1 == run.started.run) {
-                        undone.changes.retain(|other, change| *other != slot || change.tried != claim.0);
-                        // The run that adopts the restored value ends the undo only if it succeeds.
-                        let is_replaced =
-                            |change: &&mut Change| change.old != claim.0 || run.outcome == RunOutcome::Persisted;
-                        if let Some(change) = undone.changes.get_mut(&slot).filter(is_replaced) {
-                            change.replaced_by.get_or_insert(claim.1);
-                        }
-                    }
-                    self.validated.insert(slot, claim);
+                // A rejection outlasts the earlier value that its rollback has restored.
+                if validated.run == run.started.run {
+                    self.overrule_undone(run, &slot, validated.amount);
                 }
+                self.validated.insert(slot, validated);
+            }
+        }
+    }
+
+    /// The run has validated this amount. Undone runs that tried it are forgotten, and those that tried another are
+    /// replaced.
+    fn overrule_undone(&mut self, run: &RunSummary, slot: &Slot, amount: u64) {
+        self.forget_undone(slot, amount);
+        for change in self.undone.iter_mut().filter_map(|undone| undone.changes.get_mut(slot)) {
+            // The run that adopts the restored value ends the undo only if it succeeds.
+            if change.old != amount || run.outcome == RunOutcome::Persisted {
+                change.replaced_by.get_or_insert(run.started.run);
+            }
+        }
+    }
+
+    fn forget_undone(&mut self, slot: &Slot, tried: u64) {
+        for undone in &mut self.undone {
+            if undone.changes.get(slot).is_some_and(|change| change.tried == tried) {
+                undone.changes.remove(slot);
             }
         }
     }
 
     fn undo(&mut self, run: &RunSummary) {
-        let was_validated = run.validated_at().is_some();
-        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
-        let is_rejected = run.outcome.cause().is_some() || (is_superseded && was_validated);
-        // Such a run only takes values into the template.
-        let changes_no_pod = run.baselines.iter().all(|(old, _)| contains_values(old, &run.started.target));
+        let fate = Fate::of(run);
         let mut changes = BTreeMap::new();
-        for (name, key, tried) in entries(&run.started.target) {
-            let (slot, in_template) = ((name.clone(), key), value_of(&run.started.template, name, key));
-            // What the template and all pods had before a validated run is what its rollback restores.
-            if was_validated && baselines(run, name, key).all(|old| old == in_template) {
-                for undone in &mut self.undone {
-                    undone.changes.retain(|other, change| *other != slot || Some(change.tried) != in_template);
-                }
+        for tried in run.started.target.settings() {
+            if let Some(change) = self.undo_setting(run, fate, &tried) {
+                changes.insert(tried.slot, change);
             }
-            let is_template_old = run.baselines.is_empty() || (changes_no_pod && was_validated);
-            let olds = baselines(run, name, key).flatten().chain(in_template.filter(|_| is_template_old));
-            let olds = olds.map(|old| self.trace_back(&slot, old)).filter(|old| *old != tried).collect::<Vec<_>>();
-            let Some(usual) = olds.first() else { continue };
-            let earlier = self.validated.get(&slot).map(|(value, _)| *value);
-            let kept = earlier.filter(|value| olds.contains(value));
-            if is_rejected && was_validated && kept.is_none() {
-                self.validated.remove(&slot);
-            } else if earlier == Some(tried) {
-                continue;
-            }
-            changes.insert(slot, Change { tried, old: kept.unwrap_or(*usual), replaced_by: None });
         }
-        self.undone.push(Undone { run: run.started.run, is_rejected, changes });
+        self.undone.push(Undone { run: run.started.run, fate, changes });
     }
 
-    /// What `value` has replaced, if it is only that of an undone run.
-    fn trace_back(&self, slot: &Slot, value: u64) -> u64 {
+    /// `None` if the run has changed nothing in this slot, or has only tried the validated value again.
+    fn undo_setting(&mut self, run: &RunSummary, fate: Fate, tried: &Setting) -> Option<Change> {
+        let slot = &tried.slot;
+        // What the template and all pods had before a validated run is what its rollback restores.
+        if fate.has_passed()
+            && let Some(in_template) = run.started.template.amount(slot)
+            && baselines(run, slot).all(|old| old == Some(in_template))
+        {
+            self.forget_undone(slot, in_template);
+        }
+        let olds = amounts_before(run, fate, slot).into_iter().map(|old| self.trace_back(slot, old));
+        let olds = olds.filter(|old| *old != tried.amount).collect::<Vec<_>>();
+        let most_frequent = *olds.first()?;
+        let validated = self.validated.get(slot).map(|validated| validated.amount);
+        let validated_old = validated.filter(|amount| olds.contains(amount));
+        if fate == Fate::Retracted && validated_old.is_none() {
+            // The rollback does not lead back to the validated value.
+            self.validated.remove(slot);
+        } else if validated == Some(tried.amount) {
+            return None;
+        }
+        Some(Change { tried: tried.amount, old: validated_old.unwrap_or(most_frequent), replaced_by: None })
+    }
+
+    /// What `amount` has replaced, if it is only that of an undone run.
+    fn trace_back(&self, slot: &Slot, amount: u64) -> u64 {
         let mut changes = self.undone.iter().rev().filter_map(|undone| undone.changes.get(slot));
-        changes.find(|change| change.tried == value && change.replaced_by.is_none()).map_or(value, |change| change.old)
+        let change = changes.find(|change| change.tried == amount && change.replaced_by.is_none());
+        change.map_or(amount, |change| change.old)
     }
 
-    /// The old values for the rejected ones that a template or manifest has, or for all of them. A source that has some
-    /// of a run's values and the old ones for others was edited on purpose.
-    ///
-    /// A value that a later run has replaced counts only if the source `is_stale`: it dates from this range of runs.
-    pub(super) fn restored(
-        &self,
-        source: Option<&ContainerResources>,
-        is_stale: impl Fn(&Slot, Range<u32>) -> bool,
-    ) -> Option<Restored> {
-        let current = |(name, key): &Slot| source?.get(name)?.with_implied_requests().get(*key);
-        let is_stale = &is_stale;
-        let by_run = self.undone.iter().filter(|undone| undone.is_rejected).map(|undone| {
-            let changes = undone.changes.iter().map(|(slot, change)| (undone.run, slot, change));
-            changes.filter(move |(run, slot, change)| change.replaced_by.is_none_or(|by| is_stale(slot, *run..by)))
-        });
-        let changes = by_run
-            .filter(|changes| changes.clone().all(|(_, slot, change)| current(slot) != Some(change.old)))
-            .flatten();
-        let changes = changes.filter(|(_, slot, change)| source.is_none() || current(slot) == Some(change.tried));
-        let run = changes.clone().map(|(run, ..)| run).max()?;
-        Some(Restored { run, values: from_entries(changes.map(|(_, (name, key), change)| (name, *key, change.old))) })
+    /// The old values for the selected rejected ones. Of two runs on one slot, the later counts.
+    pub(super) fn restored(&self, selection: Rejected<'_>) -> Option<Restored> {
+        let mut last_run = None;
+        let mut values = ContainerResources::new();
+        for undone in self.undone.iter().filter(|undone| undone.fate.is_rejection()) {
+            for old in selection.old_values(undone) {
+                last_run = last_run.max(Some(undone.run));
+                values.set(old);
+            }
+        }
+        Some(Restored { run: last_run?, values })
     }
 }
 
-/// The values that the run's pods had before it, most frequent first.
-pub(super) fn baselines(run: &RunSummary, name: &str, key: ResourceKey) -> impl Iterator<Item = Option<u64>> {
-    run.baselines.iter().map(move |(baseline, _)| value_of(baseline, name, key))
+impl Rejected<'_> {
+    /// The old values for the selected changes of one run.
+    fn old_values(self, undone: &Undone) -> Vec<Setting> {
+        let changes = undone.changes.iter().filter(|(slot, change)| self.is_in_force(undone.run, slot, change));
+        let mut changes = changes.collect::<Vec<_>>();
+        if let Self::InTemplate(source) | Self::InManifest { manifest: source, .. } = self {
+            let current = |slot: &Slot| source.get(&slot.container)?.with_implied_requests().get(slot.key);
+            // A source that has some of a run's values and the old ones for others was edited on purpose.
+            if changes.iter().any(|(slot, change)| current(slot) == Some(change.old)) {
+                return Vec::new();
+            }
+            changes.retain(|(slot, change)| current(slot) == Some(change.tried));
+        }
+        changes.into_iter().map(|(slot, change)| Setting { slot: slot.clone(), amount: change.old }).collect()
+    }
+
+    /// Whether the rejection of a change by this run still counts.
+    fn is_in_force(self, run: u32, slot: &Slot, change: &Change) -> bool {
+        let Some(replaced_by) = change.replaced_by else { return true };
+        match self {
+            Self::All => true,
+            Self::Unreplaced | Self::InTemplate(_) => false,
+            Self::InManifest { committed, standing, .. } => {
+                let is_stale = committed.is_some_and(|committed| (run..replaced_by).contains(&committed));
+                is_stale && standing.amount(slot).is_none()
+            }
+        }
+    }
+}
+
+/// The value of an earlier run that a validated run's pods had, in a slot outside its target. A validated value stays if
+/// some of them had it. The value of an aborted run is validated with this one if all of them had it. The newest counts.
+fn inherited(run: &RunSummary, earlier: &[RunSummary], slot: &Slot) -> Option<Validated> {
+    let candidates = baselines(run, slot).flatten().filter_map(|amount| {
+        let setting = Setting { slot: slot.clone(), amount };
+        let has_left_it =
+            |source: &&RunSummary| (source.is_validated() || source.leaves_values()) && is_target_of(source, &setting);
+        let source = earlier.iter().rfind(has_left_it)?;
+        if source.is_validated() {
+            Some(Validated { amount, run: source.started.run })
+        } else if baselines(run, slot).all(|old| old == Some(amount)) {
+            Some(Validated { amount, run: run.started.run })
+        } else {
+            None
+        }
+    });
+    candidates.max_by_key(|validated| validated.run)
+}
+
+/// The amounts that an undone run has replaced in a slot, most frequent first.
+fn amounts_before(run: &RunSummary, fate: Fate, slot: &Slot) -> Vec<u64> {
+    let mut amounts = baselines(run, slot).flatten().collect::<Vec<_>>();
+    let changes_no_pod = run.baselines.iter().all(|(old, _)| contains_values(old, &run.started.target));
+    // Such a run only takes values into the template.
+    if run.baselines.is_empty() || (changes_no_pod && fate.has_passed()) {
+        amounts.extend(run.started.template.amount(slot));
+    }
+    amounts
 }

@@ -1,16 +1,24 @@
 //! Whether a validated value has outlasted the changes of its workload.
+//!
+//! Run 1 has validated 50m for a request that was 100m:
+//!
+//! | the template has | and | 50m |
+//! |---|---|---|
+//! | 50m | | stands |
+//! | 100m | has never had 50m | stands: it is not deployed yet |
+//! | 100m | has had 50m | is reverted |
+//! | 100m | run 2 has put other values in place, and no pod has 50m | is lost |
+//! | 300m | | is overtaken |
+//! | any amount | run 2 has tried the same values, and denied them | is denied |
 
 use std::collections::BTreeMap;
 
-use super::ledger::baselines;
+use super::runs::is_baseline_of;
 use super::{LapseReason, had_before, is_target_of};
 use crate::core::journal::{Denial, RunSummary};
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, ResourceKey, entries, from_entries, value_of};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
 use crate::core::run::outcome::RunOutcome;
-
-/// A container, a key and its amount.
-pub(super) type Value<'a> = (&'a String, ResourceKey, u64);
 
 /// A record and its workload.
 pub(crate) struct Facts<'a> {
@@ -22,66 +30,95 @@ pub(crate) struct Facts<'a> {
     pub pods: &'a [&'a PodView],
 }
 
-pub(crate) fn pod_has(pod: &PodView, (name, key, value): Value<'_>) -> bool {
-    pod.containers.get(name.as_str()).is_some_and(|container| container.desired.get(key) == Some(value))
+/// One run among the others of its record.
+struct Timeline<'a> {
+    earlier: &'a [RunSummary],
+    run: &'a RunSummary,
+    later: &'a [RunSummary],
+}
+
+/// Whether the pod's spec has this container, key and amount.
+pub(crate) fn pod_has(pod: &PodView, (name, key, amount): (&String, ResourceKey, u64)) -> bool {
+    pod.containers.get(name.as_str()).is_some_and(|container| container.desired.get(key) == Some(amount))
+}
+
+/// Whether the pod's spec has the value.
+pub(super) fn is_on_pod(pod: &PodView, setting: &Setting) -> bool {
+    pod_has(pod, (&setting.slot.container, setting.slot.key, setting.amount))
 }
 
 impl Facts<'_> {
-    pub(super) fn is_in_template(&self, (name, key, value): Value<'_>) -> bool {
-        value_of(self.template, name, key) == Some(value)
-    }
-
-    fn is_on_a_pod(&self, value: Value<'_>) -> bool {
-        self.pods.iter().any(|pod| pod_has(pod, value))
-    }
-
-    /// Why a value that run `number` has validated does not stand. `is_restored` says that the template has the value
-    /// of a rollback in its place.
-    pub(super) fn lapse(
-        &self,
-        value @ (name, key, _): Value<'_>,
-        number: u32,
-        is_restored: bool,
-    ) -> Option<LapseReason> {
-        let index = self.runs.iter().rposition(|run| run.started.run == number)?;
-        let (run, later) = (&self.runs[index], &self.runs[index + 1..]);
-        if let Some(denial) = self.denied.get(run.started.revision.full()) {
+    /// Why a value that run `number` has validated does not stand. `restored` has the old values for the rejected ones
+    /// in the template.
+    pub(super) fn lapse(&self, value: &Setting, number: u32, restored: &ContainerResources) -> Option<LapseReason> {
+        let timeline = Timeline::around(self.runs, number)?;
+        if let Some(denial) = self.denied.get(timeline.run.started.revision.full()) {
             return Some(LapseReason::Denied(Box::new(denial.clone())));
         }
-        if is_restored || self.template.is_empty() || self.is_in_template(value) {
+        let is_workload_gone = self.template.is_empty();
+        // A rejected value in the template is about to be taken out, so it replaces nothing.
+        let has_rejected_value = restored.amount(&value.slot).is_some();
+        if is_workload_gone || has_rejected_value || self.template.has(value) {
             return None;
         }
-        if let Some(current) =
-            value_of(self.template, name, key).filter(|current| !self.explains(index, (name, key, *current)))
-        {
-            return Some(LapseReason::Overtaken(from_entries([(name, key, current)].into_iter())));
+        if let Some(amount) = self.template.amount(&value.slot) {
+            let current = Setting { slot: value.slot.clone(), amount };
+            if !timeline.predates_run(&current) {
+                return Some(LapseReason::Overtaken([current].into_iter().collect()));
+            }
         }
-        let is_persisted = |run: &RunSummary| run.outcome == RunOutcome::Persisted && self.template.contains_key(name);
-        let saw_it = |run: &RunSummary| value_of(&run.started.template, name, key) == Some(value.2);
-        if is_persisted(run) || later.iter().any(saw_it) {
+        if self.was_in_template(value, &timeline) {
             return Some(LapseReason::Reverted);
         }
-        let has_container =
-            self.template.contains_key(name) || self.pods.iter().any(|pod| pod.containers.get(name).is_some());
-        let has_moved_on = later.iter().filter(|run| run.is_validated()).any(|run| {
-            let is_present = |value| self.is_in_template(value) || self.is_on_a_pod(value);
-            run.outcome == RunOutcome::Persisted || entries(&run.started.target).any(is_present)
-        });
-        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
-        (!has_container || ((has_moved_on || is_superseded) && !self.is_on_a_pod(value))).then_some(LapseReason::Lost)
+        self.is_lost(value, &timeline).then_some(LapseReason::Lost)
     }
 
-    /// Whether this value of the template predates the run. A manifest that was not updated yet brings it back.
-    fn explains(&self, index: usize, (name, key, value): Value<'_>) -> bool {
-        let (run, earlier) = (&self.runs[index], &self.runs[..index]);
-        let had_it = |run: &RunSummary| baselines(run, name, key).any(|old| old == Some(value));
-        let was_rejected = |run: &RunSummary| run.outcome.cause().is_some() && is_target_of(run, (name, key, value));
-        had_before(run, (name, key, value))
+    /// Whether the run has persisted the value, or a later one has found it in the template.
+    fn was_in_template(&self, value: &Setting, timeline: &Timeline<'_>) -> bool {
+        let is_template_container = self.template.contains_key(&value.slot.container);
+        let was_persisted = timeline.run.outcome == RunOutcome::Persisted && is_template_container;
+        was_persisted || timeline.later.iter().any(|run| run.started.template.has(value))
+    }
+
+    /// Whether the workload went on without a value that the template does not have.
+    fn is_lost(&self, value: &Setting, timeline: &Timeline<'_>) -> bool {
+        let name = &value.slot.container;
+        let has_container =
+            self.template.contains_key(name) || self.pods.iter().any(|pod| pod.containers.get(name).is_some());
+        if !has_container {
+            return true;
+        }
+        let has_moved_on = timeline.later.iter().any(|run| run.is_validated() && self.has_taken_effect(run));
+        let is_superseded = matches!(timeline.run.outcome, RunOutcome::Superseded { .. });
+        (has_moved_on || is_superseded) && !self.is_on_a_pod(value)
+    }
+
+    fn has_taken_effect(&self, run: &RunSummary) -> bool {
+        let is_present = |setting: Setting| self.template.has(&setting) || self.is_on_a_pod(&setting);
+        run.outcome == RunOutcome::Persisted || run.started.target.settings().any(is_present)
+    }
+
+    fn is_on_a_pod(&self, value: &Setting) -> bool {
+        self.pods.iter().any(|pod| is_on_pod(pod, value))
+    }
+}
+
+impl<'a> Timeline<'a> {
+    fn around(runs: &'a [RunSummary], number: u32) -> Option<Self> {
+        let index = runs.iter().rposition(|run| run.started.run == number)?;
+        Some(Self { earlier: &runs[..index], run: &runs[index], later: &runs[index + 1..] })
+    }
+
+    /// Whether this value of the template is older than the run. A manifest that was not updated yet brings it back.
+    fn predates_run(&self, value: &Setting) -> bool {
+        let started = &self.run.started;
+        let previous = self.earlier.last();
+        had_before(self.run, value)
             // The run's start has taken back the adoption of the run that it supersedes.
-            || (run.started.supersedes.is_some() && earlier.last().is_some_and(|run| had_before(run, (name, key, value))))
+            || (started.supersedes.is_some() && previous.is_some_and(|run| had_before(run, value)))
             // An older version did not record the template, which the pods had before one of the earlier runs.
-            || (run.started.template.is_empty() && earlier.iter().any(had_it))
+            || (started.template.is_empty() && self.earlier.iter().any(|run| is_baseline_of(run, value)))
             // Up to 0.3.0, the run that adopts restored values repeats the template of the rolled-back one.
-            || earlier.last().is_some_and(was_rejected)
+            || previous.is_some_and(|run| run.outcome.cause().is_some() && is_target_of(run, value))
     }
 }

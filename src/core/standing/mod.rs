@@ -1,23 +1,38 @@
 //! Which values of a workload stand, and what is left to do. Every command that keeps values or reports on them asks here.
 //!
+//! One request starts at 100m, and a GitOps tool deploys the template:
+//!
+//! | after | template | pods | stands | [`Todo`] |
+//! |---|---|---|---|---|
+//! | run 1 validates 50m | 100m | 50m | 50m | `Keep` |
+//! | 50m is deployed | 50m | 50m | 50m | `Nothing` |
+//! | run 1 is rolled back | 50m | 100m | 100m, as restored | `Restore` |
+//! | 100m is deployed, and run 2 validates 70m | 100m | 70m | 70m | `Keep` |
+//! | a release sets 300m | 300m | 300m | nothing: 70m is overtaken | `Accept` 300m |
+//!
 //! `ledger` replays the runs, and `live` compares each validated value with the template and the pods.
 
 mod lapse;
 mod ledger;
 mod live;
+mod manifest;
 mod proposal;
+mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::lapse::{Lapse, LapseReason};
-use self::ledger::Ledger;
 pub use self::ledger::Restored;
+use self::ledger::{Ledger, Rejected};
+use self::live::is_on_pod;
 pub(crate) use self::live::{Facts, pod_has};
+pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::Verdict;
+pub(crate) use self::runs::{had_before, is_target_of};
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;
 use super::model::resize;
-use super::model::resources::{ContainerResources, ResourceKey, entries, from_entries, restrict_to_keys, value_of};
+use super::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::eligibility::has_older_template;
 use super::preflight::error::ValuesError;
@@ -65,38 +80,25 @@ fn settled(run: &Run) -> Option<RunSummary> {
     Some(RunSummary { outcome, ..run.summary(run.started.run, run.last_entry_at) })
 }
 
-/// The values of a manifest that no run has seen, and that are above those that would replace them. They may be a release
-/// or an old difference from the cluster; in doubt, the higher value is the safe one. There are none once the record has
-/// dropped its oldest run, which may have seen them.
-pub(crate) fn unseen_raises(
-    record: &Record,
-    manifest: &ContainerResources,
-    values: &ContainerResources,
-) -> ContainerResources {
-    let runs = record.all_runs();
-    let is_whole = runs.first().is_some_and(|run| run.started.run == 1);
-    from_entries(entries(manifest).filter(|value @ (name, key, amount)| {
-        is_whole
-            && value_of(values, name, *key).is_some_and(|own| own < *amount)
-            && !runs.iter().any(|run| had_before(run, *value) || is_target_of(run, *value))
-    }))
+/// A validated value, compared with the workload.
+struct Judged {
+    setting: Setting,
+    /// The run that validated it.
+    run: u32,
+    /// `None` if it has lasted.
+    lapse: Option<LapseReason>,
 }
 
-/// The values of a manifest that the run did not start from, and that no run has tried.
-pub(crate) fn foreign_values(record: &Record, run: &RunSummary, manifest: &ContainerResources) -> ContainerResources {
-    let runs = record.all_runs();
-    let is_known = |value| had_before(run, value) || runs.iter().any(|run| is_target_of(run, value));
-    from_entries(entries(manifest).filter(|value| !is_known(*value)))
-}
-
-fn is_target_of(run: &RunSummary, (name, key, value): live::Value<'_>) -> bool {
-    value_of(&run.started.target, name, key) == Some(value)
-}
-
-/// Whether the template or a pod had the value when the run started.
-fn had_before(run: &RunSummary, (name, key, value): live::Value<'_>) -> bool {
-    value_of(&run.started.template, name, key) == Some(value)
-        || ledger::baselines(run, name, key).any(|old| old == Some(value))
+/// One reason for the values of a run: all that have overtaken them, or else the first reason.
+fn common_reason<'a>(values: impl Iterator<Item = &'a Judged>) -> Option<LapseReason> {
+    let reasons = values.filter_map(|value| value.lapse.as_ref()).collect::<Vec<_>>();
+    let mut overtaking = ContainerResources::new();
+    for reason in &reasons {
+        if let LapseReason::Overtaken(values) = reason {
+            values.settings().for_each(|setting| overtaking.set(setting));
+        }
+    }
+    if overtaking.is_empty() { reasons.first().copied().cloned() } else { Some(LapseReason::Overtaken(overtaking)) }
 }
 
 impl Standing {
@@ -104,80 +106,75 @@ impl Standing {
     pub fn of<'a>(record: &Record, workload: Option<&WorkloadView>, pods: impl Iterator<Item = &'a PodView>) -> Self {
         let is_live =
             |pod: &&PodView| workload.is_some_and(|workload| workload.owns(pod)) && resize::gone_reason(pod).is_none();
-        let (pods, none) = (pods.filter(is_live).collect::<Vec<_>>(), ContainerResources::new());
+        let pods = pods.filter(is_live).collect::<Vec<_>>();
         let runs =
             record.compacted.runs.iter().cloned().chain(record.run.as_ref().and_then(settled)).collect::<Vec<_>>();
-        let template = workload.map_or(&none, |workload| &workload.template);
+        let no_template = ContainerResources::new();
+        let template = workload.map_or(&no_template, |workload| &workload.template);
         let mut standing =
             Self::of_facts(&Facts { runs: &runs, denied: &record.compacted.denied, template, pods: &pods });
         if let Some(run) = record.active().filter(|run| !run.is_validated()) {
-            standing.add_lapses(&run.started.target, run.started.run, &LapseReason::Unfinished, |_| true);
+            standing.add_lapses(&run.started.target, run.started.run, &LapseReason::Unfinished);
         }
         standing
     }
 
     pub(crate) fn of_facts(facts: &Facts<'_>) -> Self {
         let ledger = Ledger::of(facts.runs);
-        let mut standing =
-            Self { restored: ledger.restored(Some(facts.template), |_, _| false), ledger, ..Self::default() };
-        let names = standing.ledger.validated.keys().map(|(name, _)| name.clone()).collect::<BTreeSet<_>>();
-        for name in &names {
-            standing.judge_container(name, facts);
+        let restored = ledger.restored(Rejected::InTemplate(facts.template));
+        let containers = ledger.validated.keys().map(|slot| slot.container.clone()).collect::<BTreeSet<_>>();
+        let mut standing = Self { restored, ledger, ..Self::default() };
+        for container in &containers {
+            standing.judge_container(container, facts);
         }
         for run in facts.runs.iter().filter(|run| !run.is_validated()) {
             let reason =
                 if run.outcome.cause().is_some() { LapseReason::RolledBack } else { LapseReason::NeverValidated };
-            standing.add_lapses(&run.started.target, run.started.run, &reason, |earlier| !earlier.was_validated());
+            standing.add_lapses(&run.started.target, run.started.run, &reason);
         }
-        let is_lacking = |value: &live::Value<'_>| facts.pods.iter().any(|pod| !pod_has(pod, *value));
-        standing.lacking = from_entries(entries(&standing.values()).filter(is_lacking));
+        let is_lacking = |setting: &Setting| facts.pods.iter().any(|pod| !is_on_pod(pod, setting));
+        let values = standing.values();
+        standing.lacking = values.settings().filter(is_lacking).collect();
         standing.todo = standing.find_todo(facts);
         standing
     }
 
     /// The values of a container's last validated run stand or lapse together, and take those of earlier runs with them.
-    fn judge_container(&mut self, name: &String, facts: &Facts<'_>) {
-        let judge = |key| {
-            let (value, run) = *self.ledger.validated.get(&(name.clone(), key))?;
-            let is_restored =
-                self.restored.as_ref().is_some_and(|restored| value_of(&restored.values, name, key).is_some());
-            Some((run, (name, key, value), facts.lapse((name, key, value), run, is_restored)))
-        };
-        let judged = ResourceKey::ALL.into_iter().filter_map(judge).collect::<Vec<_>>();
-        let last = judged.iter().map(|(run, ..)| *run).max().unwrap_or_default();
-        let reasons = judged.iter().filter(|(run, ..)| *run == last).filter_map(|(.., reason)| reason.as_ref());
-        let overtaking = reasons
-            .clone()
-            .filter_map(|reason| if let LapseReason::Overtaken(values) = reason { Some(values) } else { None });
-        let overtaking = from_entries(overtaking.flat_map(entries));
-        let reason = if overtaking.is_empty() {
-            reasons.clone().next().cloned()
-        } else {
-            Some(LapseReason::Overtaken(overtaking))
-        };
-        if let Some(reason) = reason {
-            let values =
-                judged.iter().filter(|(run, _, lapse)| *run == last || lapse.is_none()).map(|(_, value, _)| *value);
-            self.lapsed.insert(name.clone(), Lapse { run: last, values: from_entries(values), reason });
+    fn judge_container(&mut self, container: &str, facts: &Facts<'_>) {
+        let judged = self.judge_values(container, facts);
+        let Some(last_run) = judged.iter().map(|value| value.run).max() else { return };
+        if let Some(reason) = common_reason(judged.iter().filter(|value| value.run == last_run)) {
+            let lapsing = judged.into_iter().filter(|value| value.run == last_run || value.lapse.is_none());
+            let values = lapsing.map(|value| value.setting).collect();
+            self.lapsed.insert(container.to_owned(), Lapse { run: last_run, values, reason });
             return;
         }
-        for (run, (_, key, value), _) in judged.into_iter().filter(|(.., lapse)| lapse.is_none()) {
-            self.validated.entry(run).or_default().entry(name.clone()).or_default().set(key, Some(value));
+        for value in judged.into_iter().filter(|value| value.lapse.is_none()) {
+            self.validated.entry(value.run).or_default().set(value.setting);
         }
     }
 
-    /// Gives the target's containers this reason, unless they have values or a reason that it may not replace.
-    fn add_lapses(
-        &mut self,
-        target: &ContainerResources,
-        run: u32,
-        reason: &LapseReason,
-        replaces: fn(&Lapse) -> bool,
-    ) {
+    /// Judges each validated value of the container on its own.
+    fn judge_values(&self, container: &str, facts: &Facts<'_>) -> Vec<Judged> {
+        let none_restored = ContainerResources::new();
+        let restored = self.restored.as_ref().map_or(&none_restored, |restored| &restored.values);
+        let own = self.ledger.validated.iter().filter(|(slot, _)| slot.container == container);
+        let judged = own.map(|(slot, validated)| {
+            let setting = Setting { slot: slot.clone(), amount: validated.amount };
+            let lapse = facts.lapse(&setting, validated.run, restored);
+            Judged { setting, run: validated.run, lapse }
+        });
+        judged.collect()
+    }
+
+    /// Gives the reason of an unvalidated run to those of its containers that have no values. Why validated values have
+    /// lapsed matters more, unless the run is unfinished.
+    fn add_lapses(&mut self, target: &ContainerResources, run: u32, reason: &LapseReason) {
         for (name, values) in target {
-            if self.validated.values().all(|values| !values.contains_key(name))
-                && self.lapsed.get(name).is_none_or(replaces)
-            {
+            let has_values = self.validated.values().any(|values| values.contains_key(name));
+            let keeps_reason =
+                *reason != LapseReason::Unfinished && self.lapsed.get(name).is_some_and(Lapse::was_validated);
+            if !has_values && !keeps_reason {
                 let values = [(name.clone(), *values)].into();
                 self.lapsed.insert(name.clone(), Lapse { run, values, reason: reason.clone() });
             }
@@ -185,25 +182,33 @@ impl Standing {
     }
 
     fn find_todo(&self, facts: &Facts<'_>) -> Todo {
-        let last = facts.runs.iter().rfind(|run| run.is_validated()).map(|run| run.started.run);
-        let is_replaced = |lapse: &&Lapse| {
-            Some(lapse.run) == last && matches!(lapse.reason, LapseReason::Reverted | LapseReason::Overtaken(_))
-        };
-        let replaced = self.lapsed.values().filter(is_replaced).flat_map(|lapse| entries(&lapse.values));
-        let replaced = from_entries(replaced.filter(|value| !facts.is_in_template(*value)));
-        // A template that lacks the keys is accepted by its other values.
-        let whole = || from_entries(entries(facts.template).filter(|(name, ..)| replaced.contains_key(*name)));
-        let accepted =
-            Some(restrict_to_keys(facts.template, &replaced)).filter(|values| !values.is_empty()).unwrap_or_else(whole);
         if self.restored.is_some() {
-            Todo::Restore
-        } else if !accepted.is_empty() {
-            Todo::Accept(accepted)
+            return Todo::Restore;
+        }
+        let replacements = self.replacements(facts);
+        if !replacements.is_empty() {
+            Todo::Accept(replacements)
         } else if self.missing_from(facts.template).is_empty() {
             Todo::Nothing
         } else {
             Todo::Keep
         }
+    }
+
+    /// The values of the template that a release or a revert has put in place of those of the last validated run.
+    fn replacements(&self, facts: &Facts<'_>) -> ContainerResources {
+        let last_run = facts.runs.iter().rfind(|run| run.is_validated()).map(|run| run.started.run);
+        let is_replaced = |lapse: &&Lapse| {
+            Some(lapse.run) == last_run && matches!(lapse.reason, LapseReason::Reverted | LapseReason::Overtaken(_))
+        };
+        let lapsed = self.lapsed.values().filter(is_replaced).flat_map(|lapse| lapse.values.settings());
+        let replaced = lapsed.filter(|setting| !facts.template.has(setting)).collect::<ContainerResources>();
+        let in_same_slots = restrict_to_keys(facts.template, &replaced);
+        if !in_same_slots.is_empty() {
+            return in_same_slots;
+        }
+        // A template that lacks the keys is accepted by its other values.
+        facts.template.settings().filter(|setting| replaced.contains_key(&setting.slot.container)).collect()
     }
 
     /// Takes up the reverted values of the last run again, for a user who has named the workload.
@@ -240,33 +245,30 @@ impl Standing {
     /// The validated values, and for other keys the restored ones.
     pub(crate) fn values_with(&self, restored: Option<&Restored>) -> ContainerResources {
         let restored = restored.map(|restored| &restored.values);
-        from_entries(restored.into_iter().chain(self.validated.values()).flat_map(entries))
+        restored.into_iter().chain(self.validated.values()).flat_map(ContainerResources::settings).collect()
     }
 
     /// The values to write to a manifest that has every rejected value.
     pub(crate) fn values_with_all_restored(&self) -> ContainerResources {
-        self.values_with(self.ledger.restored(None, |_, _| true).as_ref())
+        self.values_with(self.ledger.restored(Rejected::All).as_ref())
     }
 
     /// The values that rollbacks have restored, and that no later run has replaced.
     pub(crate) fn all_restored(&self) -> Option<Restored> {
-        self.ledger.restored(None, |_, _| false)
+        self.ledger.restored(Rejected::Unreplaced)
     }
 
     /// The values that rollbacks have restored, where a manifest has the rejected ones. `committed` is the last run whose
     /// values were written to it.
     pub(crate) fn restored_in(&self, manifest: &ContainerResources, committed: Option<u32>) -> Option<Restored> {
-        let validated = self.values_with(None);
-        self.ledger.restored(Some(manifest), |(name, key), runs| {
-            committed.is_some_and(|run| runs.contains(&run)) && value_of(&validated, name, *key).is_none()
-        })
+        let standing = self.values_with(None);
+        self.ledger.restored(Rejected::InManifest { manifest, committed, standing: &standing })
     }
 
     /// The values that the template lacks. An injected container is in no template.
     pub(crate) fn missing_from(&self, template: &ContainerResources) -> ContainerResources {
-        let is_missing =
-            |(name, key, value): &live::Value<'_>| template.get(*name).is_some_and(|own| own.get(*key) != Some(*value));
-        from_entries(entries(&self.values()).filter(is_missing))
+        let is_missing = |setting: &Setting| template.contains_key(&setting.slot.container) && !template.has(setting);
+        self.values().settings().filter(is_missing).collect()
     }
 
     /// Whether deploying the values would replace pods that have them, and that no release is replacing anyway.
@@ -277,7 +279,7 @@ impl Standing {
                 && resize::gone_reason(pod).is_none()
                 && !has_older_template(pod, workload.template_hash.as_deref())
         };
-        pods.iter().filter(stays).any(|pod| entries(&missing).any(|value| pod_has(pod, value)))
+        pods.iter().filter(stays).any(|pod| missing.settings().any(|setting| is_on_pod(pod, &setting)))
     }
 
     /// Why no values stand: the reason of the last run. `None` if there has been no run.

@@ -1,8 +1,17 @@
 //! Values that were committed for review before any run: what the runs have said about them since.
+//!
+//! A commit proposes a request of 50m and a limit of 96Mi:
+//!
+//! | the runs have | verdict |
+//! |---|---|
+//! | validated both | `Accepted` |
+//! | validated only 50m | `Open`, with 96Mi unproven |
+//! | rolled back 50m, alone or with 96Mi | `Failed` |
+//! | rolled back 50m together with 64Mi | `Open`: 50m may pass without 64Mi |
 
 use super::Standing;
 use crate::core::journal::{Record, RunSummary};
-use crate::core::model::resources::{ContainerResources, contains_values, entries, from_entries, value_of};
+use crate::core::model::resources::{ContainerResources, Setting, contains_values};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
@@ -26,7 +35,9 @@ impl Standing {
             return Verdict::Accepted;
         }
         let has_tried = |target: &ContainerResources| {
-            let own = from_entries(entries(target).filter(|(name, ..)| template.contains_key(*name)));
+            // No commit has the values of an injected container.
+            let own = target.settings().filter(|setting| template.contains_key(&setting.slot.container));
+            let own = own.collect::<ContainerResources>();
             !own.is_empty() && contains_values(values, &own)
         };
         if let Some(denial) = record.compacted.denied.values().find(|denial| has_tried(&denial.target)) {
@@ -40,13 +51,14 @@ impl Standing {
         }
     }
 
-    /// Those of `values` that neither stand, nor are in the template by right.
+    /// Those of `values` that do not stand. A value that the template has needs no proof, unless it was rolled back.
     pub(crate) fn unproven(&self, template: &ContainerResources, values: &ContainerResources) -> ContainerResources {
-        let (standing, restored) = (self.values(), self.restored.as_ref().map(|restored| &restored.values));
-        from_entries(entries(values).filter(|(name, key, value)| {
-            let is_rejected = restored.is_some_and(|restored| value_of(restored, name, *key).is_some());
-            let is_in = |values| value_of(values, name, *key) == Some(*value);
-            !is_in(&standing) && (is_rejected || !is_in(template))
-        }))
+        let standing = self.values();
+        let is_proven = |setting: &Setting| {
+            let is_rolled_back =
+                self.restored.as_ref().is_some_and(|restored| restored.values.amount(&setting.slot).is_some());
+            standing.has(setting) || (template.has(setting) && !is_rolled_back)
+        };
+        values.settings().filter(|setting| !is_proven(setting)).collect()
     }
 }

@@ -3,9 +3,11 @@
 use jiff::Timestamp;
 use rstest::rstest;
 
+use super::ledger::Validated;
 use super::*;
 use crate::core::journal::{Append, CompactedHistory, Entry, RunStarted, SCHEMA, SelectedPod};
 use crate::core::model::pod::PodUid;
+use crate::core::model::resources::{ResourceKey, Slot};
 use crate::core::model::revision::Revision;
 use crate::core::run::cause::Cause;
 use crate::core::run::policy::Policy;
@@ -115,6 +117,7 @@ fn standing(record: &Record, template: &str, on_pod: &str) -> Standing {
 #[case::rollback_and_release(&["undone cpu=50m mem=96Mi"], "cpu=300m mem=96Mi", "cpu=300m", "mem=128Mi", Todo::Restore)]
 #[case::rollback_outlasts_a_run(&["undone cpu=50m", "validated proxy=20m"], "cpu=50m", "proxy=20m", "cpu=100m proxy=20m", Todo::Restore)]
 #[case::rejected_value_released_later(&["undone cpu=300m", "undone cpu=200m / cpu=300m / cpu=300m"], "cpu=200m", "cpu=300m", "cpu=300m", Todo::Restore)]
+#[case::run_after_a_rollback(&["undone cpu=50m", "validated cpu=70m"], "", "cpu=70m", "cpu=70m", Todo::Keep)]
 #[case::release_accepted(&["persisted cpu=50m", "validated cpu=300m / cpu=300m / cpu=300m"], "cpu=300m", "cpu=300m", "cpu=300m", Todo::Nothing)]
 fn these_values_stand(
     #[case] runs: &[&str],
@@ -180,11 +183,30 @@ fn a_manifest_raises_only_where_no_run_has_seen_its_higher_values() {
     assert_eq!(raises("cpu=30m mem=256Mi"), ContainerResources::new());
 }
 
+#[rstest]
+#[case::rolled_back(2, 50, Some("cpu=50m"))]
+#[case::replaced(3, 60, None)]
+#[case::validated_later(4, 40, None)]
+fn a_rejection_lasts_until_a_later_run_validates_the_slot(
+    #[case] run_count: usize,
+    #[case] millicores: u64,
+    #[case] restored: Option<&str>,
+) {
+    let runs =
+        ["validated cpu=50m", "undone cpu=40m / cpu=50m", "validated cpu=60m / cpu=50m", "validated cpu=40m / cpu=60m"];
+    let ledger = Ledger::of(&record(&runs[..run_count]).all_runs());
+    let amounts = ledger.validated.values().map(|validated| validated.amount).collect::<Vec<_>>();
+    assert_eq!(amounts, [millicores]);
+    let expected = restored.map(|text| Restored { run: 2, values: values("", text) });
+    assert_eq!(ledger.restored(Rejected::InTemplate(&whole("cpu=40m"))), expected);
+}
+
 #[test]
 fn a_pod_that_was_added_between_two_runs_costs_no_value() {
     let mut runs = record(&["validated cpu=50m", "validated mem=96Mi / cpu=50m"]).all_runs();
     runs[1].baselines.insert(0, (whole(""), 2));
-    assert_eq!(Ledger::of(&runs).validated[&("app".to_owned(), ResourceKey::RequestsCpu)], (50, 1));
+    let slot = Slot { container: "app".to_owned(), key: ResourceKey::RequestsCpu };
+    assert_eq!(Ledger::of(&runs).validated[&slot], Validated { amount: 50, run: 1 });
 }
 
 #[rstest]
