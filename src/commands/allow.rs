@@ -68,13 +68,14 @@ impl DenyList {
     fn text(&self, session: &Session, reference: &WorkloadRef, wide: bool, columns: usize) -> String {
         let now = session.clock.now();
         let mut tables = Vec::new();
-        if self.record.compacted.denied.is_empty() {
-            write_stderr(&format!("no revision is denied on {reference}\n"));
-        } else {
+        if !self.record.compacted.denied.is_empty() {
             tables.push(history::denied_table(&self.record, wide, columns, now));
         }
         if !self.withdrawn.is_empty() {
             tables.push(withdrawn::table(&self.record, &self.withdrawn, wide, columns, now));
+        }
+        if tables.is_empty() {
+            write_stderr(&format!("no revision is denied on {reference}\n"));
         }
         tables.into_iter().map(|table| session.output.apply_no_headers(table)).collect::<Vec<_>>().join("\n")
     }

@@ -62,18 +62,24 @@ pub(crate) fn dotted(path: &[Segment]) -> String {
 
 /// Each document as JSON, indexed like [`Segment::Document`], with aliases resolved. An invalid document is `null`.
 pub(crate) fn json_documents(text: &str) -> Vec<Json> {
-    let read = |text| {
-        // Lift the parser's size limits, so that large manifests parse. The depth limit is the same as in `tree`.
-        let max = usize::MAX;
-        let budget = serde_saphyr::budget! {
-            max_depth: 200, max_events: max, max_nodes: max, max_total_scalar_bytes: max, enforce_alias_anchor_ratio: false,
-        };
-        let options = serde_saphyr::options! {
-            budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins,
-        };
-        serde_saphyr::from_str_with_options(text, options).unwrap_or_default()
+    documents(text).iter().map(|document| parse_document(document.text).unwrap_or_default()).collect()
+}
+
+/// Whether every document parses.
+pub(crate) fn is_well_formed(text: &str) -> bool {
+    documents(text).iter().all(|document| parse_document(document.text).is_some())
+}
+
+fn parse_document(text: &str) -> Option<Json> {
+    // Lift the parser's size limits, so that large manifests parse. The depth limit is the same as in `tree`.
+    let max = usize::MAX;
+    let budget = serde_saphyr::budget! {
+    max_depth: 200, max_events: max, max_nodes: max, max_total_scalar_bytes: max, enforce_alias_anchor_ratio: false,
     };
-    documents(text).iter().map(|document| read(document.text)).collect()
+    let options = serde_saphyr::options! {
+    budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins,
+    };
+    serde_saphyr::from_str_with_options(text, options).ok()
 }
 
 /// `parse` omits empty documents, so this matches by byte offset instead of by index.

@@ -85,6 +85,16 @@ impl Git {
         self.diff_names(&[RESOURCE_LINE, from, to]).await
     }
 
+    /// The submodules that are at another commit.
+    pub(crate) async fn changed_submodules(&self, from: &str, to: &str) -> Result<Vec<String>, GitError> {
+        let options = ["--raw", "-z", "--no-renames", "--ignore-submodules=none", from, to, "--"];
+        let listed = self.query("diff", &options).await?;
+        // Each change is `:OLD-MODE NEW-MODE …` and then its path.
+        let fields = split_nul(&listed).collect::<Vec<_>>();
+        let is_submodule = |change: &&[&str]| change[0].split(' ').nth(1) == Some("160000");
+        Ok(fields.chunks_exact(2).filter(is_submodule).map(|change| change[1].to_owned()).collect())
+    }
+
     async fn diff_names(&self, arguments: &[&str]) -> Result<BTreeSet<String>, GitError> {
         let options = [&["--name-only", "-z", "--no-renames", "--no-ext-diff"], arguments, &["--"]].concat();
         Ok(split_nul(&self.query("diff", &options).await?).map(str::to_owned).collect())
@@ -99,7 +109,12 @@ impl Git {
             let [mode, "blob", id] = fields.split(' ').collect::<Vec<_>>()[..] else { return None };
             Some((path.to_owned(), Blob { id: id.to_owned(), is_link: mode == "120000" }))
         };
-        Ok(Tree { blobs: split_nul(&listed).filter_map(blob).collect(), differing: self.diff_names(&[id]).await? })
+        let mut differing = self.diff_names(&[id]).await?;
+        // `git diff` skips files that are marked assume-unchanged or skip-worktree. Only the others have the tag `H`.
+        let tagged = self.query("ls-files", &["-v", "-z"]).await?;
+        let unwatched = split_nul(&tagged).filter(|entry| !entry.starts_with("H "));
+        differing.extend(unwatched.filter_map(|entry| entry.get(2..)).map(str::to_owned));
+        Ok(Tree { blobs: split_nul(&listed).filter_map(blob).collect(), differing })
     }
 
     /// `origin`, or else the only remote.
@@ -141,6 +156,12 @@ impl Git {
         }
         let Some(upstream) = upstream.strip_prefix("refs/heads/") else { return Ok(None) };
         self.remote_branch(upstream_remote, upstream).await
+    }
+
+    /// Whether a local branch has ever been at the commit, according to its reflog.
+    pub(crate) async fn has_been_at(&self, branch: &str, commit: &str) -> Result<bool, GitError> {
+        let earlier = self.query("rev-list", &["--walk-reflogs", &format!("refs/heads/{branch}"), "--"]).await?;
+        Ok(earlier.lines().any(|id| id == commit))
     }
 
     /// Whether the commit is the tip of any remote-tracking branch.

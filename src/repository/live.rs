@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde_json::Value;
 
+use super::discovery::owner::application_sources;
+use super::files::join;
 use super::json::{self, string};
 use crate::core::model::managed_by::Deployer;
 
@@ -110,6 +112,12 @@ impl LiveSource {
 
     pub fn object(&self, owner: &GitOpsOwner) -> Option<&Value> {
         self.owners.iter().find(|object| owner.is(object))
+    }
+
+    /// The directories of a repository that the owners sync.
+    pub(crate) fn owner_paths(&self) -> Vec<String> {
+        let sources = self.owners.iter().flat_map(|owner| application_sources(owner).iter().chain([&owner["spec"]]));
+        sources.filter_map(|source| join("", source["path"].as_str()?)).collect()
     }
 
     /// The name of the Helm release that installed the workload; `None` if it was applied from `helm template` output.

@@ -1,6 +1,6 @@
 //! Resource changes in a git work tree: `discovery/` finds the source of a workload, `edit/` finds and verifies the edit,
 //! `render/` runs kustomize and Helm on a scratch copy, `consumers/` reads what cannot be rendered, and `git.rs` commits.
-//! `committed.rs` reads the values that a commit renders.
+//! `committed/` reads the values that a commit renders.
 //!
 //! Only `git.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 

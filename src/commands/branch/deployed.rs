@@ -16,10 +16,21 @@ pub(crate) struct Deployed {
     pub base: String,
     /// The files that differ between the merge base and the commit under review.
     pub changed: BTreeSet<String>,
+    /// The submodules among them, whose contents kapr does not read.
+    pub submodules: Vec<String>,
+    /// Set if the deployed branch is ahead of the merge base, and the two merge without a conflict.
+    pub merge: Option<Merge>,
     /// The tag or commit that the owner syncs. `branch` is then the default branch, whose merges deploy nothing.
     pub pinned: Option<String>,
     /// The checkout is on the local branch of that name.
     pub is_checked_out: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Merge {
+    pub tree: String,
+    /// The files in which it differs from the deployed branch.
+    pub changed: BTreeSet<String>,
 }
 
 /// Why a workload's values cannot be read from git.
@@ -37,7 +48,24 @@ impl Problem {
     }
 
     pub(super) fn at(commit: &str, error: &PlacementError) -> Self {
-        Self { message: format!("at {commit}, {error}"), hint: format!("correct the source, or {USE_FILE}") }
+        if matches!(error, PlacementError::Absent { .. }) {
+            let message = format!("at {commit}, its source is removed or is not valid YAML");
+            return Self {
+                message,
+                hint: "correct the source, or remove the workload in a pull request of its own".to_owned(),
+            };
+        }
+        Self { message: format!("at {commit}, {error}"), hint: format!("make the source render, or {USE_FILE}") }
+    }
+
+    pub(super) fn in_submodule(path: &str) -> Self {
+        let message = format!("the branch changes submodule {path}, which kapr does not read");
+        Self { message, hint: USE_FILE.to_owned() }
+    }
+
+    pub(super) fn moved(branch: &RemoteBranch) -> Self {
+        let message = format!("its source is only on {}, and a merge would change it", branch.name());
+        Self { message, hint: format!("git merge {}", shell_quote(&branch.name())) }
     }
 
     fn not_fetched(remote: &str, branch: Option<&str>) -> Self {
@@ -96,7 +124,13 @@ impl Deployed {
         };
         let changed = git.changed_files(&base, head).await?;
         let is_checked_out = git.branch().await.is_some_and(|local| local == branch.branch);
-        Ok(Ok(Self { branch, base, changed, pinned, is_checked_out }))
+        let submodules = git.changed_submodules(&base, head).await?;
+        let tree = if branch.commit == base { None } else { git.merged_tree(&branch.commit, head).await };
+        let merge = match tree {
+            Some(tree) => Some(Merge { changed: git.changed_files(&branch.commit, &tree).await?, tree }),
+            None => None,
+        };
+        Ok(Ok(Self { branch, base, changed, submodules, merge, pinned, is_checked_out }))
     }
 
     /// Whether it has commits that are not in the commit under review.

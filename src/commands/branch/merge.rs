@@ -2,7 +2,7 @@
 
 use super::{GitArgs, MAX_NAMES, Survey, Touched, workloads_in};
 use crate::commands::session::Session;
-use crate::core::model::resources::format_values;
+use crate::core::model::resources::{contains_values, format_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
 use crate::core::preflight::error::PreflightError;
@@ -20,7 +20,7 @@ pub(crate) async fn check(args: &GitArgs, session: &Session) -> CommandResult<Ve
     if let Some(error) = survey.unreadable_error().or_else(|| refusal(&survey.touched, namespace)) {
         return Err(error);
     }
-    let mut warnings = survey.warnings(&git, &reader.head).await?;
+    let mut warnings = survey.warnings(session, &git, &reader.head).await?;
     let mut to_hold = Vec::new();
     for Touched { workload, source, review } in survey.touched {
         let untested = review.untested.iter();
@@ -57,7 +57,7 @@ async fn require_pushed(git: &Git, head: &str) -> CommandResult<()> {
         },
     };
     Err(CommandError::refused(format!("{problem}, so a merge could deploy other values than those that were read"))
-        .hint("push or pull first, then run adopt again")
+        .hint("pull, or push to the branch of the pull request; a push to the deployed branch would deploy it untested")
         .hint(r#"kapr does not fetch; to merge only this commit: gh pr merge --match-head-commit "$(git rev-parse HEAD)""#))
 }
 
@@ -66,14 +66,19 @@ fn refusal(touched: &[Touched], namespace: &str) -> Option<CommandError> {
     let mut problems = Vec::new();
     let mut hints = Vec::new();
     let mut needs_canary = false;
-    for Touched { workload, review, .. } in touched {
+    for Touched { workload, source, review } in touched {
         if let Some(objection) = review.objection.clone() {
             let error = CommandError::from(PreflightError::Branch { workload: workload.clone(), objection });
             problems.push(error.error.to_string());
             let new_hints = error.hints.into_iter().filter(|hint| !hints.contains(hint)).collect::<Vec<_>>();
             hints.extend(new_hints);
         } else if !review.unvalidated.is_empty() {
-            problems.push(format!("{workload}: no run has validated {}", format_values(&review.unvalidated)));
+            let values = format_values(&review.unvalidated);
+            problems.push(if contains_values(&source.values.base, &review.unvalidated) {
+                format!("{workload}: its pods have values that the branch no longer has, and must go back to {values}")
+            } else {
+                format!("{workload}: no run has validated {values}")
+            });
             needs_canary = true;
         }
     }

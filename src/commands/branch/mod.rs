@@ -5,6 +5,7 @@ mod deployed;
 pub(crate) mod merge;
 pub(crate) mod reader;
 pub(crate) mod rollout;
+mod warnings;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -17,7 +18,6 @@ pub(crate) use self::reader::{BranchReader, BranchSource, Reading};
 use super::args::global::DEFAULT_HEADING;
 use super::session::Session;
 use super::validated_values::Present;
-use crate::core::model::resources::format_values;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
 use crate::core::review::Review;
@@ -140,51 +140,6 @@ impl Survey {
         let hints = problems.iter().map(|problem| problem.hint.as_str()).collect::<BTreeSet<_>>();
         Some(hints.into_iter().fold(CommandError::refused(message), CommandError::hint))
     }
-
-    /// What holds for a rollout and for a merge alike.
-    async fn warnings(&self, git: &Git, head: &str) -> CommandResult<Vec<String>> {
-        let mut warnings = Vec::new();
-        for Touched { workload, source, review } in &self.touched {
-            if let Some(reason) = &source.unverified {
-                warnings.push(format!("{workload}: its values are not verified by rendering: {reason}"));
-            }
-            if let Some(pinned) = source.deployed.pinned.as_ref().filter(|_| source.values.has_changes()) {
-                warnings.push(format!("{workload}: its owner syncs revision {pinned}, so a merge deploys nothing"));
-            }
-            if !review.merged_early.is_empty() {
-                let values = format_values(&review.merged_early);
-                warnings.push(format!("{workload}: the template already has {values}, which no canary has validated"));
-            }
-        }
-        let is_read = |file: &String| self.touched.iter().any(|touched| touched.source.files.contains(file));
-        let mut elsewhere = BTreeSet::new();
-        for deployed in &self.deployed {
-            elsewhere.extend(git.changed_resource_files(&deployed.base, head).await?);
-            if deployed.base == head {
-                warnings.push(format!("HEAD is already part of {}: is this the right branch?", deployed.branch.name()));
-            }
-        }
-        let elsewhere = elsewhere.into_iter().filter(|file| !is_read(file) && is_source_like(file)).collect::<Vec<_>>();
-        if !elsewhere.is_empty() && self.unreadable.is_empty() {
-            let files = name_list(&elsewhere, MAX_NAMES);
-            warnings.push(format!(
-                "not checked: the branch changes CPU or memory in {files}, which these workloads do not read"
-            ));
-        }
-        let dirty = git.dirty().await?;
-        let dirty = dirty.into_iter().filter(|file| is_source_like(file) && (is_read(file) || self.touched.is_empty()));
-        let dirty = dirty.collect::<Vec<_>>();
-        if !dirty.is_empty() {
-            warnings
-                .push(format!("only commits count, not the uncommitted changes of {}", name_list(&dirty, MAX_NAMES)));
-        }
-        Ok(warnings)
-    }
-}
-
-/// Whether a file is not just documentation.
-fn is_source_like(file: &str) -> bool {
-    std::path::Path::new(file).extension().is_none_or(|extension| extension != "md" && extension != "txt")
 }
 
 /// The record and the pods are read only if the branch changes a value.

@@ -53,6 +53,8 @@ pub(crate) struct BranchSource {
     pub other_changes: Vec<String>,
     /// Why the values were not found by a complete render.
     pub unverified: Option<String>,
+    /// The other environments that read one of its changed files.
+    pub shared_with: BTreeSet<String>,
     /// The files that it reads, at HEAD or at the merge base.
     pub files: BTreeSet<String>,
 }
@@ -103,14 +105,34 @@ impl<'a> BranchReader<'a> {
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
         let at_base = self.footprint(&deployed.base, &query).await?;
-        if at_head.is_empty() && at_base.is_empty() {
-            return Ok(Reading::Absent);
+        let is_in = |submodule: &&String| {
+            query.live.owner_paths().iter().any(|path| std::path::Path::new(path).starts_with(submodule))
+        };
+        if let Some(submodule) = deployed.submodules.iter().find(is_in) {
+            return Ok(Reading::Unreadable(Problem::in_submodule(submodule)));
         }
-        if !at_head.differs_from(&at_base, &deployed.changed) {
+        let is_changed_by_merge = self.is_changed_by_merge(&query, &deployed).await?;
+        if at_head.is_empty() && at_base.is_empty() {
+            return Ok(if is_changed_by_merge {
+                Reading::Unreadable(Problem::moved(&deployed.branch))
+            } else {
+                Reading::Absent
+            });
+        }
+        // A footprint has no files of a submodule, so only a render shows whether the source needs one.
+        let is_touched = at_head.differs_from(&at_base, &deployed.changed) || !deployed.submodules.is_empty();
+        if !is_touched && !is_changed_by_merge {
             return Ok(Reading::Untouched(deployed));
         }
-        let files = at_head.files.into_iter().chain(at_base.files).collect();
+        let files = [at_head.files, at_head.owner_files, at_base.files].into_iter().flatten().collect();
         self.read_touched(query, deployed, files).await
+    }
+
+    /// The deployed branch may have begun to read a file that the branch changes.
+    async fn is_changed_by_merge(&self, query: &Arc<SourceQuery>, deployed: &Deployed) -> CommandResult<bool> {
+        let Some(merge) = &deployed.merge else { return Ok(false) };
+        let at_tip = self.footprint(&deployed.branch.commit, query).await?;
+        Ok(self.footprint(&merge.tree, query).await?.differs_from(&at_tip, &merge.changed))
     }
 
     async fn read_touched(
@@ -137,6 +159,11 @@ impl<'a> BranchReader<'a> {
             Err(PlacementError::Absent { .. }) if base.is_none() => return Ok(Reading::Absent),
             Err(error) => return Ok(Reading::Unreadable(Problem::at("HEAD", &error))),
         };
+        if let Some(submodule) = deployed.submodules.first()
+            && head.unverified.is_some()
+        {
+            return Ok(Reading::Unreadable(Problem::in_submodule(submodule)));
+        }
         let base_values = base.as_ref().map_or_else(|| query.live_values(), |base| base.values.clone());
         let mut values = BranchValues {
             replaced: replaced(&proposals, &head.values),
@@ -145,16 +172,21 @@ impl<'a> BranchReader<'a> {
             head: head.values.clone(),
             merged: None,
         };
-        if let Some(base) = base.as_ref().filter(|_| deployed.has_advanced())
+        if let Some(base) = &base
+            && deployed.has_advanced()
             && let Err(problem) = self.read_deployed(&query, &deployed, base, &mut values).await?
         {
             return Ok(Reading::Unreadable(problem));
         }
+        let source = head.clone();
+        let changed = deployed.changed.clone();
+        let shared_with = self.with(&self.head, move |committed| committed.sharing(&source, &changed)).await?;
         Ok(Reading::Read(Box::new(BranchSource {
+            shared_with,
             values,
             is_deployed_branch: deployed.is_checked_out,
             deployed,
-            other_changes: base.map(|base| base.other_changes(&head)).unwrap_or_default(),
+            other_changes: base.map_or_else(|| vec!["its whole manifest".to_owned()], |base| base.other_changes(&head)),
             unverified: head.unverified,
             files,
         })))
@@ -172,12 +204,9 @@ impl<'a> BranchReader<'a> {
             Ok(tip) => tip.values,
             Err(error) => return Ok(Err(Problem::at(&deployed.branch.name(), &error))),
         };
-        if values.deployed == values.base {
-            return Ok(Ok(()));
-        }
         // A forge does not merge a conflict.
-        let Some(tree) = self.git.merged_tree(&deployed.branch.commit, &self.head).await else { return Ok(Ok(())) };
-        Ok(match self.render(&tree, query, Some(base)).await? {
+        let Some(merge) = &deployed.merge else { return Ok(Ok(())) };
+        Ok(match self.render(&merge.tree, query, Some(base)).await? {
             Ok(merged) => {
                 values.merged = Some(merged.values);
                 Ok(())
@@ -211,7 +240,7 @@ impl<'a> BranchReader<'a> {
 
     async fn deployed(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Arc<Deployed>, Problem>> {
         let query = query.clone();
-        let revisions = self.with(&self.head, move |head| head.synced_revisions(&query.live)).await?;
+        let revisions = self.with(&self.head, move |head| head.synced_revisions(&query)).await?;
         let known = self.deployed.lock().unwrap_or_else(PoisonError::into_inner).get(&revisions).cloned();
         if let Some(known) = known {
             return Ok(known);

@@ -38,7 +38,7 @@ pub(crate) async fn load(args: &RecommendationArgs, git_args: &GitArgs, session:
     let workloads = if named.is_empty() { workloads_in(session, namespace).await? } else { named };
     let survey = Survey::read(session, &reader, workloads).await?;
     survey.require_a_source(namespace, &git)?;
-    let mut warnings = survey.warnings(&git, &reader.head).await?;
+    let mut warnings = survey.warnings(session, &git, &reader.head).await?;
     let mut errors = Vec::from_iter(survey.unreadable_error());
     let mut specs = Vec::new();
     for Touched { workload, source, review } in survey.touched {

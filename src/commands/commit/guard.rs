@@ -1,24 +1,25 @@
 //! The check before the deploy command of `adopt -f`: the checkout has no values that no run has validated.
 //!
-//! On a review branch, `core::review` decides for each source that can be read. The trailers of `commit -f` cover the rest:
-//! the deployed branch, shallow clones, uncommitted changes, and sources that cannot be rendered.
+//! On a review branch, `core::review` judges what the branch changes. The trailers of `commit -f` add what that cannot
+//! see: the deployed branch itself, shallow clones, uncommitted changes, and sources that cannot be rendered.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::planner::Planner;
 use super::proposal::Proposal;
-use crate::commands::branch::{BranchReader, Survey, Touched, workloads_in};
+use crate::commands::branch::{BranchReader, Survey, workloads_in};
 use crate::commands::session::{Session, warn};
 use crate::commands::ui::signals;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::Objection;
+use crate::core::review::{Objection, Review};
 use crate::core::standing::Verdict;
 use crate::core::suggestion::{Suggestion, hint};
-use crate::error::{CommandError, CommandResult};
-use crate::repository::git::Git;
+use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::repository::git::{Git, GitError};
+use crate::repository::git_commits::RemoteBranch;
 use crate::repository::{PlacementOptions, Tools};
 use crate::source::LoadedRecommendation;
 
@@ -40,17 +41,17 @@ pub(crate) async fn check_deploy(
         let is_reviewed = |own: &Proposal| is_shallow || proposals.iter().any(|other| other.workload == own.workload);
         let of_files = loaded.iter().map(Proposal::of).filter(is_reviewed).collect::<Vec<_>>();
         proposals.extend(of_files);
-        let BranchCheck { mut problems, decided } = check_branch(session, &git, loaded).await?;
-        proposals.retain(|proposal| !decided.contains(&proposal.workload));
-        problems.extend(unvalidated(session, &git, &proposals, loaded).await?);
+        let problems = check_branch(session, &git, loaded).await?;
+        let is_on_branch = !problems.is_empty();
+        let problems = if is_on_branch { problems } else { unvalidated(session, &git, &proposals, loaded).await? };
         if !problems.is_empty() {
             let suggest = |verb| Suggestion::kapr(verb).with_flags(files);
             let error = CommandError::refused(format!("{REFUSAL}: {}", problems.join("; ")));
             let rollout = Suggestion::kapr("rollout").in_namespace(&loaded[0].recommendation.workload.namespace);
-            let error = if decided.is_empty() {
-                error
-            } else {
+            let error = if is_on_branch {
                 error.hint(hint!["to validate what the branch has: ", rollout.with_flags(" --from git --verify")])
+            } else {
+                error
             };
             return Err(error
                 .hint(hint![
@@ -76,50 +77,57 @@ pub(crate) async fn check_deploy(
     Ok(())
 }
 
-#[derive(Default)]
-struct BranchCheck {
-    problems: Vec<String>,
-    /// The workloads whose source was read, and has no uncommitted changes.
-    decided: BTreeSet<WorkloadRef>,
-}
-
-/// Reviews the namespaces of the files at HEAD, and at the pushed branch if that has newer commits.
-async fn check_branch(session: &Session, git: &Git, loaded: &[LoadedRecommendation]) -> CommandResult<BranchCheck> {
-    let mut check = BranchCheck::default();
-    let Some(head) = git.commit_of("HEAD").await? else { return Ok(check) };
+/// A line for each workload in the namespaces of the files for which the branch has unvalidated values, at HEAD or at
+/// a newer pushed commit. What cannot be read is no reason to refuse.
+async fn check_branch(session: &Session, git: &Git, loaded: &[LoadedRecommendation]) -> CommandResult<Vec<String>> {
+    let Ok(Some(head)) = git.commit_of("HEAD").await else { return Ok(Vec::new()) };
     let mut workloads = loaded.iter().map(|loaded| loaded.recommendation.workload.clone()).collect::<BTreeSet<_>>();
     for namespace in workloads.iter().map(|workload| workload.namespace.clone()).collect::<BTreeSet<_>>() {
-        // `adopt -f` needs no permission to list them.
         workloads.extend(workloads_in(session, &namespace).await.unwrap_or_default());
     }
-    let mut commits = vec![("HEAD".to_owned(), head.clone())];
-    if let Some(branch) = git.branch().await
-        && let Some(pushed) = git.pushed_branch(&branch).await?
-        && git.merge_base(&pushed.commit, &head).await?.as_ref() != Some(&pushed.commit)
-    {
-        commits.push((pushed.name(), pushed.commit));
-    }
-    let dirty = git.dirty().await?;
-    for (name, commit) in commits {
+    let pushed = newer_push(git, &head).await.unwrap_or_default().map(|pushed| (pushed.name(), pushed.commit));
+    let mut problems = Vec::new();
+    for (name, commit) in [("HEAD".to_owned(), head)].into_iter().chain(pushed) {
         let reader = BranchReader::open_at(session, git, Tools::default(), commit).await?;
-        let survey = Survey::read(session, &reader, workloads.iter().cloned().collect()).await?;
-        for Touched { workload, source, review } in survey.touched {
-            if source.is_deployed_branch {
-                continue;
-            }
-            if !review.unvalidated.is_empty() {
-                let reason = match review.objection {
-                    Some(objection @ Objection::Rejected(_)) => objection.to_string(),
-                    _ => format!("no run has validated the values ({})", format_values(&review.unvalidated)),
-                };
-                check.problems.push(format!("{workload}, at {name}: {reason}"));
-            }
-            if reader.head == head && !dirty.iter().any(|file| source.files.contains(file)) {
-                check.decided.insert(workload);
-            }
+        for workload in &workloads {
+            let touched = match Survey::read(session, &reader, vec![workload.clone()]).await {
+                Ok(survey) => survey.touched,
+                Err(error) if matches!(error.kind, ErrorKind::Stopped(_)) => return Err(error),
+                Err(_) => continue,
+            };
+            let reviews = touched.into_iter().filter(|touched| !touched.source.is_deployed_branch);
+            let reasons = reviews.filter_map(|touched| merge_problem(workload, &touched.review));
+            problems.extend(reasons.map(|reason| format!("{workload}, at {name}: {reason}")));
         }
     }
-    Ok(check)
+    Ok(problems)
+}
+
+/// Why the values are not validated. Warns about what `--from git` would refuse besides.
+fn merge_problem(workload: &WorkloadRef, review: &Review) -> Option<String> {
+    match &review.objection {
+        Some(objection @ Objection::Rejected(_)) if !review.unvalidated.is_empty() => {
+            return Some(objection.to_string());
+        }
+        Some(objection) => warn(&[format!("{workload}: {objection}")]),
+        None => {}
+    }
+    let untested = review.untested.iter().map(|what| format!("{workload}: the branch has untested values: {what}"));
+    warn(&untested.collect::<Vec<_>>());
+    let values = format_values(&review.unvalidated);
+    (!review.unvalidated.is_empty()).then(|| format!("no run has validated the values ({values})"))
+}
+
+/// The pushed branch, if it has commits that HEAD lacks. One that the user has rewritten since does not count.
+async fn newer_push(git: &Git, head: &str) -> Result<Option<RemoteBranch>, GitError> {
+    let Some(branch) = git.branch().await else { return Ok(None) };
+    let Some(pushed) = git.pushed_branch(&branch).await? else { return Ok(None) };
+    let is_newer = match git.merge_base(&pushed.commit, head).await? {
+        Some(base) if base == pushed.commit => false,
+        Some(base) if base == head => true,
+        _ => !git.has_been_at(&branch, &pushed.commit).await?,
+    };
+    Ok(is_newer.then_some(pushed))
 }
 
 /// A merge on the server deploys the pushed branch, which lacks the commits that replace failed values until they are pushed.

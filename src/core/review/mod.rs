@@ -43,7 +43,7 @@ pub struct BranchValues {
     pub head: ContainerResources,
     /// At the tip of the deployed branch.
     pub deployed: ContainerResources,
-    /// After a merge, if that was rendered. A patch of the branch can hide a newer value without a conflict.
+    /// After a merge, if the deployed branch is ahead. A patch of the branch can hide a newer value without a conflict.
     pub merged: Option<ContainerResources>,
     /// What the commits of `commit -f` say that they replace. After a rebase, that is older than `base`.
     pub replaced: ContainerResources,
@@ -72,12 +72,19 @@ impl BranchValues {
         slots.filter(|slot| self.base.amount(slot) != self.head.amount(slot)).collect()
     }
 
-    /// The slots in which a merge would replace a newer value of the deployed branch, although HEAD has not changed them.
+    /// The slots that HEAD has not changed, but that a merge would: the two branches have edited different layers.
     fn shadowed_slots(&self) -> BTreeSet<Slot> {
         let Some(merged) = &self.merged else { return BTreeSet::new() };
         let slots = self.deployed.settings().chain(merged.settings()).map(|setting| setting.slot);
         let is_unchanged = |slot: &Slot| self.base.amount(slot) == self.head.amount(slot);
         slots.filter(|slot| is_unchanged(slot) && merged.amount(slot) != self.deployed.amount(slot)).collect()
+    }
+
+    fn invalidity(&self) -> Option<Objection> {
+        self.merged.as_ref().unwrap_or(&self.head).iter().find_map(|(container, resources)| {
+            let (request, limit) = resources.request_above_limit()?;
+            Some(Objection::RequestAboveLimit { container: container.clone(), request, limit })
+        })
     }
 
     /// Whether a merge changes a request or limit.
@@ -112,7 +119,10 @@ impl Review {
         Self {
             unvalidated: target.settings().filter(|setting| unproven.has(setting) || is_put_back(setting)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
-            objection: facts.staleness(&changed).or(rejection).or_else(|| not_on_branch(&leftovers)),
+            objection: [facts.staleness(&changed), rejection, branch.invalidity(), not_on_branch(&leftovers)]
+                .into_iter()
+                .flatten()
+                .next(),
             target,
             rejected,
             untested,
@@ -141,6 +151,7 @@ impl Facts<'_> {
             slot: slot.clone(),
             base: self.branch.replaced.amount(slot).or(self.branch.base.amount(slot)),
             head: self.branch.head.amount(slot),
+            merged: self.branch.merged.as_ref().and_then(|merged| merged.amount(slot)),
             deployed: self.branch.deployed.amount(slot),
             template: self.workload.template.amount(slot),
         };

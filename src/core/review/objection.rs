@@ -2,10 +2,16 @@
 
 use std::fmt;
 
-use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Slot, format_values};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Objection {
+    /// The API server would reject the manifest.
+    RequestAboveLimit {
+        container: String,
+        request: ResourceKey,
+        limit: ResourceKey,
+    },
     /// The workload has changed since the branch was made.
     Stale(Vec<StaleValue>),
     Rejected(Vec<Rejection>),
@@ -23,6 +29,7 @@ pub struct StaleValue {
     /// What the branch means to replace.
     pub base: Option<u64>,
     pub head: Option<u64>,
+    pub merged: Option<u64>,
     pub deployed: Option<u64>,
     pub template: Option<u64>,
 }
@@ -41,7 +48,7 @@ impl Objection {
     pub(super) fn values(&self) -> ContainerResources {
         match self {
             Self::Rejected(rejections) => rejections.iter().flat_map(|one| one.values.settings()).collect(),
-            Self::Stale(_) | Self::NotOnBranch { .. } => ContainerResources::new(),
+            Self::RequestAboveLimit { .. } | Self::Stale(_) | Self::NotOnBranch { .. } => ContainerResources::new(),
         }
     }
 }
@@ -49,6 +56,9 @@ impl Objection {
 impl fmt::Display for Objection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::RequestAboveLimit { container, request, limit } => {
+                write!(f, "the branch sets {request} of {container} above {limit}, which cannot be deployed")
+            }
             Self::Stale(values) => {
                 let values = values.iter().map(ToString::to_string).collect::<Vec<_>>();
                 write!(f, "the branch is stale: {}", values.join("; "))
@@ -69,10 +79,15 @@ impl fmt::Display for StaleValue {
         let Slot { container, key } = &self.slot;
         let show = |amount: Option<u64>| amount.map_or_else(|| "none".to_owned(), |amount| key.exact(amount));
         if self.base == self.head {
-            write!(f, "it keeps {key} of {container} at {}", show(self.head))?;
+            write!(f, "a merge would set {key} of {container} to {}", show(self.merged))?;
         } else {
             write!(f, "it changes {key} of {container} from {} to {}", show(self.base), show(self.head))?;
         }
-        write!(f, ", but the deployed branch has {} and the template {}", show(self.deployed), show(self.template))
+        write!(
+            f,
+            ", but the deployed branch has {} as last fetched, and the template {}",
+            show(self.deployed),
+            show(self.template)
+        )
     }
 }

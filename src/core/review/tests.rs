@@ -122,17 +122,17 @@ fn what_the_record_refuses(#[case] head: &str, #[case] runs: &[&str], #[case] re
 #[case::patched(
     branch("cpu=50m"),
     "cpu=300m",
-    "from 100m to 50m, but the deployed branch has 100m and the template 300m"
+    "from 100m to 50m, but the deployed branch has 100m as last fetched, and the template 300m"
 )]
 #[case::hotfix(
     BranchValues { deployed: whole("cpu=300m"), ..branch("cpu=50m") },
     "",
-    "from 100m to 50m, but the deployed branch has 300m and the template 100m"
+    "from 100m to 50m, but the deployed branch has 300m as last fetched, and the template 100m"
 )]
 #[case::hidden_by_a_patch(
     BranchValues { deployed: whole("mem=2Gi"), merged: Some(whole("")), ..branch("") },
     "mem=2Gi",
-    "keeps limits.memory of app at 128Mi, but the deployed branch has 2Gi"
+    "a merge would set limits.memory of app to 128Mi, but the deployed branch has 2Gi"
 )]
 #[case::rebased(BranchValues { replaced: values("cpu=70m"), ..branch("cpu=50m") }, "", "from 70m to 50m")]
 fn a_stale_branch_is_refused_although_it_is_validated(
@@ -176,4 +176,11 @@ fn what_a_resize_cannot_do_is_named_and_not_tested() {
         "setup: requests.cpu 1: a new container or an init container is not resized",
     ];
     assert_eq!(review.untested, want);
+}
+
+#[test]
+fn a_request_above_its_limit_is_refused() {
+    let head = containers(&[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=128Mi")]);
+    let objection = review(&BranchValues { head, ..branch("") }, "", &[]).objection.unwrap();
+    assert!(objection.to_string().contains("requests.memory of app above limits.memory"), "{objection}");
 }

@@ -8,6 +8,7 @@ use crate::core::suggestion::{Hint, Suggestion, command, hint};
 pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> {
     let commit = Suggestion::kapr("commit").in_namespace(&workload.namespace);
     match objection {
+        Objection::RequestAboveLimit { .. } => vec!["lower the request or raise the limit on the branch".into()],
         Objection::Stale(_) => {
             vec![
                 "fetch, and make the change again on top of the deployed branch; it must have the template's values"

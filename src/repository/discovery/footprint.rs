@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::owner::application_sources;
+use super::owner::refers_to;
 use super::pipeline::{Pipeline, narrow};
 use super::select::{CandidateSource, Lookup};
 use crate::repository::error::PlacementError;
-use crate::repository::files::join;
+use crate::repository::json::{items, string};
 use crate::repository::render::build::Build;
 
 /// What the candidate sources of a workload depend on. Finding it renders no workload.
@@ -19,6 +19,8 @@ pub(crate) struct Footprint {
     /// The spec of each candidate's owner, which may have values of its own.
     owners: Vec<Value>,
     pub files: BTreeSet<String>,
+    /// The files from which the owners are rendered. Most of them are about other workloads.
+    pub owner_files: BTreeSet<String>,
 }
 
 impl Footprint {
@@ -28,13 +30,31 @@ impl Footprint {
 
     /// Whether the workload may render differently at another commit, from which the files `changed` differ.
     pub(crate) fn differs_from(&self, other: &Self, changed: &BTreeSet<String>) -> bool {
-        self != other || !self.files.is_disjoint(changed)
+        self.builds != other.builds
+            || self.owners != other.owners
+            || self.files != other.files
+            || !self.files.is_disjoint(changed)
     }
 }
 
 impl Lookup<'_> {
     fn owned_pipelines(&self) -> Vec<Pipeline> {
         self.live.owner().map(|owner| self.owned_by(&owner)).unwrap_or_default()
+    }
+
+    /// The owners that the repository declares for the workload, innermost only.
+    pub(crate) fn declared_owners(&self) -> Vec<Value> {
+        let resolve = |pipeline: Pipeline| pipeline.resolve(self.catalog, self.snapshot).ok();
+        self.owned_pipelines()
+            .into_iter()
+            .filter_map(resolve)
+            .filter_map(|mut one| Some(one.parents.pop()?.owner))
+            .collect()
+    }
+
+    /// The pipelines among which a workload is sought if no owner points to its source.
+    pub(crate) fn ownerless_candidates(&self) -> Vec<Pipeline> {
+        if self.owned_pipelines().is_empty() { self.unowned_pipelines() } else { Vec::new() }
     }
 
     pub(crate) fn footprint(&self) -> Footprint {
@@ -45,12 +65,16 @@ impl Lookup<'_> {
             pipelines = self.unowned_pipelines();
             footprint.files.extend(self.catalog.helmfiles.inputs.iter().cloned());
         }
+        footprint.files.extend(self.files_with_owner_inputs());
         let definitions = self.definitions();
         for pipeline in pipelines {
             let leaf = match pipeline.resolve(self.catalog, self.snapshot) {
                 Ok(resolved) => {
                     footprint.files.extend(self.override_files(&resolved));
                     footprint.owners.extend(resolved.parents.last().map(|stage| stage.owner["spec"].clone()));
+                    for stage in &resolved.parents {
+                        footprint.owner_files.extend(self.catalog.inputs(&stage.build).files.iter().cloned());
+                    }
                     narrow(self.catalog, &resolved.leaf, &definitions)
                 }
                 // A parent cannot be rendered, so any of its files may matter.
@@ -68,24 +92,48 @@ impl Lookup<'_> {
         footprint
     }
 
-    /// The files in the directories that the live Application syncs.
+    /// The files in the directories that the live owners sync.
     fn files_in_owner_paths(&self) -> Vec<String> {
-        let sources = self.live.owners.iter().flat_map(application_sources);
-        let paths = sources.filter_map(|source| join("", source["path"].as_str()?));
-        paths.flat_map(|path| self.snapshot.files.under(&path).map(str::to_owned).collect::<Vec<_>>()).collect()
+        let paths = self.live.owner_paths();
+        paths.iter().flat_map(|path| self.snapshot.files.under(path)).map(str::to_owned).collect()
+    }
+
+    /// The files that may define a ConfigMap or Secret from which a live owner of Flux takes variables or values.
+    fn files_with_owner_inputs(&self) -> Vec<String> {
+        let references = self.live.owners.iter().flat_map(|owner| {
+            items(&owner["spec"]["postBuild"]["substituteFrom"]).iter().chain(items(&owner["spec"]["valuesFrom"]))
+        });
+        let mut files = Vec::new();
+        for reference in references {
+            let generator = if reference["kind"] == "Secret" { "secretGenerator" } else { "configMapGenerator" };
+            let is_definition = |object: &Value| {
+                refers_to(reference, object)
+                    || items(&object[generator]).iter().any(|one| one["name"] == reference["name"])
+            };
+            let mentions = self.snapshot.files.texts().filter(|(_, text)| text.contains(string(&reference["name"])));
+            let defining = mentions.filter(|(file, _)| self.snapshot.cached_documents(file).iter().any(is_definition));
+            files.extend(defining.map(|(file, _)| file.to_owned()));
+        }
+        files
+    }
+
+    pub(crate) fn select_only(&self, pipeline: &Pipeline) -> Result<CandidateSource, PlacementError> {
+        self.select_among(vec![pipeline.clone()])
     }
 
     /// Selects the source that `earlier` was at another commit. A new search could choose another environment, because
     /// it prefers what resembles the cluster, and the branch has just changed that.
     pub(crate) fn select_again(&self, earlier: &Pipeline) -> Result<CandidateSource, PlacementError> {
-        let mut owned = self.owned_pipelines();
-        if owned.iter().any(|pipeline| pipeline.label() == earlier.label()) {
-            owned.retain(|pipeline| pipeline.label() == earlier.label());
+        let owned = self.owned_pipelines();
+        let same = owned.iter().filter(|pipeline| pipeline.label() == earlier.label()).cloned().collect::<Vec<_>>();
+        if !same.is_empty() {
+            return self.select_among(same);
         }
-        if !owned.is_empty() {
+        // If the repository declares the owner, the branch may have changed what it deploys.
+        if earlier.hops.is_empty() && !owned.is_empty() {
             return self.select_among(owned);
         }
-        match self.select_among(vec![earlier.clone()]) {
+        match self.select_only(earlier) {
             Err(error) if self.has_moved(earlier) => self.select().map_err(|_| error),
             selected => selected,
         }

@@ -6,7 +6,7 @@ pub(crate) mod catalog;
 pub(crate) mod distance;
 pub(crate) mod footprint;
 pub(crate) mod helmfile;
-mod owner;
+pub(crate) mod owner;
 pub(crate) mod pipeline;
 pub(crate) mod release;
 pub(crate) mod select;

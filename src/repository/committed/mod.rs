@@ -1,0 +1,302 @@
+//! Reads the requests and limits that a commit gives a workload, with the discovery of `commit`.
+
+mod chart_values;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use self::chart_values::{UnrenderedChart, is_about_resources};
+use super::PlacementOptions;
+use super::config::{CONFIG_FILE, ChartEntry, RepositoryConfig};
+use super::discovery::catalog::Catalog;
+pub(crate) use super::discovery::footprint::Footprint;
+use super::discovery::pipeline::{Pipeline, narrow};
+use super::discovery::select::{CandidateSource, Lookup};
+use super::edit::target::Target;
+use super::error::PlacementError;
+use super::files::{Edits, Files, Snapshot, is_gotmpl};
+use super::json::{self, JsonPath, string};
+use super::live::LiveSource;
+use super::render::Renderer;
+use super::render::build::Build;
+use super::render::helm::{effective_values, user_values};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::WorkloadRef;
+use crate::manifest::path::{Segment, dotted, is_well_formed};
+
+/// The files of one commit. Its methods block while renderers run.
+#[derive(Debug)]
+pub(crate) struct Committed {
+    catalog: Catalog,
+    no_edits: Edits,
+}
+
+/// A live workload, and where the user has said that its source is.
+#[derive(Clone)]
+pub(crate) struct SourceQuery {
+    pub workload: WorkloadRef,
+    pub live: LiveSource,
+    pub options: PlacementOptions,
+}
+
+/// What a commit gives a workload.
+#[derive(Clone)]
+pub(crate) struct Rendition {
+    /// Those of all containers, including init containers.
+    pub values: ContainerResources,
+    /// Why the values were not found by a complete render.
+    pub unverified: Option<String>,
+    pipeline: Pipeline,
+    leaf: Build,
+    /// The pipelines that were candidates, for a workload without an owner.
+    candidates: Vec<Pipeline>,
+    /// The Helm values that the commit's files set.
+    supplied: Value,
+    /// The files with Helm values that are not valid YAML.
+    malformed: BTreeSet<String>,
+    content: Content,
+}
+
+#[derive(Clone)]
+enum Content {
+    /// The workload.
+    Rendered(Value),
+    /// The values of a chart that cannot be rendered, and where they have the resources of each container.
+    ChartValues { values: Value, targets: BTreeMap<String, Target> },
+}
+
+impl SourceQuery {
+    /// The requests and limits of the live template.
+    pub(crate) fn live_values(&self) -> ContainerResources {
+        container_values(&self.live.workload)
+    }
+}
+
+fn container_values(workload: &Value) -> ContainerResources {
+    let entry = |(_, container): (JsonPath, &Value)| {
+        (string(&container["name"]).to_owned(), json::resources(&container["resources"]))
+    };
+    json::containers(workload).map(entry).collect()
+}
+
+impl Committed {
+    /// `remotes`: the URLs of the git remotes.
+    pub(crate) fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
+        Self { catalog: Catalog::new(files, renderer, remotes), no_edits: Edits::new() }
+    }
+
+    fn snapshot(&self) -> Snapshot<'_> {
+        Snapshot { files: &self.catalog.files, edits: &self.no_edits }
+    }
+
+    fn lookup<'a>(&'a self, query: &'a SourceQuery, desired: &'a ContainerResources) -> Lookup<'a> {
+        let SourceQuery { workload, live, options } = query;
+        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options }
+    }
+
+    /// The values file that `.kapr.yaml` names for the workload in its cluster.
+    pub(crate) fn saved_options(&self, query: &SourceQuery) -> Result<PlacementOptions, PlacementError> {
+        let text = self.snapshot().text(CONFIG_FILE).unwrap_or_default();
+        let config = RepositoryConfig::read(&text).map_err(|error| PlacementError::uneditable(error, CONFIG_FILE))?;
+        let Some(entry) = config.find_entry(&ChartEntry::key(&query.workload, &query.live)) else {
+            return Ok(PlacementOptions::default());
+        };
+        // An entry without a cluster may be that of another environment.
+        if entry.cluster.is_none() && super::is_environment_known(&query.live) {
+            return Ok(PlacementOptions::default());
+        }
+        let values_file = Some(entry.values_file.clone());
+        Ok(PlacementOptions { values_file, values_paths: entry.values_paths.clone(), ..PlacementOptions::default() })
+    }
+
+    /// The revisions of this repository that the workload's owner syncs; empty if no owner says. An owner in another
+    /// cluster is known only from its declaration.
+    pub(crate) fn synced_revisions(&self, query: &SourceQuery) -> BTreeSet<String> {
+        let revisions = |owner: &Value| self.catalog.source_resolver.synced_revisions(owner);
+        let live = query.live.owners.iter().map(revisions).find(|found| !found.is_empty());
+        live.unwrap_or_else(|| {
+            self.lookup(query, &query.live_values()).declared_owners().iter().flat_map(revisions).collect()
+        })
+    }
+
+    pub(crate) fn footprint(&self, query: &SourceQuery) -> Footprint {
+        self.lookup(query, &query.live_values()).footprint()
+    }
+
+    /// `earlier` is the rendition of the commit that the cluster most resembles. The same source is then read again.
+    pub(crate) fn read(&self, query: &SourceQuery, earlier: Option<&Rendition>) -> Result<Rendition, PlacementError> {
+        self.catalog.renderer.trim_cache();
+        let live_values = query.live_values();
+        let lookup = self.lookup(query, &live_values);
+        let Some(earlier) = earlier else { return self.render(lookup, lookup.select()?, None) };
+        let live = self.without_earlier_files(&query.live, earlier);
+        let lookup = Lookup { live: &live, ..lookup };
+        let rendition = self.render(lookup, lookup.select_again(&earlier.pipeline)?, Some(earlier))?;
+        let workload = query.workload.clone();
+        if let Some(file) = rendition.malformed.difference(&earlier.malformed).next() {
+            return Err(PlacementError::Unrenderable { workload, reason: format!("{file} is not valid YAML") });
+        }
+        // Without an owner, nothing says whether a new overlay takes the place of the old source.
+        let is_new = |pipeline: &&Pipeline| !earlier.candidates.contains(pipeline) && **pipeline != rendition.pipeline;
+        for pipeline in rendition.candidates.iter().filter(is_new) {
+            let rendered = lookup.select_only(pipeline).ok().and_then(|other| other.rendered);
+            if rendered.is_some_and(|other| container_values(&other) != rendition.values) {
+                let origins = vec![rendition.pipeline.label(), pipeline.label()];
+                return Err(PlacementError::Ambiguous { workload, origins, files: Vec::new() });
+            }
+        }
+        Ok(rendition)
+    }
+
+    /// The other environments that read one of the `changed` files of a source.
+    pub(crate) fn sharing(&self, source: &Rendition, changed: &BTreeSet<String>) -> BTreeSet<String> {
+        let inputs = self.catalog.inputs(&source.leaf);
+        let mut others = BTreeSet::new();
+        for file in inputs.files.intersection(changed) {
+            let owners = self.catalog.owners.iter().filter(|owner| owner.leaf_reads(file)).collect::<Vec<_>>();
+            let other_owners = owners.iter().filter(|owner| !source.pipeline.starts_with(&owner.pipeline));
+            others.extend(
+                other_owners
+                    .filter(|owner| owner.leaf.label() != source.leaf.label())
+                    .map(|owner| owner.pipeline.label()),
+            );
+            let is_other =
+                |root: &String| !inputs.files.contains(root) && !owners.iter().any(|owner| owner.leaf_reads(root));
+            others.extend(self.catalog.roots(file).into_iter().filter(is_other));
+        }
+        others
+    }
+
+    /// The installed release stands in for what git lacks. It must not stand in for values that the branch has removed,
+    /// or for another version of the chart.
+    fn without_earlier_files(&self, live: &LiveSource, earlier: &Rendition) -> LiveSource {
+        let mut live = live.clone();
+        let (Some(release), Build::Helm(before)) = (&mut live.release, &earlier.leaf) else { return live };
+        remove_keys(&mut release["config"], &earlier.supplied);
+        let resolved = earlier.pipeline.resolve(&self.catalog, self.snapshot());
+        if resolved.is_ok_and(|now| matches!(now.leaf, Build::Helm(helm) if helm.chart != before.chart)) {
+            release["chart"] = Value::Null;
+        }
+        live
+    }
+
+    fn render(
+        &self,
+        lookup: Lookup<'_>,
+        selected: CandidateSource,
+        earlier: Option<&Rendition>,
+    ) -> Result<Rendition, PlacementError> {
+        let unreadable = |reason| PlacementError::Unrenderable { workload: lookup.workload.clone(), reason };
+        let release = lookup.live.release.as_ref();
+        self.catalog.renderer.take_transient_failure();
+        let leaf = narrow(&self.catalog, &selected.resolved.leaf, &lookup.definitions());
+        let output = self.catalog.renderer.render(lookup.snapshot, &leaf, release);
+        if let Some(reason) = self.catalog.renderer.take_transient_failure() {
+            return Err(unreadable(reason));
+        }
+        let unverified = output.incomplete_reason.as_deref().or(selected.resolved.incomplete_reason());
+        let unverified = unverified.map(str::to_owned);
+        // Approximations can only be compared with each other.
+        if let Some(earlier) = earlier.filter(|earlier| earlier.unverified.is_some() != unverified.is_some()) {
+            return Err(unreadable(unverified.or(earlier.unverified.clone()).unwrap_or_default()));
+        }
+        let content = match (&selected.rendered, &leaf) {
+            (Some(workload), _) => match invalid_quantity(workload) {
+                Some(reason) => return Err(unreadable(reason)),
+                None => Content::Rendered(workload.clone()),
+            },
+            (None, Build::Helm(helm)) => {
+                let values = effective_values(lookup.snapshot, helm, release);
+                let chart = UnrenderedChart { lookup, selected: &selected, chart: &helm.chart, values: &values };
+                let explain = |problem| format!("{}, and {problem}", unverified.as_deref().unwrap_or_default());
+                let targets = chart.targets(earlier).map_err(explain).map_err(unreadable)?;
+                Content::ChartValues { values, targets }
+            }
+            (None, _) => return Err(unreadable(unverified.unwrap_or_default())),
+        };
+        Ok(Rendition {
+            values: content.values(lookup.desired),
+            unverified,
+            pipeline: selected.pipeline,
+            candidates: lookup.ownerless_candidates(),
+            supplied: if let Build::Helm(helm) = &leaf { user_values(lookup.snapshot, helm) } else { Value::Null },
+            malformed: self.malformed_values(&leaf),
+            leaf,
+            content,
+        })
+    }
+
+    /// kapr merges these files itself, and would take one that does not parse for empty.
+    fn malformed_values(&self, leaf: &Build) -> BTreeSet<String> {
+        let Build::Helm(helm) = leaf else { return BTreeSet::new() };
+        let files = helm.files.iter().chain(helm.helmfile.iter().flat_map(|release| &release.inputs));
+        let is_malformed = |file: &&String| !is_gotmpl(file) && !is_well_formed(&self.snapshot().masked_text(file));
+        files.filter(is_malformed).cloned().collect()
+    }
+}
+
+impl Content {
+    /// The `live` values stand in for the defaults of a chart that is not rendered.
+    fn values(&self, live: &ContainerResources) -> ContainerResources {
+        match self {
+            Self::Rendered(workload) => container_values(workload),
+            Self::ChartValues { values, targets } => {
+                let mut read = live.clone();
+                for (name, target) in targets {
+                    read.insert(name.clone(), live[name].overlaid(&target.read(values)));
+                }
+                read
+            }
+        }
+    }
+}
+
+/// Removes from nested maps every value that `keys` has too.
+fn remove_keys(values: &mut Value, keys: &Value) {
+    let (Some(values), Some(keys)) = (values.as_object_mut(), keys.as_object()) else { return };
+    for (name, inner) in keys {
+        match values.get_mut(name) {
+            Some(nested) if nested.is_object() && inner.is_object() => remove_keys(nested, inner),
+            _ => drop(values.remove(name)),
+        }
+    }
+}
+
+/// Names a request or limit that is no quantity, such as a variable that only the cluster defines.
+fn invalid_quantity(workload: &Value) -> Option<String> {
+    json::containers(workload).find_map(|(_, container)| {
+        let is_invalid = |key: &ResourceKey| {
+            let value = json::get(&container["resources"], &json::key_path(*key));
+            !value.is_null() && json::quantity(*key, value).is_none()
+        };
+        let key = ResourceKey::ALL.into_iter().find(is_invalid)?;
+        Some(format!("{key} of container {} is not a quantity", string(&container["name"])))
+    })
+}
+
+impl Rendition {
+    /// The fields that differ besides the containers' CPU and memory. A change of any of them replaces the pods.
+    pub(crate) fn other_changes(&self, other: &Self) -> Vec<String> {
+        let changed = match (&self.content, &other.content) {
+            (Content::Rendered(one), Content::Rendered(other)) => {
+                let mut changed = json::differences(&one["spec"]["template"], &other["spec"]["template"]);
+                changed.retain(|path| !is_container_quantity(path));
+                changed
+            }
+            (Content::ChartValues { values: one, .. }, Content::ChartValues { values: other, .. }) => {
+                let mut changed = json::differences(one, other);
+                changed.retain(|path| !is_about_resources(path));
+                changed
+            }
+            _ => BTreeSet::new(),
+        };
+        changed.iter().map(|path| dotted(path)).collect()
+    }
+}
+
+/// Whether a path of a pod template is like `spec.containers[0].resources.requests.cpu`.
+fn is_container_quantity(path: &[Segment]) -> bool {
+    let [_, _, Segment::Index(_), resources, quantity @ ..] = path else { return false };
+    *resources == json::key("resources") && ResourceKey::ALL.into_iter().any(|key| json::key_path(key) == quantity)
+}
