@@ -52,9 +52,12 @@ impl Lookup<'_> {
             .collect()
     }
 
-    /// The pipelines among which a workload is sought if no owner points to its source.
+    /// The manifests and kustomizations among which a workload is sought if no owner points to its source. The builds of
+    /// a chart are left out: they are guessed from the installed values, which a branch changes.
     pub(crate) fn ownerless_candidates(&self) -> Vec<Pipeline> {
-        if self.owned_pipelines().is_empty() { self.unowned_pipelines() } else { Vec::new() }
+        let mut pipelines = if self.owned_pipelines().is_empty() { self.unowned_pipelines() } else { Vec::new() };
+        pipelines.retain(|pipeline| matches!(pipeline.root, Build::Manifests(_)));
+        pipelines
     }
 
     pub(crate) fn footprint(&self) -> Footprint {

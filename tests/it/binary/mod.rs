@@ -15,6 +15,7 @@ mod eviction;
 mod exec_plugin;
 mod export;
 mod fleet;
+mod from_git;
 #[cfg(unix)]
 mod manual;
 mod next_pod;
