@@ -49,11 +49,11 @@ jobs:
       with: {cluster_name: kapr, version: v0.33.0, kubectl_version: v1.37.0}
     - uses: azure/setup-helm@v4
       with: {version: v4.3.2}
-    - name: Test commit and connections with kubectl and helm
+    - name: Test commit, connections and the CI example with kubectl, helm and jq
       run: |
         # The comparison of connections mounts a service account in a user namespace.
         sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-        cargo nextest run --locked --lib --test it --run-ignored only --no-tests fail -E 'test(/^(repository|kubeconfigs)::/)'
+        cargo nextest run --locked --lib --test it --run-ignored only --no-tests fail -E 'test(/^(repository|kubeconfigs|binary::ci_example)::/)'
     - name: Load the test images
       run: |
         for tag in 1 2; do

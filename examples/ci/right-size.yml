@@ -1,9 +1,6 @@
-# Copy this file to .github/workflows/, and right-size.sh to .github/.
-#
-# The runners need kubectl-kapr, kubectl, helm and gh, and a route to the cluster and its Prometheus. Each of the two
-# environments has a secret KUBECONFIG: that of `propose` needs only read access. Let Actions create pull requests.
-# If a push dismisses approvals, the merge fails after a workload was taken out: approve again to repeat the job.
-name: right-size
+# Copy this file to .github/workflows/, and right-size.sh to .github/. For each namespace, make a copy and replace "shop".
+# docs/guides/ci.md in kapr's repository lists the tools, secrets and permissions that the jobs need.
+name: right-size shop
 
 on:
   schedule:
@@ -18,7 +15,12 @@ permissions:
 
 env:
   NAMESPACE: shop
-  GH_TOKEN: ${{ github.token }}
+  # How long the workloads are held for the merge queue and the sync. A later sync replaces their pods.
+  HOLD_TIMEOUT: 10m
+  # Both jobs need Prometheus. Unless it is named here, kapr discovers it, which the role `view` does not permit.
+  # KAPR_PROMETHEUS_URL: https://prometheus.example.com
+  # What GITHUB_TOKEN pushes or merges starts no checks and no deploy by itself. If you need those, set the secret.
+  GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
   GIT_AUTHOR_NAME: right-size
   GIT_AUTHOR_EMAIL: right-size@example.com
   GIT_COMMITTER_NAME: right-size
@@ -29,34 +31,54 @@ jobs:
     if: github.event_name != 'pull_request_review'
     runs-on: self-hosted
     environment: propose
-    concurrency: right-size
-    steps:
-    - uses: actions/checkout@v5
-    - env:
-        CONFIG: ${{ secrets.KUBECONFIG }}
-      run: |
-        export KUBECONFIG=$RUNNER_TEMP/kubeconfig
-        (umask 077 && printenv CONFIG >"$KUBECONFIG")
-        .github/right-size.sh propose
-
-  apply:
-    # The job runs the branch's script with access to production, so only a member's approval of this branch starts it.
-    if: >-
-      github.event.review.state == 'approved'
-      && contains(fromJSON('["OWNER", "MEMBER", "COLLABORATOR"]'), github.event.review.author_association)
-      && github.event.pull_request.head.repo.full_name == github.repository
-      && github.event.pull_request.head.ref == 'right-size/shop'
-    runs-on: self-hosted
-    environment: production
-    concurrency: right-size
+    # A group spans the repository, and a new job cancels the one that waits in it. So each namespace has its own.
+    concurrency: right-size/shop
     steps:
     - uses: actions/checkout@v5
       with:
-        ref: ${{ github.event.review.commit_id }}
+        token: ${{ env.GH_TOKEN }}
         fetch-depth: 0
     - env:
         CONFIG: ${{ secrets.KUBECONFIG }}
       run: |
         export KUBECONFIG=$RUNNER_TEMP/kubeconfig
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
-        .github/right-size.sh apply --verify --max-failed 1
+        exec .github/right-size.sh propose
+
+  # The next job runs the branch's script with access to production, so the reviewer must have write access.
+  # author_association cannot tell: a private member may appear as CONTRIBUTOR, and a MEMBER may have only read access.
+  reviewer:
+    if: >-
+      github.event.review.state == 'approved'
+      && github.event.pull_request.head.repo.full_name == github.repository
+      && github.event.pull_request.head.ref == 'right-size/shop'
+    runs-on: self-hosted
+    outputs:
+      permission: ${{ steps.read.outputs.permission }}
+    steps:
+    - id: read
+      env:
+        REVIEWER: ${{ github.event.review.user.login }}
+      run: |
+        permission=$(gh api "repos/$GITHUB_REPOSITORY/collaborators/$REVIEWER/permission" --jq .permission)
+        echo "permission=$permission" | tee -a "$GITHUB_OUTPUT"
+
+  apply:
+    needs: reviewer
+    if: contains(fromJSON('["admin", "write"]'), needs.reviewer.outputs.permission)
+    runs-on: self-hosted
+    environment: production
+    concurrency: right-size/shop
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        token: ${{ env.GH_TOKEN }}
+        ref: ${{ github.event.review.commit_id }}
+        fetch-depth: 0
+    - env:
+        CONFIG: ${{ secrets.KUBECONFIG }}
+      # A cancellation signals only the step's own process, hence exec.
+      run: |
+        export KUBECONFIG=$RUNNER_TEMP/kubeconfig
+        (umask 077 && printenv CONFIG >"$KUBECONFIG")
+        exec .github/right-size.sh apply --verify --max-failed 1

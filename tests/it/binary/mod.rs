@@ -7,6 +7,8 @@ mod argo;
 mod autoscalers;
 mod bad_input;
 mod bad_servers;
+#[cfg(unix)]
+mod ci_example;
 mod commit;
 mod connection_flags;
 mod credential_trust;

@@ -1,27 +1,13 @@
-//! The pull request path: `commit -f`, the check of `adopt -f`, and the script of `examples/ci`.
+//! The pull request path: `commit -f`, and the check of `adopt -f`.
 
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use kapr::sandbox::DenyRule;
 
 use super::commit::{GIT_ENV, Tree};
 use super::process::{Cluster, CommandOutput, TestDir};
-use crate::support::eventually::eventually;
 
 const PACE: &str = "--steps=100% --pause=0s --min-ready=0s";
-
-/// Logs its arguments and the body, and merges in the remote.
-const GH: &str = r#"#!/bin/sh
-echo "$*" >>"$HOME/gh.log"
-case $2 in
-  list) [ ! -f "$HOME/body" ] || echo 7 ;;
-  create | edit) cat >"$HOME/body" ;;
-  merge) git -C "$HOME/remote.git" update-ref refs/heads/main "$6" && touch "$HOME/merged" ;;
-esac
-"#;
 
 fn deployment(name: &str, replicas: u32) -> String {
     format!(
@@ -32,19 +18,19 @@ fn deployment(name: &str, replicas: u32) -> String {
     )
 }
 
-fn crashing(name: &str) -> String {
+pub(super) fn crashing(name: &str) -> String {
     deployment(name, 1).replace("annotations: {", "annotations: {sandbox.kapr.dev/crash-after-resize: 200ms, ")
 }
 
 /// `web` and `api` in the cluster and in a clone, and `other` only in the cluster.
-struct Team {
-    home: TestDir,
-    cluster: Cluster,
-    tree: Tree,
+pub(super) struct Team {
+    pub home: TestDir,
+    pub cluster: Cluster,
+    pub tree: Tree,
 }
 
 impl Team {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let (home, [web, api]) = (TestDir::new(), [deployment("web", 3), crashing("api")]);
         let all = ["{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n", &api, &deployment("other", 1), &web];
         let cluster = Cluster::with_manifest(&home, |_| all.join("---\n")).await;
@@ -68,28 +54,18 @@ impl Team {
     }
 
     #[track_caller]
-    fn kapr(&self, line: &str, code: i32) -> String {
+    pub(super) fn kapr(&self, line: &str, code: i32) -> String {
         let mut command = self.home.command(&line.split(' ').collect::<Vec<_>>());
         let output = CommandOutput::from(command.current_dir(&self.tree.root).envs(GIT_ENV).output().unwrap());
         assert_eq!(output.code, Some(code), "{line}: {output:?}");
         output.stdout + &output.stderr
     }
 
-    fn script(&self, line: &str) -> Command {
-        let (home, binary) = (self.home.dir.path(), Path::new(env!("CARGO_BIN_EXE_kubectl-kapr")));
-        let path =
-            format!("{}:{}:{}", home.display(), binary.parent().unwrap().display(), std::env::var("PATH").unwrap());
-        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/ci/right-size.sh"));
-        command.args(line.split(' ')).current_dir(&self.tree.root).env_clear().envs(GIT_ENV).env("PATH", path);
-        command.env("HOME", home).env("KUBECONFIG", home.join("config")).env("NAMESPACE", "shop");
-        command
-    }
-
-    fn has(&self, name: &str, cpu: &str) -> bool {
+    pub(super) fn has(&self, name: &str, cpu: &str) -> bool {
         self.tree.text(&format!("{name}.yaml")).contains(&format!("cpu: {cpu},"))
     }
 
-    fn pod_uids(&self) -> Vec<String> {
+    pub(super) fn pod_uids(&self) -> Vec<String> {
         self.cluster.sandbox.view().list("pods", "shop").iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
     }
 }
@@ -159,48 +135,6 @@ async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
     assert!(team.kapr("commit -f ../shop.yaml --yes", 0).contains("is left out: run 1 was rolled back"));
     assert!(team.kapr("adopt -f ../shop.yaml --yes -- echo gh pr merge", 7).contains("the pushed branch still has"));
     assert!(team.kapr(adopt, 0).contains("deployment.apps/web") && deployed.exists());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_example_workflow_merges_the_values_that_pass() {
-    let team = Team::start().await;
-    let (home, pods) = (team.home.dir.path(), team.pod_uids());
-    team.home.put("gh", GH);
-    std::fs::set_permissions(home.join("gh"), std::fs::Permissions::from_mode(0o755)).unwrap();
-    team.cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
-    let source = format!("--prometheus-url=http://{}/prometheus", team.cluster.served.address());
-    let is_scraped =
-        async || (!team.kapr(&format!("recommend -n shop {source}"), 0).contains("none of the running")).then_some(());
-    eventually("the first scrape of the pods", is_scraped).await;
-    for _week in 0..2 {
-        team.tree.git(&["switch", "--quiet", "main"]);
-        let output = CommandOutput::from(team.script(&format!("propose {source}")).output().unwrap());
-        assert_eq!(output.code, Some(0), "{output:?}");
-    }
-    let [log, body] = ["gh.log", "body"].map(|name| std::fs::read_to_string(home.join(name)).unwrap());
-    assert!(log.matches("pr create").count() == 1 && log.contains("pr edit 7"), "{log}");
-    assert!(body.contains("deployment/api in shop") && body.contains("No canary has validated"), "{body}");
-
-    // As in the workflow, the approved commit is checked out.
-    team.tree.git(&["switch", "--quiet", "--detach"]);
-    team.tree.git(&["revert", "--no-edit", "HEAD~"]);
-    let edited = CommandOutput::from(team.script("apply").output().unwrap());
-    assert!(edited.code == Some(1) && edited.stderr.contains("these manifests differ"), "{edited:?}");
-    team.cluster.assert_untouched();
-    team.tree.git(&["reset", "--quiet", "--hard", "HEAD~"]);
-    let mut apply = team.script("apply --steps=100% --pause=0s --min-ready=3s --max-failed=1");
-    let mut applying = tokio::task::spawn_blocking(move || CommandOutput::from(apply.output().unwrap()));
-    tokio::select! {
-        output = &mut applying => panic!("nothing was merged: {output:?}"),
-        () = eventually("the merge", async || home.join("merged").exists().then_some(())) => {}
-    }
-    let merged = |name: &str| team.tree.git(&["-C", "../remote.git", "show", &format!("main:{name}.yaml")]);
-    team.cluster.sandbox.apply_yaml(&merged("web")).await.unwrap();
-    let output = applying.await.unwrap();
-    assert!(output.code == Some(8) && team.has("web", "25m"), "{output:?}");
-    assert_eq!(merged("api"), crashing("api"));
-    assert_eq!(team.pod_uids(), pods);
-    assert!(team.kapr("status -n shop", 0).lines().all(|line| !line.contains("other")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
