@@ -10,11 +10,11 @@ use super::args::global::{KubeFlags, OutputFlags};
 use super::args::prometheus::PrometheusFlags;
 use super::args::recommendation::{Fitting, SourceArgs, fit_to_workload};
 use super::args::workload::{parse, parse_all};
-use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
+use super::{early_deploy, fleet};
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
 use crate::core::final_check::rollback;
 use crate::core::intent::{Declined, RunIntent};
@@ -210,6 +210,13 @@ impl<'a> ControlRequest<'a> {
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
         let refuse =
             |error: ControlError| CommandError::declined(&workload.reference, Declined::Control(self.action, error));
+        if self.action == ControlAction::RollBack
+            && let Some(loaded) = &target.recommendation
+            && let Some(deploy) =
+                early_deploy::find(session, workload, record, loaded.recommendation.containers()).await
+        {
+            return Err(refuse(ControlError::DeployedEarly(deploy)));
+        }
         let to_roll_back = record.run.as_ref().filter(|_| self.action == ControlAction::RollBack);
         if let Some(run) = to_roll_back.filter(|run| is_persisted(run, workload))
             && !target.has_values_of(run, session).await

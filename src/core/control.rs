@@ -1,5 +1,6 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
+use super::early_deploy::EarlyDeploy;
 use super::journal::{Entry, PodDisposition, Record, Run, Stage};
 use super::model::resources::contains_values;
 use super::model::workload::WorkloadView;
@@ -48,6 +49,8 @@ pub enum ControlError {
     OtherValues {
         run: u32,
     },
+    /// The template has the values of the file that selected the workload, and no run has brought them.
+    DeployedEarly(EarlyDeploy),
     /// `--skip-analysis` was given, but no analysis is in progress.
     NotAnalyzing {
         run: u32,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::journal::{Record, RunStarted};
+use super::journal::{Record, RunStarted, RunSummary};
 use super::model::hpa::{Hpa, UtilizationTarget};
 use super::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
@@ -15,6 +15,7 @@ use super::model::revision::Revision;
 use super::model::workload::{ConflictingController, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
+use super::run::outcome::RunOutcome;
 use super::run::policy::Policy;
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
@@ -84,6 +85,25 @@ pub(crate) fn run_started() -> RunStarted {
         not_checked: Vec::new(),
         template: ContainerResources::new(),
         version: "0".into(),
+    }
+}
+
+/// A first run, at second 100, that has validated `target` on a pod and a template with the values `before`.
+pub(crate) fn validated_run(before: ContainerResources, target: ContainerResources) -> RunSummary {
+    RunSummary {
+        started: RunStarted { target, template: before.clone(), ..run_started() },
+        at: jiff::Timestamp::constant(100, 0),
+        by: "ann@desk".into(),
+        takeovers: Vec::new(),
+        ended: jiff::Timestamp::constant(200, 0),
+        first_ended: None,
+        outcome: RunOutcome::ValidatedWithoutPersistence,
+        not_restored: Vec::new(),
+        steps: Vec::new(),
+        baselines: vec![(before, 1)],
+        preempted: Vec::new(),
+        startup: None,
+        keeps_validation: false,
     }
 }
 

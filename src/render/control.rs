@@ -105,6 +105,11 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
             format!("left alone: run {run} is persisted, and has other values than the file"),
             vec![hint!["to roll it back anyway: ", command("rollback", workload)]],
         ),
+        // A fleet shows no hints, so the message has the next step.
+        ControlError::DeployedEarly(deploy) => (
+            format!("no run can be rolled back: {deploy}. To undo that, `git revert` their commit and deploy it"),
+            Vec::new(),
+        ),
         ControlError::NotAnalyzing { run } => {
             (format!("run {run} of {workload} has no analysis in progress to skip"), Vec::new())
         }

@@ -13,4 +13,5 @@ pub(crate) mod pdbs;
 pub(crate) mod pod_config;
 pub(crate) mod preemptions;
 pub(crate) mod quotas;
+mod revisions;
 pub(crate) mod workloads;

@@ -235,11 +235,11 @@ fn operator_conflicts(meta: &ObjectMeta) -> Vec<ConflictingController> {
     OperatorOwner::of(&json!(meta)).map(ConflictingController::Owner).into_iter().collect()
 }
 
-fn is_owned_by(meta: &ObjectMeta, uid: &str) -> bool {
+pub(super) fn is_owned_by(meta: &ObjectMeta, uid: &str) -> bool {
     meta.owner_references.as_deref().unwrap_or_default().iter().any(|o| o.controller == Some(true) && o.uid == uid)
 }
 
-fn revision_number(meta: &ObjectMeta) -> u64 {
+pub(super) fn revision_number(meta: &ObjectMeta) -> u64 {
     let text = meta.annotations.as_ref().and_then(|annotations| annotations.get("deployment.kubernetes.io/revision"));
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
 }

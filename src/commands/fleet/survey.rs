@@ -181,10 +181,14 @@ async fn survey_rollout(
     match report.errors(spec).into_iter().min_by_key(PreflightError::is_lack_of_room) {
         Some(first) => Err(first.into()),
         None if report.has_work(spec) => Ok(SurveyResult::Pending { frees_room: report.frees_room(spec) }),
-        // A plan only tells whether there is something to change.
-        None => Ok(SurveyResult::NothingToDo(
-            report.safety.unready.as_ref().filter(|_| !session.is_read_only).map_or_else(unchanged, unhealthy),
-        )),
+        None => Ok(SurveyResult::NothingToDo(match &report.safety.unready {
+            // A plan only tells whether there is something to change.
+            Some(problem) if !session.is_read_only => unhealthy(problem),
+            _ => {
+                let note = args.early_deploy_note(session, spec, &report).await;
+                WorkloadOutcome::new(Outcome::Unchanged, note.unwrap_or_default())
+            }
+        })),
     }
 }
 

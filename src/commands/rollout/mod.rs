@@ -8,14 +8,13 @@ use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::branch::{self, rollout::Loaded};
-use super::environment;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{
     Clusters, Coverage, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped,
 };
 use super::session::{Session, inform, warn};
 use super::ui::progress;
-use super::{fleet, plan};
+use super::{early_deploy, environment, fleet, plan};
 use crate::core::exit::Exit;
 use crate::core::intent::RunIntent;
 use crate::core::journal::RunStarted;
@@ -133,6 +132,20 @@ impl RolloutArgs {
         source.workload.is_empty() && (!source.filename.is_empty() || source.is_git())
     }
 
+    /// Says so if the values of a file were deployed before this rollout could validate them.
+    pub(crate) async fn early_deploy_note(
+        &self,
+        session: &Session,
+        spec: &RunSpec,
+        report: &PreflightReport,
+    ) -> Option<String> {
+        if self.recommendation.source.filename.is_empty() {
+            return None;
+        }
+        let values = spec.recommendation.containers();
+        Some(early_deploy::find(session, &report.workload, &report.record, values).await?.to_string())
+    }
+
     pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
         Target::new(session, Operation::Rollout(self, Box::new(spec)))
     }
@@ -211,6 +224,9 @@ pub(crate) async fn preflight(
     }
     if let Some(first) = report.errors(spec).into_iter().next() {
         return Err(first.into());
+    }
+    if let Some(note) = args.early_deploy_note(session, spec, &report).await {
+        warn(&[format!("{}: {note}", spec.recommendation.workload)]);
     }
     if !report.has_work(spec) {
         if spec.policy.verify_startup.is_some() {
