@@ -17,6 +17,7 @@ pub enum Program {
     ArgoRollouts,
     ArgoCd,
     Flux,
+    Gh,
     Git,
     Helm,
 }
@@ -98,6 +99,10 @@ impl Suggestion {
         self.deploys_with.is_some()
     }
 
+    pub(crate) const fn has_operands(&self) -> bool {
+        !self.operands.is_empty()
+    }
+
     /// The same command for the workloads that these flags select.
     #[must_use]
     pub(crate) fn selecting(self, flags: &str) -> Self {
@@ -106,8 +111,12 @@ impl Suggestion {
 
     /// Adds the workloads of `other`, if one command can do both.
     pub(crate) fn merge(&mut self, other: &Self) -> bool {
+        if self == other {
+            return true;
+        }
         let takes_several = |one: &Self| {
             matches!(one.verb.as_str(), "adopt" | "commit" | "resume")
+                && one.has_operands()
                 && one.flags.is_empty()
                 && one.deploys_with.is_none()
         };
@@ -129,6 +138,7 @@ impl Suggestion {
             Program::Kubectl => format!("kubectl {verb}{flags}"),
             Program::ArgoCd => format!("argocd {verb}{flags}"),
             Program::Flux => format!("flux {verb}{flags}"),
+            Program::Gh => format!("gh {verb}"),
             Program::Git => format!("git {verb}"),
             Program::Helm => format!("helm {verb}{flags}"),
         };
@@ -148,6 +158,23 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
     // The default format of `export` would replace the whole container list of a custom resource.
     let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
     Suggestion::kapr(verb).on(workload).with_flags(if needs_json_patch { " --format json6902" } else { flags })
+}
+
+/// The flag that takes a command's values from the current branch.
+pub(crate) const FROM_GIT: &str = " --from git";
+
+/// Makes `gh pr merge` fail if the pull request has moved on from the commit that kapr has checked.
+pub(crate) const MATCH_HEAD: &str = r#" --match-head-commit "$(git rev-parse HEAD)""#;
+
+/// Runs a kapr subcommand on the values that the current branch changes in a namespace.
+pub(crate) fn from_git(verb: &str, namespace: &str) -> Suggestion {
+    Suggestion::kapr(verb).in_namespace(namespace).with_flags(FROM_GIT)
+}
+
+/// Merges the current branch's pull request without replacing the pods of a namespace.
+pub(crate) fn merge_branch(namespace: &str) -> Suggestion {
+    let merge = Suggestion::of(Program::Gh, "pr merge").with_flags(" --squash").with_flags(MATCH_HEAD);
+    from_git("adopt", namespace).running(merge)
 }
 
 /// The command that makes the tool apply its manifests now.

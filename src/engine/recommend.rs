@@ -61,7 +61,12 @@ impl PreflightRunner<'_> {
     ) -> Result<Vec<Candidate>, ClusterError> {
         let cron_jobs = other_pods::cron_jobs(&self.connection.read, namespace, selector).await?.into_iter();
         Ok(cron_jobs
-            .map(|job| Candidate::cron_job(job.namespace, job.name, job.resources, job.template, job.owner))
+            .map(|job| {
+                let mut candidate =
+                    Candidate::cron_job(job.namespace, job.name, job.resources, job.template, job.owner);
+                candidate.managed_by = job.managed_by;
+                candidate
+            })
             .collect())
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod error;
 pub mod files;
 pub(crate) mod git;
 pub(crate) mod git_commits;
+mod git_history;
 mod json;
 pub mod live;
 mod render;

@@ -12,6 +12,7 @@ use crate::cluster::wire::convert::{pod_view, template_resources};
 use crate::cluster::wire::partial_pod::{PartialPod, Spec, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::{ClusterError, KubeCluster};
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
@@ -23,6 +24,7 @@ pub(crate) struct CronJob {
     /// The pod template, for its heap settings.
     pub template: Value,
     pub owner: Option<OperatorOwner>,
+    pub managed_by: Option<ManagedBy>,
 }
 
 /// The `CronJob`s that match a label selector, in one namespace or in all.
@@ -51,8 +53,10 @@ pub(crate) async fn cron_jobs(
 fn cron_job(meta: ObjectMeta, mut object: Value) -> Option<CronJob> {
     let template = object.pointer_mut("/spec/jobTemplate/spec/template")?.take();
     let resources = template_resources(&Spec::deserialize(&template["spec"]).ok()?);
-    let owner = OperatorOwner::of(&serde_json::json!(meta)).filter(OperatorOwner::decides_template);
-    Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template, owner })
+    let metadata = serde_json::json!(meta);
+    let owner = OperatorOwner::of(&metadata).filter(OperatorOwner::decides_template);
+    let managed_by = ManagedBy::of(&metadata);
+    Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template, owner, managed_by })
 }
 
 impl KubeCluster {

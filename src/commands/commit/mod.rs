@@ -23,7 +23,6 @@ use self::planner::{Planner, interrupted};
 use self::review::Proposed;
 use self::selection::{plan_edits, select, select_proposed, workload_label};
 use super::args::formats;
-use super::args::recommendation::file_flags;
 use super::args::workload::parse_all;
 use super::export::parse_values_paths;
 use super::session::{Session, write_stderr};
@@ -145,26 +144,28 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         output::print(session, &git, &items, || output::diff(&git, &items))?;
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
         output::print(session, &git, &items, String::new)?;
-        // After the rollout, the commits of an earlier `commit -f` still have to be deployed.
-        let waiting = items.iter().filter(|item| !item.is_adopted).filter_map(Committed::of).collect::<Vec<_>>();
-        if !waiting.is_empty() {
-            write_stderr(&checkout(&chooser).await.next_steps(&waiting));
-        }
+        suggest_deploy(&chooser, &items).await;
     } else if !confirm_and_commit(&chooser, &mut items).await? {
         return Ok(Exit::Done);
     }
     Ok(exit)
 }
 
-async fn checkout(Chooser { args, session, git, .. }: &Chooser<'_>) -> Checkout {
-    let files = (!args.filename.is_empty()).then(|| file_flags(&args.filename, args.recursive, &args.workloads));
-    Checkout::read(git, session.connection_flags.clone(), files).await
+/// After the rollout, the earlier commits of `commit -f` or of a review branch still have to be deployed.
+async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
+    let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
+    let is_reviewed = |item: &CommitItem| item.evidence.review.is_some() || checkout.git_flags.is_some();
+    let waiting = items.iter().filter(|item| !item.is_adopted && is_reviewed(item));
+    let waiting = waiting.map(Committed::in_git).collect::<Vec<_>>();
+    if !waiting.is_empty() {
+        write_stderr(&checkout.next_steps(&waiting));
+    }
 }
 
 /// Returns whether the user has agreed.
 async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> CommandResult<bool> {
     let Chooser { args, session, git, planner, signals } = *chooser;
-    let checkout = checkout(chooser).await;
+    let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
     let mut unvalidated = changed.iter().filter(|item| item.evidence.is_proposal());
     if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {

@@ -4,9 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use super::CommitArgs;
 use super::output::CommitItem;
+use crate::commands::args::recommendation::SourceArgs;
+use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::suggestion::{Program, Suggestion};
+use crate::core::suggestion::{MATCH_HEAD, Program, Suggestion, from_git};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
@@ -24,8 +27,10 @@ pub(super) struct Checkout {
     pub branches: Vec<String>,
     pub has_remote: bool,
     pub flags: ConnectionFlags,
-    /// With `-f`, the flags that select the recommendations.
+    /// With `-f`, the flags that select the recommendations, unless they cannot be read again.
     pub files: Option<String>,
+    /// The flags that go with `--from git`, if this is a review branch that it can read.
+    pub git_flags: Option<String>,
 }
 
 /// A workload whose values were committed.
@@ -35,19 +40,27 @@ pub(super) struct Committed<'a> {
     deploy: &'a DeployMethod,
     /// Deploying the commit would replace the pods.
     needs_adopt: bool,
-    /// The values need a canary first.
-    is_proposal: bool,
+    /// The values, if they need a canary first.
+    proposed: Option<&'a ContainerResources>,
 }
 
 impl<'a> Committed<'a> {
+    /// `None` if nothing was committed for the workload.
     pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
-        let workload = &item.recommendation.workload;
-        let needs_adopt = !item.is_adopted && item.owner.is_none() && workload.kind.rolls_out_template();
-        let review = item.evidence.review.as_ref();
         // The values of an earlier `commit -f` are deployed with this one.
-        let commit = item.short_commit().or(review.map(|_| ""))?;
-        let is_proposal = item.evidence.is_proposal();
-        Some(Self { workload, commit, deploy: &item.placement.deploy, needs_adopt, is_proposal })
+        (item.commit.is_some() || item.evidence.review.is_some()).then(|| Self::in_git(item))
+    }
+
+    /// A workload whose values git has, from this command or an earlier commit.
+    pub(super) fn in_git(item: &'a CommitItem) -> Self {
+        let workload = &item.recommendation.workload;
+        Self {
+            workload,
+            commit: item.short_commit().unwrap_or_default(),
+            deploy: &item.placement.deploy,
+            needs_adopt: !item.is_adopted && item.owner.is_none() && workload.kind.rolls_out_template(),
+            proposed: item.evidence.is_proposal().then(|| item.recommendation.containers()),
+        }
     }
 }
 
@@ -60,19 +73,48 @@ enum DeployStep {
 }
 
 impl Checkout {
-    pub(super) async fn read(git: &Git, flags: ConnectionFlags, files: Option<String>) -> Self {
-        let (root, current_dir) = (git.root.clone(), std::env::current_dir().unwrap_or_default());
-        let (branch, default_branch, branches) = (git.branch().await, git.default_branch().await, git.branches().await);
-        Self {
-            root,
-            current_dir,
-            branch,
-            default_branch,
-            branches,
+    pub(super) async fn read(git: &Git, flags: ConnectionFlags, args: &CommitArgs, items: &[CommitItem]) -> Self {
+        let source = SourceArgs {
+            workload: args.workloads.clone(),
+            filename: args.filename.clone(),
+            recursive: args.recursive,
+            ..SourceArgs::default()
+        };
+        let mut checkout = Self {
+            root: git.root.clone(),
+            current_dir: std::env::current_dir().unwrap_or_default(),
+            branch: git.branch().await,
+            default_branch: git.default_branch().await,
+            branches: git.branches().await,
             has_remote: !git.remotes().await.is_empty(),
             flags,
-            files,
+            files: source.reusable_flags(),
+            git_flags: None,
+        };
+        // `--from git` has no `--file`.
+        if args.file.is_none()
+            && let Some(base) = checkout.base_branch(items)
+            && git.shares_history_with(base).await
+        {
+            let is_outside = !checkout.current_dir.starts_with(&checkout.root);
+            let repo = if is_outside { format!(" --repo {}", checkout.shell_path("")) } else { String::new() };
+            checkout.git_flags = Some(repo + if args.offline { " --offline" } else { "" });
         }
+        checkout
+    }
+
+    /// The branch that Argo CD or Flux syncs for all of the workloads, unless it is the current one.
+    fn base_branch<'a>(&'a self, items: &'a [CommitItem]) -> Option<&'a str> {
+        let usual = ["main", "master"].into_iter().find(|name| self.branches.iter().any(|known| known == name));
+        let mut bases = BTreeSet::new();
+        for item in items {
+            let DeployMethod::Sync(revisions) = &item.placement.deploy else { return None };
+            for revision in revisions {
+                bases.insert(if revision == HEAD { self.default_branch.as_deref().or(usual)? } else { revision });
+            }
+        }
+        let base = bases.pop_first()?;
+        (bases.is_empty() && self.branch.as_deref() != Some(base)).then_some(base)
     }
 
     /// The known branches that the cluster syncs, and `HEAD`.
@@ -96,9 +138,22 @@ impl Checkout {
     }
 
     /// The canary that proposed values need before they are deployed.
-    fn canary(&self, items: &[Committed<'_>]) -> Option<String> {
-        let files = self.files.as_ref().filter(|_| items.iter().any(|item| item.is_proposal))?;
-        Some(self.flags.show(Suggestion::kapr("rollout").with_flags(files).with_flags(" --verify")))
+    fn canary(&self, items: &[Committed<'_>]) -> Vec<String> {
+        let proposals = items.iter().filter_map(|item| Some((item.workload, item.proposed?)));
+        let rollouts = proposals.map(|(workload, values)| match (&self.git_flags, &self.files) {
+            (Some(flags), _) => from_git("rollout", &workload.namespace).with_flags(flags),
+            (None, Some(files)) => Suggestion::kapr("rollout").with_flags(files),
+            (None, None) => Suggestion::kapr("rollout").on(workload).with_flags(&format_set_flags(values)),
+        });
+        let lines = rollouts.map(|rollout| self.flags.show(rollout.with_flags(" --verify")));
+        lines.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// The `adopt` that holds whatever the branch changes, if one command can: it covers one namespace.
+    fn adopt_branch(&self, items: &[Committed<'_>]) -> Option<String> {
+        let namespace = &items.first()?.workload.namespace;
+        let adopt = from_git("adopt", namespace).with_flags(self.git_flags.as_ref()?);
+        items.iter().all(|item| item.workload.namespace == *namespace).then(|| self.flags.show(adopt))
     }
 
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
@@ -123,7 +178,10 @@ impl Checkout {
         let push_args = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
         let base = synced.iter().copied().find(|revision| *revision != HEAD);
         let against = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
-        let mut merge = format!("gh pr merge {branch} --merge");
+        let adopt_branch = self.adopt_branch(items);
+        // `adopt -f` also reads the commit messages, which a squash may drop.
+        let method = if adopt_branch.is_some() { "--squash" } else { "--merge" };
+        let mut merge = format!("gh pr merge {branch} {method}{MATCH_HEAD}");
         if let Some(root) = root_if_elsewhere {
             // gh has no flag for the directory.
             merge = format!("sh -c {}", shell_quote(&format!("cd {root} && {merge}")));
@@ -132,9 +190,13 @@ impl Checkout {
             vec![format!("{push} {push_args}{branch}"), format!("open a pull request{against}; once it is approved:")];
         let merged_into = base.or(self.default_branch.as_deref()).unwrap_or(HEAD);
         steps.extend(self.canary(items));
-        steps.extend(self.publish_then_direct_steps(items, &merge, merged_into));
-        if self.files.is_some() && !self.current_dir.starts_with(&self.root) {
-            steps.push(format!("Run adopt in {}, so that it can check these commits.", self.shell_path("")));
+        if let Some(adopt) = adopt_branch {
+            steps.push(format!("{adopt} -- {merge}"));
+        } else {
+            steps.extend(self.publish_then_direct_steps(items, &merge, merged_into));
+            if self.files.is_some() && !self.current_dir.starts_with(&self.root) {
+                steps.push(format!("Run adopt in {}, so that it can check these commits.", self.shell_path("")));
+            }
         }
         steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
         if items.iter().any(|item| item.needs_adopt) {
@@ -264,6 +326,7 @@ mod tests {
         Checkout {
             root: "/src/shop".into(),
             files: None,
+            git_flags: None,
             current_dir: current_dir.into(),
             branch: branch.map(str::to_owned),
             default_branch: Some("main".to_owned()),
@@ -285,7 +348,7 @@ mod tests {
             commit: "0a1b",
             deploy,
             needs_adopt: true,
-            is_proposal: false,
+            proposed: None,
         });
         checkout.next_steps(&items.collect::<Vec<_>>()).lines().map(|line| line["next  ".len()..].to_owned()).collect()
     }
@@ -324,7 +387,8 @@ mod tests {
         let want = [
             "git -C ./shop push -u origin resize",
             "open a pull request against prod, which the cluster syncs; once it is approved:",
-            "kubectl kapr adopt deployment/web -n shop -- sh -c 'cd ./shop && gh pr merge resize --merge'",
+            "kubectl kapr adopt deployment/web -n shop -- sh -c 'cd ./shop && gh pr merge resize --merge \
+             --match-head-commit \"$(git rev-parse HEAD)\"'",
         ];
         assert_eq!(steps("/src", Some("resize"), &sync("prod"), &["shop"])[..3], want);
     }
@@ -399,7 +463,7 @@ mod tests {
             commit: "0a1b",
             deploy,
             needs_adopt: true,
-            is_proposal: false,
+            proposed: None,
         });
         let steps = checkout("/src/shop", Some("main")).next_steps(&items);
         assert!(steps.starts_with("next  kubectl kapr adopt deployment/web -n shop -- git push\n"), "{steps}");

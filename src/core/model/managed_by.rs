@@ -35,6 +35,11 @@ impl ManagedBy {
         is_flux.then_some(Self::Flux).or(is_argo_cd.then_some(Self::ArgoCd)).or(is_helm.then_some(Self::Helm))
     }
 
+    /// Whether a merge into a git branch deploys the manifest.
+    pub(crate) const fn syncs_git(self) -> bool {
+        matches!(self, Self::Flux | Self::ArgoCd)
+    }
+
     /// When the tool next applies the manifest, as a phrase.
     pub(crate) const fn next_sync(self) -> &'static str {
         match self {

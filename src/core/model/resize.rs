@@ -110,7 +110,7 @@ const RESIZES_STOPPED_SINCE: u32 = 37;
 
 /// The explanation and remedy for [`may_keep_pod_memory_limit`].
 pub(crate) const POD_LIMIT_ADVICE: &str = "before Kubernetes 1.37, resizing a stopped container may leave the pod-level cgroup at \
-    the old memory limit; to recover, set the values in the pod template (kubectl set resources) and replace the pods";
+    the old memory limit; to recover, set the values in the pod template and replace the pods";
 
 /// Whether resizing a stopped container may leave the pod's cgroup at the old memory limit, which status does not show.
 pub(crate) fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bool {

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::{Margins, Options, SkipReason};
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::hpa::Hpa;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
 use crate::core::model::qos::qos_class;
@@ -72,6 +73,8 @@ pub struct Candidate {
     pub(crate) pod_template: Option<Value>,
     /// It was named on the command line.
     pub(crate) is_named: bool,
+    /// The tool that deploys its manifest.
+    pub(crate) managed_by: Option<ManagedBy>,
 }
 
 impl Candidate {
@@ -79,8 +82,9 @@ impl Candidate {
         pods.retain(|pod| workload.owns(pod) && is_running(pod));
         let (reference, template) = (&workload.reference, workload.template.clone());
         let (subject, names) = (reference.into(), PodNames::of(reference));
+        let managed_by = workload.managed_by;
         let controller = Controller::Workload(Box::new(workload));
-        Self { subject, controller, template, names, pods, pod_template: None, is_named: false }
+        Self { subject, controller, template, names, pods, pod_template: None, is_named: false, managed_by }
     }
 
     pub(crate) fn cron_job(
@@ -92,7 +96,7 @@ impl Candidate {
     ) -> Self {
         let (names, subject) = (PodNames::of_cron_job(&name), Subject { kind: "CronJob".to_owned(), namespace, name });
         let (controller, pod_template) = (Controller::CronJob(owner), Some(manifest));
-        Self { subject, controller, template, names, pods: Vec::new(), pod_template, is_named: false }
+        Self { subject, controller, template, names, pods: Vec::new(), pod_template, is_named: false, managed_by: None }
     }
 
     /// The pods that `owner` controls directly, as one candidate for each pattern of names.
@@ -112,6 +116,7 @@ impl Candidate {
                 names,
                 pods,
                 pod_template: None,
+                managed_by: None,
                 is_named: false,
             }
         });

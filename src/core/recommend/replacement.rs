@@ -42,10 +42,10 @@ impl Candidate {
             || self.instances(container).any(|(_, view)| view.role == ContainerRole::Sidecar);
         let (path, has_command) = self.workload().map_or(("spec.jobTemplate.spec.template", true), |workload| {
             let kind = workload.reference.kind;
-            // A GitOps tool would revert the command.
-            ("spec.template", kind.is_built_in() && !kind.has_immutable_template() && workload.managed_by.is_none())
+            ("spec.template", kind.is_built_in() && !kind.has_immutable_template())
         });
-        if is_sidecar || !has_command {
+        // A GitOps tool would revert the command.
+        if is_sidecar || !has_command || self.managed_by.is_some() {
             let list = if is_sidecar { "initContainers" } else { "containers" };
             return format!("change {path}.spec.{list}[name={container}].resources in its manifest");
         }

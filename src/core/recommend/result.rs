@@ -8,6 +8,7 @@ use super::replacement::NotResizable;
 use super::{Candidate, SkipReason, Subject, requests_of};
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::ineligible::PodWarning;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::unknown_owner_warning;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, format_values};
@@ -44,6 +45,8 @@ pub struct WorkloadRecommendation {
     pub lower_limits_delta: RequestsDelta,
     /// The operator that sets the resources, as `Kind name`.
     pub owner: Option<String>,
+    /// Argo CD or Flux deploys it.
+    pub is_synced_from_git: bool,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -92,6 +95,7 @@ impl WorkloadRecommendation {
             not_resizable_delta: RequestsDelta::default(),
             lower_limits_delta: RequestsDelta::default(),
             owner: candidate.operator().map(ToString::to_string),
+            is_synced_from_git: candidate.managed_by.is_some_and(ManagedBy::syncs_git),
         }
     }
 

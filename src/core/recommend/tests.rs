@@ -346,6 +346,8 @@ fn cron_jobs_and_the_pods_of_operators_get_values_but_no_rollout() {
         json!({}),
         None,
     );
+    let mut synced_job = cron_job.clone();
+    synced_job.managed_by = Some(crate::core::model::managed_by::ManagedBy::Flux);
     let (field, command) = (
         "change spec.resources of Cluster db",
         "kubectl set resources cronjob/backup -n shop -c app --requests=cpu=120m,memory=232Mi",
@@ -354,6 +356,7 @@ fn cron_jobs_and_the_pods_of_operators_get_values_but_no_rollout() {
         (fixture.candidate.clone(), field),
         (of_operator, field),
         (cron_job, command),
+        (synced_job, "change spec.jobTemplate.spec.template.spec.containers[name=app].resources in its manifest"),
         (owned_job, "change the resources of container app in Cluster db"),
     ] {
         fixture.candidate = candidate;

@@ -4,12 +4,13 @@ use super::pods::selection;
 use super::reconciler::Rollout;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
+use crate::core::review::is_from_git;
 use crate::core::run::cause::Cause;
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::standing::Todo;
 use crate::core::status;
-use crate::core::suggestion::{Suggestion, command};
+use crate::core::suggestion::{Suggestion, command, merge_branch};
 
 pub(super) fn next_commands(
     rollout: &Rollout,
@@ -52,7 +53,8 @@ pub(super) fn next_commands(
         }
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
         Conclusion::Ended(RunOutcome::RolledBack { cause }) => {
-            after_rollback(rollout, cause, &todo, new_pod_values, observation.workload.deployer())
+            let others = after_rollback(rollout, cause, &todo, new_pod_values, observation.workload.deployer());
+            take_out_command(rollout, cause, &todo).into_iter().chain(others).collect()
         }
         Conclusion::Ended(RunOutcome::Superseded { .. }) => vec![history(rollout)],
         Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
@@ -79,6 +81,9 @@ const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] 
 /// The command that keeps validated values.
 fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggestion {
     let (run, workload) = (&rollout.run, &rollout.workload);
+    if is_from_git(&run.started) {
+        return merge_branch(&workload.namespace);
+    }
     let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
     match status::persist_subcommand(workload, managed_by) {
         // `adopt` refuses while the pods beyond the last step lack the values.
@@ -87,6 +92,14 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
             .with_flags(" --persist=adopt"),
         subcommand => command(subcommand, workload),
     }
+}
+
+/// The command that takes rejected values out of the branch that the run has read, unless that has been merged.
+fn take_out_command(rollout: &Rollout, cause: &Cause, todo: &Todo) -> Option<Suggestion> {
+    let is_rejected = cause.denies_revision() || matches!(cause, Cause::Requested { .. });
+    let is_merged = *todo == Todo::Restore || rollout.run.is_adopted_from_manifest();
+    (is_from_git(&rollout.run.started) && is_rejected && !is_merged)
+        .then(|| Suggestion::kapr("commit").in_namespace(&rollout.workload.namespace))
 }
 
 fn history(rollout: &Rollout) -> Suggestion {

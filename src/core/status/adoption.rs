@@ -1,5 +1,6 @@
 //! Whether `adopt` or `rollout` would be refused, so that `status` suggests only commands that work.
 
+use super::suggestions::MERGE_BRANCH;
 use super::{Status, suggestion};
 use crate::core::adopt::preflight::check_workload;
 use crate::core::adopt::{AdoptableValues, WorkloadSnapshot};
@@ -10,7 +11,7 @@ use crate::core::preflight::plan::plan;
 use crate::core::run::observation::Observation;
 use crate::core::run::policy::Policy;
 use crate::core::standing::{Standing, Todo};
-use crate::core::suggestion::Suggestion;
+use crate::core::suggestion::{Suggestion, from_git};
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionBlocker {
@@ -69,6 +70,7 @@ impl Status {
             ("adopt", Some(AdoptionBlocker::Pods(values))) => {
                 rollout(values).with_flags(if self.deployer.is_none() { " --persist=adopt" } else { "" })
             }
+            (MERGE_BRANCH, Some(AdoptionBlocker::Pods(_))) => from_git("rollout", &self.workload.namespace),
             ("adopt", Some(_)) => suggest("export"),
             (subcommand, _) => suggest(subcommand),
         };

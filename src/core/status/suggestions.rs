@@ -7,9 +7,13 @@ use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::review::is_from_git;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::{LapseReason, Standing, Todo};
-use crate::core::suggestion::{Suggestion, command};
+use crate::core::suggestion::{Suggestion, command, merge_branch};
+
+/// Keeps the values of a run that has taken them from a branch: git has them already, and the merge deploys them.
+pub(super) const MERGE_BRANCH: &str = "adopt --from git";
 
 /// The subcommand that persists values which exist only on the running pods.
 pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
@@ -24,7 +28,7 @@ pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Optio
 
 /// Whether the subcommand with these flags writes values where an operator would overwrite them, or not read them.
 pub(crate) fn bypasses_operator(subcommand: &str, flags: &str) -> bool {
-    matches!(subcommand, "adopt" | "commit") || flags.contains("--persist=adopt")
+    matches!(subcommand, "adopt" | "commit" | MERGE_BRANCH) || flags.contains("--persist=adopt")
 }
 
 /// What to do in place of such a subcommand.
@@ -41,6 +45,9 @@ pub(crate) fn restore_subcommands(workload: &WorkloadRef, managed_by: Option<Man
 
 /// A subcommand for the workload. Where a tool manages the manifest, `adopt` needs that tool's deploy command.
 pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, deployer: Option<&Deployer>) -> Suggestion {
+    if subcommand == MERGE_BRANCH {
+        return merge_branch(&workload.namespace);
+    }
     command(subcommand, workload).deploying_with(deployer.filter(|_| subcommand == "adopt"))
 }
 
@@ -75,6 +82,9 @@ pub(crate) fn next_subcommands(
         }
         (_, Todo::Accept(_)) => vec!["rollout", "history"],
         (Some(RunOutcome::ValidatedAwaitingPersistence), _) => recorded_subcommands(reference, managed_by, run, holder),
+        (_, Todo::Keep) if is_from_git(&run.started) && run.is_validated() => {
+            vec![MERGE_BRANCH, undo.unwrap_or("history")]
+        }
         (_, Todo::Keep) => {
             let deploy = (managed_by.is_some() && reference.kind.rolls_out_template()).then_some("adopt");
             [persist_subcommand(reference, managed_by)]
@@ -85,7 +95,9 @@ pub(crate) fn next_subcommands(
         }
         (_, Todo::Nothing) if check.has_other_values() => vec!["rollout", "history"],
         // The tool has deployed the values, so there is nothing to commit.
-        (Some(RunOutcome::ValidatedWithoutPersistence), Todo::Nothing) if managed_by.is_some() => {
+        (Some(RunOutcome::ValidatedWithoutPersistence), Todo::Nothing)
+            if managed_by.is_some() || is_from_git(&run.started) =>
+        {
             vec!["history", "rollback"]
         }
         (_, Todo::Nothing) => recorded_subcommands(reference, managed_by, run, holder),
@@ -106,6 +118,7 @@ pub(crate) fn recorded_subcommands(
     }
     let subcommands: &[&str] = match &run.stage {
         Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence if is_from_git(&run.started) => &[MERGE_BRANCH, "rollback"],
             RunOutcome::ValidatedWithoutPersistence => &[persist_subcommand(workload, managed_by), "rollback"],
             RunOutcome::RollbackIncomplete { .. } => &["rollback"],
             RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],

@@ -212,6 +212,15 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let mut add = |label: &str, suggestion: &str| {
         let _ = writeln!(text, "{label:<19}  {suggestion}");
     };
+    // Only a run whose values are in git suggests `commit` when it fails, and the merge must wait for that.
+    let mut take_outs = Vec::new();
+    for item in totals.items.iter().filter(|item| item.outcome.outcome == Outcome::Failed) {
+        let commit = item.outcome.next.clone().filter(|next| next.verb == "commit" && !next.has_operands());
+        take_outs.extend(commit.map(|commit| with_flags(commit, item)).filter(|line| !take_outs.contains(line)));
+    }
+    for commit in take_outs {
+        add("to revert failures", &commit);
+    }
     let follow_ups: [(OutcomeFilter, _, _); 4] = [
         (is_held, "to undo held runs", "rollback"),
         (needs_persistence, "to keep the values", "adopt"),

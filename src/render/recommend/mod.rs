@@ -4,6 +4,7 @@
 mod table;
 mod totals;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -17,7 +18,7 @@ use crate::core::fleet::RequestsDelta;
 use crate::core::model::resources::{Amounts, ResourceKey};
 use crate::core::recommend::{ContainerRecommendation, SkipReason, Totals, WorkloadRecommendation};
 use crate::core::report::Prices;
-use crate::core::suggestion::{Hint, Suggestion};
+use crate::core::suggestion::{Hint, Suggestion, from_git, hint};
 use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
 use crate::render::connection_flags::ConnectionFlags;
 
@@ -133,8 +134,22 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
         return view.workloads.iter().any(lacks_history).then(|| advice.into()).into_iter().collect();
     }
     let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
-    let save = format!("add `-o yaml > FILE` to save the values, then run{flags}:");
-    vec![save.into(), Suggestion::kapr("rollout").with_flags(" -f FILE --verify").into()]
+    let synced = changed().filter(|workload| workload.is_synced_from_git);
+    let namespaces = synced.map(|workload| &workload.workload.namespace).collect::<BTreeSet<_>>();
+    let mut steps = Vec::<Hint>::new();
+    if !namespaces.is_empty() {
+        let commit = Suggestion::kapr("commit").with_flags(" -f - --yes");
+        steps.push("on a new branch of the manifests' repository, repeat this command with:".into());
+        steps.push(hint!["-o yaml | ", commit]);
+        steps.push(format!("once its pull request is approved, run on that branch{flags}:").into());
+        steps.extend(namespaces.iter().map(|name| from_git("rollout", name).with_flags(" --verify").into()));
+    }
+    if changed().any(|workload| !workload.is_synced_from_git) {
+        let scope = if namespaces.is_empty() { "" } else { "for workloads without Argo CD or Flux, " };
+        steps.push(format!("{scope}add `-o yaml > FILE` to save the values, then run{flags}:").into());
+        steps.push(Suggestion::kapr("rollout").with_flags(" -f FILE --verify").into());
+    }
+    steps
 }
 
 /// The totals, risks, skipped workloads and notes, for output formats that print only the recommended values.

@@ -17,7 +17,7 @@ use crate::core::run::outcome::{Conclusion, OldValues, RunOutcome, RunResult, St
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::status::history::HistoryEntry;
 use crate::core::status::owner_advice;
-use crate::core::suggestion::Suggestion;
+use crate::core::suggestion::{FROM_GIT, Suggestion};
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
 
@@ -403,8 +403,10 @@ pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
 /// The label for a suggested `kubectl kapr VERB …` command, chosen by its verb.
 pub(crate) fn command_label(command: &Suggestion) -> &'static str {
     match command.verb.as_str() {
+        "adopt" if command.flags.contains(FROM_GIT) => "to merge it",
         "adopt" if command.deploys() => "to deploy it",
         "adopt" | "export" => "to keep it",
+        "commit" if !command.has_operands() => "to revert it",
         "commit" => "to commit it",
         "status" => "to inspect",
         "rollback" => "to undo it",
