@@ -129,21 +129,6 @@ impl Git {
             .collect())
     }
 
-    /// When the lines that an edit of a file replaces were last committed, in Unix seconds. The oldest commit does not
-    /// count: in a shallow clone, it stands for all earlier ones.
-    pub(crate) async fn last_change(&self, file: &str, before: &str, after: &str) -> Option<i64> {
-        let diff = similar::TextDiff::from_lines(before, after);
-        let replaced = diff.iter_all_changes().filter(|change| change.new_index().is_none());
-        let lines = replaced.filter_map(|change| change.old_index()).map(|index| format!("-L{},+1", index + 1));
-        let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
-        let options = ["--line-porcelain", "--contents=-"].into_iter().chain(lines.iter().map(String::as_str));
-        let blame =
-            self.run("blame", &options.chain(["--", file]).collect::<Vec<_>>(), [].into_iter(), before).await.ok()?;
-        // Each record ends with its line, after a tab.
-        let records = blame.split("\n\t").filter(|record| !record.lines().any(|line| line == "boundary"));
-        records.flat_map(str::lines).filter_map(|line| line.strip_prefix("committer-time ")?.parse().ok()).max()
-    }
-
     /// The contents of a file; `None` if it is missing, a symbolic link or not UTF-8.
     pub(crate) fn read(&self, file: &str) -> Option<String> {
         let path = self.root.join(file);

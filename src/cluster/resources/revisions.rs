@@ -57,8 +57,8 @@ async fn of_controller(client: &Client, workload: &WorkloadView) -> Option<Vec<R
     let listed = api.list(&ListParams::default().labels(&workload.selector)).await.ok()?;
     let owned = listed.items.iter().filter(|revision| is_owned_by(&revision.metadata, &workload.uid));
     let revisions = owned.map(|revision| {
-        let spec = Spec::deserialize(&revision.data.as_ref()?.0["spec"]["template"]["spec"]).ok()?;
-        Some(Revision { number: u64::try_from(revision.revision).ok()?, template: template_resources(&spec) })
+        let spec = Spec::deserialize(&revision.data.0["spec"]["template"]["spec"]).ok()?;
+        Some(Revision { number: u64::try_from(revision.revision?).ok()?, template: template_resources(&spec) })
     });
     revisions.collect()
 }

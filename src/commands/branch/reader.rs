@@ -26,6 +26,8 @@ pub(crate) struct BranchReader<'a> {
     signals: Signals,
     cluster_id: Option<String>,
     remotes: Vec<String>,
+    /// Where the user has said that the sources are.
+    options: PlacementOptions,
     /// The commit under review.
     pub head: String,
     /// The index of each commit that has been read.
@@ -75,10 +77,16 @@ impl<'a> BranchReader<'a> {
             signals: signals::current()?,
             cluster_id: gitops::cluster_id(&session.connection).await,
             remotes: git.remotes().await,
+            options: PlacementOptions::default(),
             head,
             commits: Mutex::default(),
             deployed: Mutex::default(),
         })
+    }
+
+    /// Reads the source that `--file` or `--values-file` names, if any.
+    pub(crate) fn with_options(self, options: PlacementOptions) -> Self {
+        Self { options, ..self }
     }
 
     /// What the workload's source renders at a commit; `None` if it cannot be read. Each commit is indexed once.
@@ -233,7 +241,10 @@ impl<'a> BranchReader<'a> {
     async fn query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
         let reading = live_source(self.session, self.cluster_id.as_deref(), workload);
         let live = self.signals.interruptible("interrupted", reading).await??;
-        let query = SourceQuery { workload: workload.clone(), live, options: PlacementOptions::default() };
+        let query = SourceQuery { workload: workload.clone(), live, options: self.options.clone() };
+        if self.options.file.is_some() || self.options.values_file.is_some() {
+            return Ok(Ok(Arc::new(query)));
+        }
         self.with(&self.head, move |head| Ok(Arc::new(SourceQuery { options: head.saved_options(&query)?, ..query })))
             .await
     }

@@ -6,6 +6,7 @@ use super::CommitArgs;
 use super::history::History;
 use super::output::CommitItem;
 use super::planner::{Planner, Refusal};
+use crate::commands::branch::BranchReader;
 use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
 use crate::commands::validated_values::{Present, recommendation_of};
@@ -25,12 +26,23 @@ pub(super) enum Choice {
     Nothing(Option<String>),
 }
 
+impl Choice {
+    pub(super) fn writes_nothing(&self) -> bool {
+        match self {
+            Self::Placed(item) => item.placement.changes.is_empty(),
+            Self::Nothing(_) => true,
+            Self::Refused(..) => false,
+        }
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Chooser<'a> {
     pub args: &'a CommitArgs,
     pub session: &'a Session,
     pub git: &'a Git,
     pub planner: &'a Planner,
+    pub reader: &'a BranchReader<'a>,
     pub signals: &'a Signals,
 }
 
@@ -50,15 +62,17 @@ impl Chooser<'_> {
         let mut replaced = Vec::new();
         let with_hint = |how: String| format!("{how}; to commit them anyway, name the workload");
         if let Choice::Placed(item) = &first {
-            let history = History::read(self.git, present, item).await?;
+            let history = History::read(self, present, item).await?;
             restored = history.restored();
-            if let Some(how) = history.undo_replaced(restored.as_ref().filter(|_| self.args.workloads.is_empty())).await
+            if self.args.workloads.is_empty()
+                && let Some(how) = restored.as_ref().and_then(|restored| history.undo_replaced(restored))
             {
                 restored = None;
                 replaced.push(with_hint(how));
             }
+            let rejected = restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
             for run in present.standing.validated.keys().filter(|_| self.args.workloads.is_empty()) {
-                if let Some(how) = history.replaced(*run, restored.as_ref()).await {
+                if let Some(how) = history.replaced(*run, &rejected) {
                     standing.validated.remove(run);
                     replaced.push(with_hint(how));
                 }

@@ -1,25 +1,30 @@
-//! What the history of an edit's files says about a workload's runs, which the cluster may not show yet, or any more.
+//! What the history of a workload's source says about its runs. The earlier contents decide (`core::source_history`).
+//! The markers and trailers of commit messages only add to that, for commits that are older or no longer in the history.
 
 use jiff::Timestamp;
 
+use super::choice::Chooser;
 use super::output::CommitItem;
 use super::proposal::Proposal;
 use crate::commands::validated_values::Present;
 use crate::core::journal::{RunStarted, RunSummary};
-use crate::core::model::resources::{
-    ContainerResources, contains_values, entries, format_values, from_entries, restrict_to_keys, value_of,
-};
+use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_values, restrict_to_keys};
+use crate::core::source_history::{SourceChange, SourceHistory};
 use crate::core::standing::{Restored, foreign_values};
+use crate::error::CommandResult;
 use crate::render::commit_message::{run_marker, undo_marker};
-use crate::repository::Placement;
-use crate::repository::git::{Git, GitError};
+
+/// The most commits that are read for a workload. Each takes two renders.
+const MAX_COMMITS: usize = 25;
 
 pub(super) struct History<'a> {
-    git: &'a Git,
     present: &'a Present,
-    placement: &'a Placement,
     /// What git has for the containers of the edit.
     in_git: ContainerResources,
+    /// The commits since the oldest run that git disagrees with.
+    contents: SourceHistory,
+    /// Neither a shallow clone nor the limit hides any of those commits.
+    is_complete: bool,
     /// The messages of the commits that have changed the files.
     messages: Vec<String>,
     /// The values of the last `commit -f` among them for this workload.
@@ -27,84 +32,126 @@ pub(super) struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    pub(super) async fn read(git: &'a Git, present: &'a Present, item: &'a CommitItem) -> Result<Self, GitError> {
-        let (placement, mut in_git) = (&item.placement, item.recommendation.containers().clone());
+    pub(super) async fn read(chooser: &Chooser<'_>, present: &'a Present, item: &CommitItem) -> CommandResult<Self> {
+        let placement = &item.placement;
+        let mut in_git = item.recommendation.containers().clone();
         in_git.extend(placement.changes.iter().map(|change| (change.container.clone(), change.before)));
         let files = placement.files.keys().map(String::as_str).collect::<Vec<_>>();
-        let commits = if files.is_empty() { Vec::new() } else { git.messages("HEAD", "", &files).await? };
+        let commits = if files.is_empty() { Vec::new() } else { chooser.git.messages("HEAD", "", &files).await? };
         let is_own = |proposal: &Proposal| present.workload.as_ref().is_some_and(|live| live.uid == proposal.uid);
         let proposal = commits.iter().flat_map(|(id, message)| Proposal::in_message(id, message)).find(is_own);
-        let proposed = proposal.map(|proposal| proposal.values).unwrap_or_default();
-        let messages = commits.into_iter().map(|(_, message)| message).collect();
-        Ok(Self { git, present, placement, in_git, messages, proposed })
+        let mut history = Self {
+            present,
+            in_git,
+            contents: SourceHistory::default(),
+            is_complete: false,
+            messages: commits.into_iter().map(|(_, message)| message).collect(),
+            proposed: proposal.map(|proposal| proposal.values).unwrap_or_default(),
+        };
+        if let Some(since) = history.oldest_disagreement() {
+            history.contents = chooser.source_history(present, item, since).await?;
+            history.is_complete = history.contents.changes.len() < MAX_COMMITS && !chooser.git.is_shallow().await;
+        }
+        Ok(history)
+    }
+
+    /// When the oldest run started whose validated values git lacks, or whose rejected values it has.
+    fn oldest_disagreement(&self) -> Option<Timestamp> {
+        let Present { record, standing, .. } = self.present;
+        let lacking =
+            standing.validated.keys().copied().filter(|run| !self.missing(*run, &ContainerResources::new()).is_empty());
+        let rejected = [None, self.last_run_in_git().map(|run| run.started.run)]
+            .map(|committed| standing.restored_in(&self.in_git, committed).map(|restored| restored.run));
+        let runs = lacking.chain(rejected.into_iter().flatten());
+        runs.filter_map(|run| record.summary_of(run)).map(|run| run.at).min()
+    }
+
+    fn last_run_in_git(&self) -> Option<RunSummary> {
+        let is_in_git = |run: &RunSummary| {
+            let target = run.started.template_target();
+            !target.is_empty() && contains_values(&self.in_git, &target)
+        };
+        self.present.record.all_runs().into_iter().rfind(is_in_git)
     }
 
     fn mentions(&self, marker: &str) -> bool {
         self.messages.iter().any(|message| message.contains(marker))
     }
 
-    /// Whether the run's values were committed, after the run or for its review.
-    fn has_values_of(&self, run: &RunStarted) -> bool {
+    /// Whether a message says that the run's values were committed, after the run or for its review.
+    fn mentions_values_of(&self, run: &RunStarted) -> bool {
         self.mentions(&run_marker(run)) || contains_values(&self.proposed, &run.template_target())
-    }
-
-    /// Whether one of the values was committed for any run or its undo. A run that `adopt` starts has those of earlier ones.
-    fn has_had(&self, values: &ContainerResources) -> bool {
-        let has_one = |other: &ContainerResources| {
-            entries(values).any(|(name, key, value)| value_of(other, name, key) == Some(value))
-        };
-        let runs = self.present.record.all_runs();
-        runs.iter().any(|RunSummary { started, baselines, .. }| {
-            (has_one(&started.target) && self.has_values_of(started))
-                || (baselines.iter().any(|(old, _)| has_one(old)) && self.mentions(&undo_marker(started)))
-        })
     }
 
     /// The restored values for the rejected ones that git has.
     pub(super) fn restored(&self) -> Option<Restored> {
-        let last = self.present.record.all_runs().into_iter().rfind(|run| self.has_values_of(&run.started));
-        self.present.standing.restored_in(&self.in_git, last.map(|run| run.started.run))
-    }
-
-    /// Whether the lines that the edit replaces were committed after this time.
-    async fn has_changed_since(&self, time: Timestamp) -> bool {
-        for (file, before) in &self.placement.original_files {
-            if self.git.last_change(file, before, &self.placement.files[file]).await > Some(time.as_second()) {
-                return true;
-            }
-        }
-        false
+        let runs = self.present.record.all_runs();
+        let mentioned = runs.iter().rfind(|run| self.mentions_values_of(&run.started)).map(|run| run.started.run);
+        let has_stayed =
+            |run: &RunSummary| self.is_complete && !self.contents.has_added_after(run.ended, &run.started.target);
+        let observed = self.last_run_in_git().filter(has_stayed).map(|run| run.started.run);
+        self.present.standing.restored_in(&self.in_git, mentioned.max(observed))
     }
 
     /// How the team has put rejected values into git on purpose.
-    pub(super) async fn undo_replaced(&self, restored: Option<&Restored>) -> Option<String> {
-        let RunSummary { started, ended, .. } = self.present.record.summary_of(restored?.run)?;
-        let run = started.run;
-        if self.mentions(&undo_marker(&started)) {
+    pub(super) fn undo_replaced(&self, restored: &Restored) -> Option<String> {
+        let summary = self.present.record.summary_of(restored.run)?;
+        let run = restored.run;
+        if self.contents.has_undone(&summary, &restored.values) || self.mentions(&undo_marker(&summary.started)) {
             return Some(format!("the values from before run {run} were committed, and git has replaced them since"));
         }
-        (!self.has_had(&started.target) && self.has_changed_since(ended).await)
+        (self.contents.has_arrived_after_rollback(&summary) && !self.mentions_values_of(&summary.started))
             .then(|| format!("git has replaced the values from before run {run} since its rollback"))
     }
 
-    /// How the team has replaced the run's values in git.
-    pub(super) async fn replaced(&self, run: u32, restored: Option<&Restored>) -> Option<String> {
-        let Present { record, standing, .. } = self.present;
-        let is_missing = |(name, key, value): &(&String, _, u64)| {
-            let is_rejected = restored.is_some_and(|restored| value_of(&restored.values, name, *key).is_some());
-            self.in_git.get(*name).is_some_and(|own| own.get(*key) != Some(*value)) && !is_rejected
+    /// The validated values of a run that git lacks, other than in the slots of `rejected`.
+    fn missing(&self, run: u32, rejected: &ContainerResources) -> ContainerResources {
+        let is_missing = |setting: &Setting| {
+            let is_rejected = rejected.amount(&setting.slot).is_some();
+            self.in_git.contains_key(&setting.slot.container) && !self.in_git.has(setting) && !is_rejected
         };
-        let missing = from_entries(entries(&standing.validated[&run]).filter(is_missing));
-        let summary = record.summary_of(run).filter(|_| !missing.is_empty())?;
-        if self.has_values_of(&summary.started) {
+        self.present.standing.validated[&run].settings().filter(is_missing).collect()
+    }
+
+    /// How the team has replaced the run's values in git. `rejected` has a value for each slot in which git has a rejected one.
+    pub(super) fn replaced(&self, run: u32, rejected: &ContainerResources) -> Option<String> {
+        let record = &self.present.record;
+        let missing = self.missing(run, rejected);
+        if missing.is_empty() {
+            return None;
+        }
+        let summary = record.summary_of(run)?;
+        if self.contents.has_had(&summary, &missing) || self.mentions_values_of(&summary.started) {
             return Some(format!("the values of run {run} were committed, and git has replaced them since"));
         }
-        // Unless git has had the values, an old value on a new line is a moved or reformatted line, not a revert.
-        let mut changed = restrict_to_keys(&self.in_git, &missing);
-        if !self.has_had(&missing) {
-            changed = foreign_values(record, &summary, &changed);
-        }
-        (!changed.is_empty() && self.has_changed_since(summary.at).await)
+        let changed = foreign_values(record, &summary, &restrict_to_keys(&self.in_git, &missing));
+        self.contents
+            .has_added_after(summary.at, &changed)
             .then(|| format!("git has changed since run {run}, and now sets {}", format_values(&changed)))
+    }
+}
+
+impl Chooser<'_> {
+    /// What the commits since a time have done to the source of a placed item.
+    pub(super) async fn source_history(
+        &self,
+        present: &Present,
+        item: &CommitItem,
+        since: Timestamp,
+    ) -> CommandResult<SourceHistory> {
+        let placement = &item.placement;
+        let files = placement.inputs.iter().chain(placement.original_files.keys()).cloned().collect();
+        let mut commits = self.git.resource_commits(&files, since, MAX_COMMITS + 1).await?;
+        if commits.len() > MAX_COMMITS {
+            commits.truncate(MAX_COMMITS);
+            present.warn([format!("only the last {MAX_COMMITS} changes of its source were checked for a revert")]);
+        }
+        let mut changes = Vec::new();
+        for commit in commits {
+            let before = self.reader.values_at(&present.reference, &commit.parent).await?.unwrap_or_default();
+            let after = self.reader.values_at(&present.reference, &commit.id).await?.unwrap_or_default();
+            changes.push(SourceChange { committed_at: commit.committed_at, before, after });
+        }
+        Ok(SourceHistory { changes })
     }
 }

@@ -10,6 +10,8 @@ pub(super) mod proposal;
 mod refusal;
 mod review;
 mod selection;
+mod stale_clone;
+mod take_out;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,6 +26,7 @@ use self::review::Proposed;
 use self::selection::{plan_edits, select, select_proposed, workload_label};
 use super::args::formats;
 use super::args::workload::parse_all;
+use super::branch::BranchReader;
 use super::export::parse_values_paths;
 use super::session::{Session, write_stderr};
 use super::status::none_recorded;
@@ -123,10 +126,12 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let signals = signals::current()?;
     let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..Tools::default() };
+    let reader =
+        BranchReader::open_at(session, &git, tools.clone(), "HEAD".to_owned()).await?.with_options(options.clone());
     let opening = Planner::open(session, &git, options, tools, &signals);
     let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
-    let (total, chooser) =
-        (Some(selected.len()), Chooser { args, session, git: &git, planner: &planner, signals: &signals });
+    let chooser = Chooser { args, session, git: &git, planner: &planner, reader: &reader, signals: &signals };
+    let total = Some(selected.len());
     let (mut items, some_not_planned) =
         progress::during(session.mode(), "rendering", total, plan_edits(&chooser, &selected, proposed.as_ref()))
             .await?;
@@ -164,7 +169,7 @@ async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items:
 
 /// Returns whether the user has agreed.
 async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> CommandResult<bool> {
-    let Chooser { args, session, git, planner, signals } = *chooser;
+    let Chooser { args, session, git, planner, signals, .. } = *chooser;
     let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
     let mut unvalidated = changed.iter().filter(|item| item.evidence.is_proposal());

@@ -103,10 +103,7 @@ pub(super) async fn plan_edits(
     let (mut items, mut some_not_planned, mut not_in_repository) = (Vec::new(), false, Vec::new());
     for present in selected {
         let name = workload_label(&present.reference);
-        let choice = match proposed {
-            Some(proposed) => Box::pin(chooser.propose(present, proposed)).await,
-            None => Box::pin(chooser.choose(present)).await,
-        };
+        let choice = Box::pin(choose(chooser, present, proposed)).await;
         progress::advance();
         let item = match choice {
             Ok(Choice::Placed(item)) => {
@@ -154,6 +151,17 @@ pub(super) async fn plan_edits(
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
     Ok((items, some_not_planned))
+}
+
+async fn choose(chooser: &Chooser<'_>, present: &Present, proposed: Option<&Proposed>) -> CommandResult<Choice> {
+    let choice = match proposed {
+        Some(proposed) => Box::pin(chooser.propose(present, proposed)).await?,
+        None => Box::pin(chooser.choose_on_branch(present)).await?,
+    };
+    if choice.writes_nothing() {
+        Box::pin(chooser.require_current_clone(present)).await?;
+    }
+    Ok(choice)
 }
 
 fn report(name: &str, item: &CommitItem) {

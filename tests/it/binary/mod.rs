@@ -18,6 +18,7 @@ mod exec_plugin;
 mod export;
 mod fleet;
 mod from_git;
+pub(crate) mod gitops;
 #[cfg(unix)]
 mod manual;
 mod next_pod;
