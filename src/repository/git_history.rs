@@ -47,6 +47,7 @@ impl Git {
             &format!("-G{RELEVANT_LINE}"),
             &format!("--max-count={limit}"),
             &since,
+            "--ignore-missing",
             "HEAD",
         ];
         let log = self.run("log", &options, files.iter().map(String::as_str), "").await?;
@@ -54,8 +55,18 @@ impl Git {
     }
 
     async fn with_earlier_names(&self, files: &BTreeSet<String>, since: &str) -> Result<BTreeSet<String>, GitError> {
-        let options =
-            ["-z", "--format=", "--no-show-signature", "--name-status", "-M", "--diff-filter=R", since, "HEAD", "--"];
+        let options = [
+            "-z",
+            "--format=",
+            "--no-show-signature",
+            "--name-status",
+            "-M",
+            "--diff-filter=R",
+            since,
+            "--ignore-missing",
+            "HEAD",
+            "--",
+        ];
         let renames = self.query("log", &options).await?;
         let fields = renames.split('\0').filter(|field| !field.trim().is_empty()).collect::<Vec<_>>();
         let mut files = files.clone();

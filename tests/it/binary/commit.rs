@@ -308,7 +308,8 @@ async fn an_unverified_commit_on_a_topic_branch_suggests_a_merge_through_adopt()
         .assert_error(7, &[reason, "app: requests.cpu=150m"]);
     assert_eq!((tree.commits(), tree.status()), (1, String::new()));
     let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
-    let merge = "-n shop -- sh -c 'cd ./topic && gh pr merge resize --merge --match-head-commit \"$(git rev-parse HEAD)\"'\n";
+    let merge =
+        "-n shop -- sh -c 'cd ./topic && gh pr merge resize --merge --match-head-commit \"$(git rev-parse HEAD)\"'\n";
     for phrase in [&format!("not verified: {reason}"), " push -u origin resize\n", merge] {
         assert!(done.stderr.contains(phrase), "{done:?}");
     }

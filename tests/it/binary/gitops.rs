@@ -119,7 +119,7 @@ async fn hints_lead_from_a_recommendation_to_the_merge() {
     let recommend = format!("recommend --prometheus-url=http://{}/prometheus", shop.cluster.served.address());
     let has_values = async || Some(shop.kapr(&recommend, 0)).filter(|text| text.contains("-o yaml"));
     let text = eventually("the first scrape of the pods", has_values).await;
-    assert_has(&text, "-o yaml | kubectl kapr commit -f - --yes");
+    assert_has(&text, "-o yaml | kubectl kapr commit -n shop -f - --yes");
     assert_has(&text, "kubectl kapr rollout -n shop --from git --verify");
 
     shop.recommend("50m");
@@ -158,7 +158,7 @@ async fn an_early_merge_is_named_and_cannot_be_rolled_back(#[values("Deployment"
     for fleet in ["", " --parallel=2"] {
         assert_has(&shop.kapr(&format!("rollout -f ../shop.yaml {PACE}{fleet}"), 0), note);
     }
-    let text = shop.kapr("rollback -f ../shop.yaml --yes", 7);
+    let text = shop.kapr("rollback -f ../shop.yaml --yes", 8);
     assert_has(&text, note);
     assert_has(&text, "git revert");
 }
@@ -245,9 +245,21 @@ async fn a_failed_edit_goes_back_to_the_value_that_stands() {
     shop.git("switch --quiet --create resize");
     for cpu in ["50m", "40m"] {
         shop.edit(cpu, "Save some CPU");
-        shop.kapr(&format!("rollout --from git {PACE}"), 0);
+        let fleet = shop.kapr(&format!("rollout --from git --parallel=2 {PACE}"), 0);
+        assert_has(&fleet, "to keep the values kubectl kapr adopt -n shop --from git -- gh pr merge");
     }
     shop.kapr("rollback deployment/web --yes", 0);
     shop.kapr("commit --yes", 0);
     assert!(shop.has("50m"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fleet_says_how_to_take_denied_values_out() {
+    let shop = Shop::start().await;
+    shop.git("switch --quiet --create resize");
+    shop.edit("100", "More than a node has");
+    let fleet = shop.kapr(&format!("rollout --from git --parallel=2 {PACE}"), 3);
+    assert_has(&fleet, "to revert failures kubectl kapr commit -n shop");
+    assert_has(&shop.kapr("commit --yes", 0), "taken out: run 1 denied them");
+    assert!(shop.has("100m"));
 }
