@@ -72,6 +72,10 @@ fn refusal(touched: &[Touched], namespace: &str) -> Option<CommandError> {
             problems.push(error.error.to_string());
             let new_hints = error.hints.into_iter().filter(|hint| !hints.contains(hint)).collect::<Vec<_>>();
             hints.extend(new_hints);
+        } else if !review.unvalidated.is_empty() && review.is_scaled_to_zero {
+            let values = format_values(&review.unvalidated);
+            problems.push(format!("{workload}: it has no pods on which a run could validate {values}"));
+            hints.push(hint![format!("scale {workload} up for the canary, or take its values out of the branch")]);
         } else if !review.unvalidated.is_empty() {
             let values = format_values(&review.unvalidated);
             problems.push(if contains_values(&source.values.base, &review.unvalidated) {

@@ -63,7 +63,10 @@ impl Chooser<'_> {
         let with_hint = |how: String| format!("{how}; to commit them anyway, name the workload");
         if let Choice::Placed(item) = &first {
             let history = History::read(self, present, item).await?;
-            restored = history.restored();
+            // Values that `allow` has lifted may stay in git for another canary, unless they are deployed.
+            let is_deployed = standing.restored.is_some();
+            let is_allowed = |restored: &Restored| present.record.compacted.allowed_runs.contains(&restored.run);
+            restored = history.restored().filter(|restored| is_deployed || !is_allowed(restored));
             if self.args.workloads.is_empty()
                 && let Some(how) = restored.as_ref().and_then(|restored| history.undo_replaced(restored))
             {

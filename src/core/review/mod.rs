@@ -63,6 +63,8 @@ pub struct Review {
     pub untested: Vec<String>,
     /// Why the branch may be neither rolled out nor merged.
     pub objection: Option<Objection>,
+    /// No canary is possible until the workload is scaled up.
+    pub is_scaled_to_zero: bool,
 }
 
 impl BranchValues {
@@ -126,6 +128,7 @@ impl Review {
             target,
             rejected,
             untested,
+            is_scaled_to_zero: workload.replicas == 0,
         }
     }
 }

@@ -44,7 +44,10 @@ impl Standing {
             return Verdict::Failed(format!("run {} denied the values: {}", denial.run, denial.cause));
         }
         // A denial that is no longer listed was lifted.
-        let is_rolled_back = |run: &&RunSummary| run.outcome.cause().is_some_and(|cause| !cause.denies_revision());
+        let is_rolled_back = |run: &&RunSummary| {
+            let is_allowed = record.compacted.allowed_runs.contains(&run.started.run);
+            !is_allowed && run.outcome.cause().is_some_and(|cause| !cause.denies_revision())
+        };
         match record.all_runs().iter().rfind(|run| has_tried(&run.started.target)).filter(is_rolled_back) {
             Some(run) => Verdict::Failed(format!("run {} was rolled back", run.started.run)),
             None => Verdict::Open,

@@ -7,7 +7,7 @@ use kapr::sandbox::DenyRule;
 use super::commit::{GIT_ENV, Tree};
 use super::process::{Cluster, CommandOutput, TestDir};
 
-const PACE: &str = "--steps=100% --pause=0s --min-ready=0s";
+pub(super) const PACE: &str = "--steps=100% --pause=0s --min-ready=0s";
 
 fn deployment(name: &str, replicas: u32) -> String {
     format!(
@@ -43,7 +43,7 @@ impl Team {
         Self { home, cluster, tree }
     }
 
-    fn recommend(&self, values: &[(&str, &str)]) {
+    pub(super) fn recommend(&self, values: &[(&str, &str)]) {
         let document = |(name, cpu): &(&str, &str)| {
             format!(
                 "# app: p95 of usage is low\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nmetadata: {{namespace: shop}}\n\
@@ -119,7 +119,7 @@ async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
     team.kapr("rollback deployment/web -n shop --yes", 0);
     // Removing a workload from the file does not remove its commit.
     team.recommend(&[("other", "50m")]);
-    assert!(team.kapr(adopt, 7).contains("run 1 was rolled back"));
+    assert!(team.kapr(adopt, 7).contains("rolled back run 1"));
     team.tree.git(&["checkout", "main", "--", "."]);
     team.kapr(adopt, 7);
     assert!(!deployed.exists());
