@@ -43,18 +43,20 @@ impl Shop {
         tree.git(&["init", "--quiet", "--bare", "../remote.git"]);
         tree.git(&["remote", "add", "origin", "../remote.git"]);
         tree.git(&["push", "--quiet", "origin", "main"]);
-        let shop = Self { home, cluster, tree, kind };
-        shop.deploy("100m").await;
-        shop
+        Self { home, cluster, tree, kind }
     }
 
-    /// Applies the manifest with this request, and waits for its pods.
+    /// Applies the manifest with another request, and waits until all pods are replaced.
     async fn deploy(&self, cpu: &str) {
+        let old = {
+            let view = self.cluster.sandbox.view();
+            view.list("pods", "shop").iter().map(|pod| pod["metadata"]["uid"].clone()).collect::<Vec<_>>()
+        };
         self.cluster.sandbox.apply_yaml(&manifest(self.kind, cpu)).await.unwrap();
         let settled = self.cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
             let pods = view.list("pods", "shop");
             pods.len() == 3
-                && pods.iter().all(|pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == cpu)
+                && pods.iter().all(|pod| !old.contains(&pod["metadata"]["uid"]))
                 && view.ready_pods("shop", "") == 3
         });
         assert!(settled.await.is_ok());
