@@ -51,7 +51,7 @@ pub struct SourceArgs {
     /// Process the directory used in -f, --filename recursively
     #[arg(short = 'R', long)]
     pub recursive: bool,
-    /// Read the values from git, or from an autoscaler as vpa/NAME
+    /// Read the values from git, or from a VPA as vpa/NAME
     ///
     /// With git, takes the requests and limits that the checked-out branch changes in the namespace, compared with the
     /// deployed branch. With vpa/NAME, uses the recommendation of a VerticalPodAutoscaler in the cluster.
