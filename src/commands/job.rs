@@ -65,15 +65,20 @@ pub struct JobArgs {
     pub reason: Option<String>,
 }
 
-pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
-    let clusters = Clusters::single(session);
-    let session = &clusters.sessions[0];
-    formats::validate(&session.output.output, "job")?;
+fn validate_name(args: &JobArgs) -> CommandResult<()> {
     if let Some(name) = args.name.as_ref().filter(|name| !is_valid_name(name, MAX_JOB_NAME_LEN) || name.contains('.')) {
         let message =
             format!("--name {name:?}: lower-case letters, digits and '-' only, at most {MAX_JOB_NAME_LEN} characters");
         return Err(CommandError::usage(message));
     }
+    Ok(())
+}
+
+pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
+    let clusters = Clusters::single(session);
+    let session = &clusters.sessions[0];
+    formats::validate(&session.output.output, "job")?;
+    validate_name(args)?;
     let rollout =
         RolloutArgs { recommendation: args.recommendation.clone(), git: args.git.clone(), ..RolloutArgs::default() };
     let (targets, coverage) = rollout.resolve(&clusters).await?;

@@ -33,8 +33,10 @@ pub(crate) struct BranchReader<'a> {
     /// The index of each commit that has been read.
     commits: Mutex<BTreeMap<String, Arc<Mutex<Committed>>>>,
     /// What each set of synced revisions stands for.
-    deployed: Mutex<BTreeMap<BTreeSet<String>, Result<Arc<Deployed>, Problem>>>,
+    deployed: Mutex<BTreeMap<BTreeSet<String>, FoundDeployed>>,
 }
+
+type FoundDeployed = Result<Arc<Deployed>, Problem>;
 
 pub(crate) enum Reading {
     /// The repository has no source of the workload.

@@ -30,13 +30,13 @@ impl Survey {
         let is_explained = |file: &String| changed.iter().any(|touched| touched.source.files.contains(file));
         resource_files.retain(|file| may_be_source(file) && !is_explained(file));
         if !resource_files.is_empty() && self.unreadable.is_empty() {
-            let files = name_list(&Vec::from_iter(resource_files), MAX_NAMES);
+            let files = name_list(resource_files, MAX_NAMES);
             warnings
                 .push(format!("not checked: the branch changes CPU or memory in {files}, but not for these workloads"));
         }
         let shared = changed.iter().flat_map(|touched| &touched.source.shared_with).collect::<BTreeSet<_>>();
         if !shared.is_empty() {
-            let others = name_list(&shared.into_iter().cloned().collect::<Vec<_>>(), MAX_NAMES);
+            let others = name_list(shared, MAX_NAMES);
             warnings.push(format!(
                 "not checked: the changed files are shared with {others}, whose pods a merge may replace"
             ));
