@@ -57,6 +57,8 @@ pub enum Invariant {
     StandingValuesCommitted,
     SelectionProceeds,
     SuggestionsSettle,
+    OnlyBranchValues,
+    MergedValuesValidated,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -107,6 +109,8 @@ impl Invariant {
             Self::StandingValuesCommitted => "after commit, git has the values that stand, and no rejected ones",
             Self::SelectionProceeds => "a workload with nothing to do does not fail a selection",
             Self::SuggestionsSettle => "five suggested commands bring status --exit-code back to 0",
+            Self::OnlyBranchValues => "only the branch's values are rolled out, and no stale or rejected ones",
+            Self::MergedValuesValidated => "no resizable value is merged unvalidated",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }
     }

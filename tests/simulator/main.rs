@@ -180,6 +180,17 @@ mod tests {
             "months: revert",
             "months: a rollback meets the run of another file",
             "months: 1 suggestions followed",
+            "review: rollout: Some(0)",
+            "review: rollout meets a stale branch",
+            "review: rollout meets rejected values",
+            "review: rollout puts a vetoed value back",
+            "review: values are merged",
+            "review: adopt meets a stale branch",
+            "review: adopt meets rejected values",
+            "review: adopt meets unvalidated values",
+            "review: allow lifts one of the items",
+            "review: allow lifts one of the withdrawn",
+            "review: commit changes the branch",
         ];
         explore(|seed| Case::Months(Months::of(seed)), 40, &required);
     }

@@ -45,8 +45,16 @@ impl Run {
     }
 }
 
-fn has(quantities: &Quantities, values: &Values) -> bool {
+pub fn has(quantities: &Quantities, values: &Values) -> bool {
     values.iter().all(|(slot, quantity)| quantities[*slot] == *quantity)
+}
+
+/// The values of a `Started` event.
+pub fn target_of(event: &Value) -> Values {
+    let value = |(slot, [name, section, resource]): (usize, [&str; 3])| {
+        Some((slot, event["target"][name][section][resource].as_str()?.to_owned()))
+    };
+    SLOTS.into_iter().enumerate().filter_map(value).collect()
 }
 
 impl Intent {
@@ -54,10 +62,7 @@ impl Intent {
     pub fn note_event(&mut self, verb: Verb, event: &Value, before: &State, after: &State) {
         let is_adopt = matches!(verb, Verb::Adopt | Verb::Deploy | Verb::DeployByLabel);
         if event["kind"] == "Started" {
-            let value = |(slot, [name, section, resource]): (usize, [&str; 3])| {
-                Some((slot, event["target"][name][section][resource].as_str()?.to_owned()))
-            };
-            let values = SLOTS.into_iter().enumerate().filter_map(value).collect::<Values>();
+            let values = target_of(event);
             let number = event["run"].as_u64().unwrap();
             if self.last.as_ref().is_none_or(|last| last.number != number) {
                 // A run that supersedes another takes back its values.

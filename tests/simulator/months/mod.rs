@@ -1,13 +1,15 @@
 //! Months in the life of a namespace: recommendation files that change, a git repository with a sync, and releases,
 //! reverts, scaling and kills between the commands. `intent.rs` keeps the account by which they are judged.
+//! `review/` has the months in which the values come from pull requests.
 
 mod cases;
 mod intent;
+mod review;
 mod steps;
 mod world;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use kapr::sandbox::{Fault, Phase};
@@ -16,6 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use self::intent::{Intent, Values};
+use self::review::Review;
 pub use self::steps::Months;
 use self::steps::{NAMES, SLOTS, Step, Verb, quantity};
 use self::world::{HOSTNAME, NODE, State, World, kind, paused_runtime, reference, set};
@@ -38,6 +41,8 @@ struct Simulation {
     /// The values of the recommendation file, by workload.
     file: Vec<(usize, Values)>,
     intents: Vec<Intent>,
+    /// `None` until the first step of the review path.
+    review: Option<Review>,
     verdict: Verdict,
 }
 
@@ -48,7 +53,7 @@ struct Ran {
     has_deployed: bool,
 }
 
-/// Runs the steps until the first violation, and then follows kapr's suggestions.
+/// Runs the steps until the first violation, and then, outside the review path, follows kapr's suggestions.
 pub fn simulate(months: &Months) -> Verdict {
     paused_runtime().block_on(async {
         let mut simulation = Simulation::start(months).await;
@@ -58,6 +63,9 @@ pub fn simulate(months: &Months) -> Verdict {
                 return simulation.verdict;
             }
         }
+        if simulation.review.is_some() {
+            return simulation.verdict;
+        }
         simulation.heal().await;
         for workload in 0..months.replicas.len() {
             Box::pin(simulation.follow_suggestions(workload)).await;
@@ -66,11 +74,19 @@ pub fn simulate(months: &Months) -> Verdict {
     })
 }
 
+/// Keeps the paused clock from advancing, as it would whenever kapr waits for git, until a message or the drop of the
+/// sender. It does not advance while a blocking task runs.
+fn stop_clock() -> mpsc::Sender<()> {
+    let (restart, waiting) = mpsc::channel();
+    tokio::task::spawn_blocking(move || waiting.recv());
+    restart
+}
+
 impl Simulation {
     async fn start(months: &Months) -> Self {
         let (clock, intents) = (WallClock::new(), months.replicas.iter().map(|_| Intent::default()).collect());
         let (world, verdict) = (World::start(months, clock.clone()).await, Verdict::default());
-        Self { world, clock, started: Instant::now(), processes: 0, file: Vec::new(), intents, verdict }
+        Self { world, clock, started: Instant::now(), processes: 0, file: Vec::new(), intents, review: None, verdict }
     }
 
     fn log(&mut self, message: String) {
@@ -93,6 +109,7 @@ impl Simulation {
                 return;
             }
             Step::Kapr(verb, kill) => self.kapr(verb, kill, &before).await,
+            Step::Review(ref action) => Box::pin(self.take_review(action)).await,
             Step::Sync => self.sync(&before).await,
             Step::Release { workload, value, is_broken } => {
                 let values = value.map(|value| (value.0, quantity(value))).into_iter().collect::<Values>();
@@ -160,15 +177,38 @@ impl Simulation {
 
     /// Runs a command line. Its deploy command is a sync.
     async fn run(&mut self, line: &str, kill: Option<usize>) -> Ran {
-        let (has_deployed, killed, writes) =
-            (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()), AtomicUsize::new(0));
-        let (world, flag, kill_now) = (self.world.clone(), has_deployed.clone(), killed.clone());
-        let program = Arc::new(move || -> futures::future::BoxFuture<'static, bool> {
+        let world = self.world.clone();
+        let sync = Arc::new(move || -> futures::future::BoxFuture<'static, bool> {
             let world = world.clone();
-            flag.store(true, Ordering::Relaxed);
             Box::pin(async move { (world.sync().await, true).1 })
         });
+        let line = line.replacen("commit", &format!("commit --repo {}", self.world.repository.path().display()), 1);
+        let before = self.world.states();
+        let ran = self.run_with(&line, kill, sync).await;
+        self.world.redate(before.iter().zip(self.world.states()).filter(|(old, new)| old.git != new.git).count());
+        ran
+    }
+
+    async fn run_with(&mut self, line: &str, kill: Option<usize>, deploy: Program) -> Ran {
+        let has_deployed = Arc::new(AtomicBool::new(false));
+        let flag = has_deployed.clone();
+        let program = Arc::new(move || {
+            flag.store(true, Ordering::Relaxed);
+            deploy()
+        });
+        // `commit` waits for nothing but git. The other commands have read the branch when they first watch or write.
+        let stopped_for_commit = line.starts_with("commit").then(stop_clock);
+        let stopped_for_branch = line.contains("--from git").then(stop_clock);
+        let killed = Arc::new(Notify::new());
+        let kill_now = killed.clone();
+        let writes = AtomicUsize::new(0);
         self.world.sandbox.intercept(Some(Arc::new(move |phase, request| {
+            if let Some(restart) = &stopped_for_branch
+                && (request.is_watch() || request.is_write())
+            {
+                // Only the first message has a receiver.
+                let _ = restart.send(());
+            }
             let counts = phase == Phase::Before && request.is_write() && request.user_agent.starts_with(ACTOR_PREFIX);
             if counts && kill.is_some_and(|kill| writes.fetch_add(1, Ordering::Relaxed) + 1 >= kill) {
                 kill_now.notify_one();
@@ -176,19 +216,11 @@ impl Simulation {
             }
             Fault::None
         })));
-        let line = line.replacen("commit", &format!("commit --repo {}", self.world.repository.path().display()), 1);
-        // While a blocking task runs, the paused clock does not advance, as it would whenever kapr waits for git.
-        let (git_is_done, waiting) = std::sync::mpsc::channel::<()>();
-        if line.starts_with("commit") {
-            tokio::task::spawn_blocking(move || waiting.recv());
-        }
-        let before = self.world.states();
-        let mut process = self.launch(program).start(&line);
+        let mut process = self.launch(program).start(line);
         let exit_code = tokio::select! { biased; () = killed.notified() => None, code = &mut process => Some(code) };
         let output = process.handle.output();
-        drop((process, git_is_done));
+        drop((process, stopped_for_commit));
         self.world.sandbox.intercept(None);
-        self.world.redate(before.iter().zip(self.world.states()).filter(|(old, new)| old.git != new.git).count());
         if exit_code.is_none() {
             sleep(LEASE_EXPIRY).await;
         }

@@ -5,6 +5,7 @@ use std::fmt;
 use kapr::sandbox::SeededRng;
 use serde::{Deserialize, Serialize};
 
+use super::review::actions::{self, Action};
 use crate::generator::between;
 
 pub const NAMES: [&str; 3] = ["ash", "birch", "cedar"];
@@ -50,6 +51,8 @@ pub enum Step {
         workload: usize,
         replicas: usize,
     },
+    /// A step of the review path. A scenario has only these, or none of them.
+    Review(Action),
 }
 
 /// All but `RollbackOne`, `Commit` and `DeployByLabel` select by the file.
@@ -79,12 +82,16 @@ struct Generator {
 }
 
 impl Months {
+    /// Even seeds take the review path.
     pub fn of(seed: u64) -> Self {
         let mut rng = SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x0030_0d15);
         // A discarded draw mixes the seed.
         rng.below(2);
         let replicas = (0..rng.pick(&[2, 2, 3])).map(|_| rng.pick(&[1, 1, 2])).collect::<Vec<_>>();
         let is_gitops = rng.below(3) > 0;
+        if seed.is_multiple_of(2) {
+            return Self { seed, is_gitops, steps: actions::draw(rng, replicas.len()), replicas };
+        }
         let mut generator = Generator { rng, workloads: replicas.len(), last_amount: 200, steps: Vec::new() };
         (0..generator.rng.pick(&[2, 2, 3])).for_each(|_| generator.month(is_gitops));
         generator.steps.push(Step::Kapr(Verb::Commit, None));

@@ -1,6 +1,7 @@
 //! The cluster and the git repository of a team. A sync applies the manifests of the work tree.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,10 @@ const SETTLE_TIME: Duration = Duration::from_secs(20);
 /// Every pod selects the only node by this label.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 pub const NODE: &str = "node-1";
+
+/// For every repository, so that the user's settings do not apply.
+pub const GIT_SETTINGS: &str =
+    "[user]\nname = test\nemail = test@kapr.test\n[commit]\ngpgsign = false\n[maintenance]\nauto = false\n";
 
 /// The quantities of [`SLOTS`].
 pub type Quantities = [String; SLOTS.len()];
@@ -53,7 +58,7 @@ pub fn reference(workload: usize) -> String {
     format!("{}/{}", kind(workload).to_lowercase(), NAMES[workload])
 }
 
-fn quantities(pod: &Value) -> Quantities {
+pub fn quantities(pod: &Value) -> Quantities {
     SLOTS.map(|[name, section, resource]| {
         let container = items(&pod["spec"]["containers"]).iter().find(|container| container["name"] == name);
         text(&container.unwrap()["resources"][section][resource]).to_owned()
@@ -64,6 +69,14 @@ pub fn set(manifest: &mut Value, slot: usize, quantity: &str) {
     let [name, section, resource] = SLOTS[slot];
     let index = usize::from(name == "proxy");
     manifest["spec"]["template"]["spec"]["containers"][index]["resources"][section][resource] = quantity.into();
+}
+
+fn path(work_tree: &Path, workload: usize) -> PathBuf {
+    work_tree.join(format!("{}.json", NAMES[workload]))
+}
+
+fn read(work_tree: &Path, workload: usize) -> Value {
+    serde_json::from_slice(&std::fs::read(path(work_tree, workload)).unwrap()).unwrap()
 }
 
 fn manifest(workload: usize, months: &Months) -> Value {
@@ -93,12 +106,11 @@ impl World {
             workloads: months.replicas.len(),
             clock,
         };
-        world.git(&["init", "--quiet", "--template="]);
-        let settings =
-            "[user]\nname = test\nemail = test@kapr.test\n[commit]\ngpgsign = false\n[maintenance]\nauto = false\n";
-        std::fs::write(world.repository.path().join(".git/config"), settings).unwrap();
+        world.git(&["init", "--quiet", "--template=", "--initial-branch=main"]);
+        std::fs::write(world.repository.path().join(".git/config"), GIT_SETTINGS).unwrap();
         for workload in 0..world.workloads {
-            std::fs::write(world.path(workload), format!("{:#}\n", manifest(workload, months))).unwrap();
+            std::fs::write(path(world.repository.path(), workload), format!("{:#}\n", manifest(workload, months)))
+                .unwrap();
         }
         world.git(&["add", "."]);
         world.git(&["commit", "--quiet", "--message=Start"]);
@@ -108,15 +120,19 @@ impl World {
     }
 
     pub fn git(&self, arguments: &[&str]) {
+        self.try_git(self.repository.path(), arguments).unwrap();
+    }
+
+    /// Runs git in any repository at the simulated time. Returns its output, or what it has complained about.
+    pub fn try_git(&self, folder: &Path, arguments: &[&str]) -> Result<String, String> {
         let now = format!("{} +0000", self.clock.now().as_second());
-        let output = Command::new("git")
-            .env("GIT_COMMITTER_DATE", now)
-            .arg("-C")
-            .arg(self.repository.path())
-            .args(arguments)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
+        let output =
+            Command::new("git").env("GIT_COMMITTER_DATE", now).arg("-C").arg(folder).args(arguments).output().unwrap();
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
+        } else {
+            Err(format!("git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr)))
+        }
     }
 
     /// Gives the last commits the simulated time. Those of kapr have the real one.
@@ -126,22 +142,30 @@ impl World {
         }
     }
 
-    fn path(&self, workload: usize) -> PathBuf {
-        self.repository.path().join(format!("{}.json", NAMES[workload]))
-    }
-
     fn read(&self, workload: usize) -> Value {
-        serde_json::from_slice(&std::fs::read(self.path(workload)).unwrap()).unwrap()
+        read(self.repository.path(), workload)
     }
 
     /// The team changes a manifest and commits it.
     pub fn edit(&self, workload: usize, change: impl FnOnce(&mut Value)) {
-        let (old, mut new) = (self.read(workload), self.read(workload));
+        self.edit_in(self.repository.path(), workload, change);
+    }
+
+    pub fn edit_in(&self, work_tree: &Path, workload: usize, change: impl FnOnce(&mut Value)) {
+        let old = read(work_tree, workload);
+        let mut new = old.clone();
         change(&mut new);
         if new != old {
-            std::fs::write(self.path(workload), format!("{new:#}\n")).unwrap();
-            self.git(&["commit", "--quiet", "--all", "--message=Change a manifest"]);
+            std::fs::write(path(work_tree, workload), format!("{new:#}\n")).unwrap();
+            self.try_git(work_tree, &["commit", "--quiet", "--all", "--message=Change a manifest"]).unwrap();
         }
+    }
+
+    /// Someone applies a changed manifest without committing it.
+    pub async fn patch(&self, workload: usize, change: impl FnOnce(&mut Value)) {
+        let mut manifest = self.read(workload);
+        change(&mut manifest);
+        self.sandbox.apply(manifest).await.unwrap();
     }
 
     pub async fn sync(&self) {
@@ -168,6 +192,13 @@ impl World {
         pods.filter(move |pod| {
             pod["metadata"]["labels"]["app"] == name && pod["metadata"]["deletionTimestamp"].is_null()
         })
+    }
+
+    /// By workload.
+    pub fn pod_uids(&self) -> Vec<BTreeSet<String>> {
+        let view = self.sandbox.view();
+        let uids = |workload| self.pods(&view, workload).map(|pod| text(&pod["metadata"]["uid"]).to_owned()).collect();
+        (0..self.workloads).map(uids).collect()
     }
 
     pub fn states(&self) -> Vec<State> {
