@@ -45,7 +45,9 @@ impl Files {
     /// Reads the work tree at `root`. `names`: the files that git tracks.
     pub fn read(root: &Path, names: BTreeSet<String>) -> Self {
         let mut files = Self::empty(root);
-        names.into_iter().for_each(|name| files.add_from_work_tree(name));
+        for name in names {
+            files.add_from_work_tree(name);
+        }
         files.with_links_resolved()
     }
 
