@@ -110,6 +110,7 @@ fn workload() -> WorkloadView {
         update_scope: UpdateScope::All,
         managed_by: None,
         deployer: None,
+        annotations: kapr::core::model::team_settings::TeamAnnotations::default(),
     }
 }
 

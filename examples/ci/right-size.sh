@@ -97,7 +97,7 @@ close_if_needless() { # NUMBER WORKLOADS [FLAGS of recommend]
   local unsettled
   kapr recommend "${@:3}" -o json >"$scratch/findings"
   unsettled=$(jq -r --arg proposed "$2" "$name"'
-    def is_settled: .skipped == null and all(.containers[];
+    def is_settled: .ignored or .skipped == null and all(.containers[];
       .recommended == {} and .notResizable == null and (.reasons | has("requests.cpu") and has("requests.memory")));
     [.workloads[] | select(is_settled | not) | name | select(IN($proposed | splits("\n")))] | join(", ")' "$scratch/findings")
   [ -z "$unsettled" ] || stop 0 "the pull request stays open: kapr lacks data or refuses the values for $unsettled"
@@ -136,8 +136,12 @@ propose() {
   local action=(create --head "$branch" --base "$base_branch")
   [ -z "$number" ] || action=(edit "$number")
   # shellcheck disable=SC2016 # The backquotes are Markdown.
-  git log --reverse --format='### %s%n```%n%b```' "$base..HEAD" |
-    gh pr "${action[@]}" --title "Right-size $NAMESPACE" --body-file -
+  {
+    git log --reverse --format='### %s%n```%n%b```' "$base..HEAD"
+    echo
+    echo 'To pin a value, annotate the workload in its manifest on the deployed branch, such as with'
+    echo '`kapr.dev/min: requests.cpu=500m,requests.memory=1Gi`. To exclude it, use `kapr.dev/ignore: "true"`.'
+  } | gh pr "${action[@]}" --title "Right-size $NAMESPACE" --body-file -
 }
 
 # ---- apply

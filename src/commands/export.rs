@@ -164,6 +164,10 @@ async fn from_sources(
 ) -> CommandResult<Vec<ExportItem>> {
     let source = SourceArgs { delivery: Delivery::Manifest, ..args.source.clone() };
     let recommendations = progress::during(mode, "reading recommendations", None, source.read(scope, session)).await?;
+    let is_unfitted = recommendations.iter().any(|item| item.recommender_options.is_some());
+    if is_unfitted && args.manifest.is_none() {
+        super::session::inform(&["kapr.dev annotations are not checked without --manifest".to_owned()]);
+    }
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);
         let header_lines = vec![format!("{}: revision {revision} from {}", item.recommendation.workload, item.origin)];

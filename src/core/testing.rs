@@ -17,6 +17,7 @@ use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
 use super::run::outcome::RunOutcome;
 use super::run::policy::Policy;
+use crate::core::model::team_settings::{Holder, TeamAnnotations};
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
 pub(crate) fn parse_resources(text: &str) -> Resources {
@@ -128,7 +129,13 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         update_scope: UpdateScope::All,
         managed_by: None,
         deployer: None,
+        annotations: TeamAnnotations::default(),
     }
+}
+
+pub(crate) fn annotations(holder: Holder, list: &[(&str, &str)]) -> TeamAnnotations {
+    let all = list.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+    TeamAnnotations::of(holder, Some(&all))
 }
 
 /// A running, ready pod `web-0` with these containers and the resulting `QosClass`.

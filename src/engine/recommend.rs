@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use super::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
 use crate::cluster::ClusterError;
-use crate::cluster::resources::hpas::list_hpas;
-use crate::cluster::resources::{other_pods, pod_config};
+use crate::cluster::resources::{keda, other_pods, pod_config};
 use crate::core::journal::Record;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::resources::Amounts;
+use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::runtime::{Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes};
 use crate::core::recommend::{
@@ -43,7 +43,7 @@ impl PreflightRunner<'_> {
     pub async fn candidate(&self, reference: &WorkloadRef) -> Result<(Candidate, Option<String>), PreflightFailure> {
         let workload = self.workload(reference).await?;
         let (pods, hpas) =
-            tokio::join!(self.cluster.cached_pods(&workload), list_hpas(&self.connection.read, reference));
+            tokio::join!(self.cluster.cached_pods(&workload), keda::autoscalers(&self.connection.read, reference));
         let mut candidate = Candidate::new(workload, pods?);
         if candidate.is_scaled_to_zero() {
             let manifest =
@@ -65,6 +65,7 @@ impl PreflightRunner<'_> {
                 let mut candidate =
                     Candidate::cron_job(job.namespace, job.name, job.resources, job.template, job.owner);
                 candidate.managed_by = job.managed_by;
+                candidate.annotations = job.annotations;
                 candidate
             })
             .collect())
@@ -93,7 +94,12 @@ impl PreflightRunner<'_> {
                 let manifest = manifest.filter(|_| owner_uid.is_some()).unwrap_or_default();
                 match OperatorOwner::of(&manifest["metadata"]) {
                     Some(owner) if pods.len() == 1 && is_short_lived(&owner, &manifest) => short_lived.extend(*pods),
-                    Some(owner) => candidates.extend(Candidate::of_operator(namespace, &owner, pods)),
+                    Some(owner) => {
+                        for mut candidate in Candidate::of_operator(namespace, &owner, pods) {
+                            candidate.annotations = TeamAnnotations::of_pod(&manifest);
+                            candidates.push(candidate);
+                        }
+                    }
                     None => rest.extend(*pods),
                 }
             }
@@ -131,8 +137,15 @@ impl PreflightRunner<'_> {
         };
         let mut unread = Vec::from_iter(limit_ranges.as_ref().err().map(ToString::to_string));
         let (limit_ranges, server_minor) = (limit_ranges.unwrap_or_default(), self.version.minor);
-        let constraints =
-            Constraints { options, record: &record, limit_ranges, heaps: &[], memory_volumes: &[], server_minor };
+        let constraints = Constraints {
+            options,
+            record: &record,
+            limit_ranges,
+            heaps: &[],
+            memory_volumes: &[],
+            server_minor,
+            now: usage.period.end,
+        };
         let mut draft = candidate.recommend(usage, &constraints);
         if draft.depends_on_manifests() {
             match self.manifests(candidate).await {

@@ -3,10 +3,11 @@
 //! Idempotent: equal quantities are left as written. Objects that are not workloads pass through.
 
 use super::edit::{self, Edit, Writer, apply};
-use super::tree::parse;
+use super::tree::{Node, parse};
 use super::workloads::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::team_settings::{Holder, TeamAnnotations, TeamSettings};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::source::diagnostic::{InputError, quote};
@@ -114,7 +115,16 @@ fn inject_workload(
         container: container.to_owned(),
         reason,
     };
-    let fitted = fitted_values(&present, injection);
+    let settings = match team_settings(workload, &present, injection) {
+        Ok(settings) => settings,
+        Err(why) => {
+            let names = injection.recommendation.containers().keys();
+            let skipped = names.map(|name| skipped_container(name, InputError::at(workload.node.span, why.clone())));
+            injected.skipped.extend(skipped);
+            return Ok(Vec::new());
+        }
+    };
+    let fitted = fitted_values(&present, injection, &settings);
     // `fitted_values` drops a recommender's containers that the manifest lacks. Report them as skipped.
     for missing in injection.recommendation.containers().keys().filter(|name| !fitted.contains_key(*name)) {
         let reason = InputError::at(workload.node.span, "the manifest has no such container");
@@ -163,19 +173,56 @@ fn inject_container(
 }
 
 /// A recommender's values fitted to these containers (see [`Injection`]). Other values are returned unchanged.
-fn fitted_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -> ContainerResources {
+fn fitted_values(
+    present: &[ContainerNode<'_>],
+    injection: &Injection<'_>,
+    settings: &TeamSettings,
+) -> ContainerResources {
     let target = injection.recommendation.containers();
     let Some(options) = injection.recommender_options else { return target.clone() };
     // An unreadable container is reported later, when it is edited.
     let current =
         |container: &ContainerNode<'_>| (container.name.to_owned(), edit::read(container.node).unwrap_or_default());
-    options.adapt(target, &present.iter().map(current).collect())
+    let current = present.iter().map(current).collect();
+    let Some(min) = &settings.min else { return options.adapt(target, &current) };
+    let mut raised = target.clone();
+    min.raise(&mut raised);
+    let mut adapted = options.adapt(&raised, &current);
+    min.raise_limits(&mut adapted, &current);
+    adapted
+}
+
+/// What the manifest's annotations say about a recommender's values, or why the workload takes none.
+fn team_settings(
+    workload: &WorkloadNode<'_>,
+    present: &[ContainerNode<'_>],
+    injection: &Injection<'_>,
+) -> Result<TeamSettings, String> {
+    if injection.recommender_options.is_none() {
+        return Ok(TeamSettings::default());
+    }
+    let template = workload.node.get("spec").and_then(|spec| spec.get("template"));
+    let annotations =
+        annotations(Holder::Workload, Some(workload.node)).or(&annotations(Holder::PodTemplate, template));
+    let containers = present.iter().map(|container| (container.name.to_owned(), Resources::default())).collect();
+    let settings = annotations.parse(&containers).map_err(|invalid| invalid.to_string())?;
+    match settings.ignored_by {
+        Some(annotation) => Err(format!("{annotation} excludes the workload")),
+        None => Ok(settings),
+    }
+}
+
+fn annotations(holder: Holder, object: Option<&Node>) -> TeamAnnotations {
+    let map = object.and_then(|object| object.get("metadata")?.get("annotations"));
+    TeamAnnotations::read(holder, |name| Some(map?.get(name)?.text()?.to_owned()))
 }
 
 /// The recommendation with its `fitted_values` for this manifest.
 pub(crate) fn fit_to_manifest(node: WorkloadNode<'_>, injection: &Injection<'_>) -> Result<Recommendation, InputError> {
     let workload = &injection.recommendation.workload;
-    let adapted = Recommendation::new(workload.clone(), fitted_values(&containers(&node)?, injection));
+    let present = containers(&node)?;
+    let settings = team_settings(&node, &present, injection).map_err(|why| InputError::at(node.node.span, why))?;
+    let adapted = Recommendation::new(workload.clone(), fitted_values(&present, injection, &settings));
     adapted.map_err(|error| InputError::at(node.node.span, error.to_string()))
 }
 

@@ -54,6 +54,7 @@ pub(crate) fn workload() -> WorkloadView {
         update_scope: UpdateScope::All,
         managed_by: None,
         deployer: None,
+        annotations: crate::core::model::team_settings::TeamAnnotations::default(),
     }
 }
 

@@ -15,13 +15,21 @@ const ACCESS_REVIEWS: &str = "selfsubjectaccessreviews";
 
 /// Whether the response for this path is the same for every workload.
 fn is_shared(path: &str) -> bool {
-    matches!(
-        resource_path(path)[..],
-        [ACCESS_REVIEWS | "horizontalpodautoscalers" | "verticalpodautoscalers" | "resourcequotas" | "limitranges", ..]
-            | ["mutatingadmissionpolicies" | "mutatingadmissionpolicybindings"]
-            | ["nodes", _]
-            | ["configmaps", "cluster-autoscaler-status"]
-    )
+    let is_namespace = path.strip_prefix("/api/v1/namespaces/").is_some_and(|name| !name.contains('/'));
+    is_namespace
+        || matches!(
+            resource_path(path)[..],
+            [
+                ACCESS_REVIEWS
+                    | "horizontalpodautoscalers"
+                    | "verticalpodautoscalers"
+                    | "resourcequotas"
+                    | "limitranges",
+                ..
+            ] | ["mutatingadmissionpolicies" | "mutatingadmissionpolicybindings" | "scaledobjects"]
+                | ["nodes", _]
+                | ["configmaps", "cluster-autoscaler-status"]
+        )
 }
 
 /// The cache key, or `None` if the request is not cacheable.
@@ -59,6 +67,7 @@ mod tests {
     #[rstest]
     #[case("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", true)]
     #[case("/api/v1/namespaces/shop/limitranges", true)]
+    #[case("/api/v1/namespaces/shop", true)]
     #[case("/api/v1/nodes/a", true)]
     #[case("/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status", true)]
     #[case("/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies", true)]

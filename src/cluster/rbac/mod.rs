@@ -132,6 +132,8 @@ const ROLLOUT: &[PermissionRule] = &[
     ),
     optional("horizontalpodautoscalers.autoscaling", LIST, "detect an HPA that scales on the same resource"),
     optional("verticalpodautoscalers.autoscaling.k8s.io", LIST, "detect a VPA that changes the same pods"),
+    optional("scaledobjects.keda.sh", LIST, "find the target of a paused ScaledObject, which has no HPA"),
+    optional("namespaces", &["get"], "read the namespace's kapr.dev annotations"),
     optional("events", &["create"], "emit Events when a run starts or ends"),
     optional("limitranges", LIST, "fit a VPA recommendation to the namespace's limits"),
     optional("controllerrevisions.apps", LIST, "identify the pods of a DaemonSet's current template"),

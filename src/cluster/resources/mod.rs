@@ -3,9 +3,11 @@
 pub(crate) mod argo;
 pub(crate) mod hpas;
 pub(crate) mod jobs;
+pub(crate) mod keda;
 pub(crate) mod limit_ranges;
 pub(crate) mod mutators;
 pub(crate) mod names;
+pub(crate) mod namespaces;
 pub(crate) mod node_autoscalers;
 pub(crate) mod nodes;
 pub(crate) mod other_pods;

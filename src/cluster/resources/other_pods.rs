@@ -16,6 +16,7 @@ use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::team_settings::{Holder, TeamAnnotations};
 
 pub(crate) struct CronJob {
     pub namespace: String,
@@ -25,6 +26,7 @@ pub(crate) struct CronJob {
     pub template: Value,
     pub owner: Option<OperatorOwner>,
     pub managed_by: Option<ManagedBy>,
+    pub annotations: TeamAnnotations,
 }
 
 /// The `CronJob`s that match a label selector, in one namespace or in all.
@@ -56,7 +58,9 @@ fn cron_job(meta: ObjectMeta, mut object: Value) -> Option<CronJob> {
     let metadata = serde_json::json!(meta);
     let owner = OperatorOwner::of(&metadata).filter(OperatorOwner::decides_template);
     let managed_by = ManagedBy::of(&metadata);
-    Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template, owner, managed_by })
+    let own = TeamAnnotations::of(Holder::Workload, meta.annotations.as_ref());
+    let annotations = own.or(&TeamAnnotations::of_pod(&template));
+    Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template, owner, managed_by, annotations })
 }
 
 impl KubeCluster {

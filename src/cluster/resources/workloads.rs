@@ -18,6 +18,7 @@ use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resou
 use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::OperatorOwner;
+use crate::core::model::team_settings::{Holder, TeamAnnotations};
 use crate::core::model::workload::{
     ConflictingController, RelatedWorkload, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView,
 };
@@ -262,6 +263,8 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
     let template_meta = template.and_then(|template| template.metadata.as_ref());
     let replicas = spec.replicas.or(spec.parallelism);
     let deployer = Deployer::of(&json!(meta));
+    let template_annotations = template_meta.and_then(|meta| meta.annotations.as_ref());
+    let template_annotations = TeamAnnotations::of(Holder::PodTemplate, template_annotations);
     WorkloadView {
         reference: reference.clone(),
         pod_owners: BTreeSet::from([uid.clone()]),
@@ -281,6 +284,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         update_scope: update_scope(object),
         managed_by: deployer.as_ref().map(|deployer| deployer.tool),
         deployer: deployer.map(Box::new),
+        annotations: TeamAnnotations::of(Holder::Workload, meta.annotations.as_ref()).or(&template_annotations),
     }
 }
 

@@ -12,8 +12,8 @@ use super::policy::PolicyFlags;
 use super::resources::ResourceFlags;
 use super::workload::parse_all;
 use crate::cluster::ClusterError;
-use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
+use crate::cluster::resources::{keda, namespaces};
 use crate::commands::branch::FROM_GIT;
 use crate::commands::environment::{Scope, Stream};
 use crate::commands::session::{Session, write_stderr};
@@ -26,6 +26,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::limit_range::LimitRange;
+use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::recommender::{self, Delivery, FitError, FitInputs};
 use crate::core::run::policy::{Policy, PolicyPatch};
 use crate::core::suggestion::{Suggestion, hint};
@@ -134,18 +135,21 @@ impl SourceArgs {
         let Some(session) = session else { return Ok(recommendations) };
         let (mut fitted, mut first_refusal) = (Vec::with_capacity(recommendations.len()), None);
         let notify = self.notifier();
-        let fitting = Fitting { delivery: self.delivery, strict: self.strict, notify };
+        let fitting = Fitting { delivery: self.delivery, strict: self.strict, notify, is_for_recorded_run: false };
         let has_several = named.is_empty() && recommendations.len() > 1;
         for mut loaded in recommendations {
             let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
-            match fit_to_workload(&mut loaded, session, fitting).await {
-                Ok(()) => fitted.push(loaded),
-                Err(error) if is_skippable && error.kind == ErrorKind::Refused => {
-                    notify(&format!("skipped from {}: {}", loaded.origin, error.error));
-                    first_refusal.get_or_insert(error);
+            let refusal = match fit_to_workload(&mut loaded, session, fitting).await {
+                Ok(Fit::Done) => {
+                    fitted.push(loaded);
+                    continue;
                 }
-                Err(error) => return Err(error),
-            }
+                Ok(Fit::Ignored(error)) if has_several => error,
+                Err(error) if is_skippable && error.kind == ErrorKind::Refused => error,
+                Ok(Fit::Ignored(error)) | Err(error) => return Err(error),
+            };
+            notify(&format!("skipped from {}: {}", loaded.origin, refusal.error));
+            first_refusal.get_or_insert(refusal);
         }
         match first_refusal {
             Some(error) if fitted.is_empty() => Err(error),
@@ -328,29 +332,37 @@ async fn from_cluster(
     }
 }
 
+pub(crate) enum Fit {
+    Done,
+    /// The team excludes the workload. That is an error only if it was named, or if no other remains.
+    Ignored(CommandError),
+}
+
 /// The settings of [`fit_to_workload`].
 #[derive(Clone, Copy)]
 pub(crate) struct Fitting {
     delivery: Delivery,
     strict: bool,
     notify: fn(&str),
+    /// A run that has started can be resumed or rolled back although its workload was excluded since.
+    is_for_recorded_run: bool,
 }
 
 impl Fitting {
     /// Repeats the fitting of a recorded run, without notices.
     pub(crate) fn as_for(run: Option<&Run>) -> Self {
         let allow_one_way = run.is_some_and(|run| run.started.policy.allow_one_way);
-        Self { delivery: Delivery::resize(allow_one_way), strict: false, notify: |_| {} }
+        Self { delivery: Delivery::resize(allow_one_way), strict: false, notify: |_| {}, is_for_recorded_run: true }
     }
 }
 
-/// Fits a recommender's output to the workload's containers, pods and HPAs, and to the namespace's `LimitRange`s.
+/// Fits a recommender's output to the workload's containers, pods, HPAs and annotations, and to the namespace's `LimitRange`s.
 pub(crate) async fn fit_to_workload(
     loaded: &mut LoadedRecommendation,
     session: &Session,
-    Fitting { delivery, strict, notify }: Fitting,
-) -> CommandResult<()> {
-    let Some(options) = loaded.recommender_options.take() else { return Ok(()) };
+    Fitting { delivery, strict, notify, is_for_recorded_run }: Fitting,
+) -> CommandResult<Fit> {
+    let Some(options) = loaded.recommender_options.take() else { return Ok(Fit::Done) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
     let (origin, reference) = (loaded.origin.to_string(), &workload.reference);
     let recommended = loaded.recommendation.containers();
@@ -366,9 +378,32 @@ pub(crate) async fn fit_to_workload(
     } else {
         LimitRange::default()
     };
-    let hpas = list_hpas(&session.connection.read, reference).await.map_err(|error| error.to_string());
-    let inputs = FitInputs { origin: &origin, workload: &workload, pods: &pods, delivery, strict, limit_range, hpas };
-    let mut notices = Vec::new();
+    let hpas = keda::autoscalers(&session.connection.read, reference).await.map_err(|error| error.to_string());
+    let namespace = namespaces::annotations(&session.connection.read, &reference.namespace).await;
+    let mut notices = Vec::from_iter(namespace.as_ref().err().map(|error| format!("not checked: {error}")));
+    let settings = workload
+        .annotations
+        .clone()
+        .or(&namespace.unwrap_or_default())
+        .parse(&with_injected(&workload.template, pods.iter()));
+    let settings = match settings {
+        Err(invalid) if !is_for_recorded_run => return Err(CommandError::refused(format!("{reference}: {invalid}"))),
+        settings => settings.unwrap_or_default(),
+    };
+    if !is_for_recorded_run && let Some(annotation) = settings.ignored_by {
+        let refusal = CommandError::refused(format!("{reference}: {annotation} excludes it"));
+        return Ok(Fit::Ignored(refusal.hint("to change it anyway, pass the values with --set")));
+    }
+    let inputs = FitInputs {
+        origin: &origin,
+        workload: &workload,
+        pods: &pods,
+        delivery,
+        strict,
+        limit_range,
+        hpas,
+        min: settings.min,
+    };
     let fitted = inputs.fit(recommended, &options, &mut notices);
     for notice in &notices {
         notify(&session.connection_flags.add_to(notice));
@@ -377,7 +412,7 @@ pub(crate) async fn fit_to_workload(
         hints: Vec::from_iter(hint),
         ..CommandError::refused(message)
     })?;
-    Ok(())
+    Ok(Fit::Done)
 }
 
 /// The workload's pods, without those that are ending or have ended.

@@ -63,7 +63,7 @@ async fn assess(Target { session, operation, .. }: &Target<'_>) -> CommandResult
             // `rollout` skips an entry of a recommender's report that cannot be fitted, so it has no run to complete.
             Err(error) if error.kind == ErrorKind::Refused => return Ok(None),
             result => result?,
-        }
+        };
     }
     let recommendation = loaded.as_ref().map(|loaded| &loaded.recommendation);
     let mut pods = session.cluster.cached_pods(&workload).await?;

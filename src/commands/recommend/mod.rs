@@ -17,6 +17,7 @@ use super::ui::printer::show;
 use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::core::exit::Exit;
+use crate::core::model::team_settings::parse_percent;
 use crate::core::recommend::{MIN_HISTORY, Margins, Options, SkipReason, Totals, WorkloadRecommendation};
 use crate::core::run::policy::parse_duration;
 use crate::engine::preflight::PreflightFailure;
@@ -27,7 +28,7 @@ use crate::render::recommend::{self, RecommendView};
 /// Recommend requests and limits from usage history
 ///
 /// Reads CPU and memory usage from Prometheus. Requests follow the pods' 95th percentile. Limits are raised where needed,
-/// and lowered only with --lower-limits, except a memory limit that equals its request. The values keep the quality of
+/// and lowered only with --lower-limits. The values obey the kapr.dev annotations and past runs, keep the quality of
 /// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::RECOMMEND)]
@@ -50,7 +51,7 @@ pub struct RecommendArgs {
     /// Headroom above peak usage
     #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().limit, value_parser = parse_percent)]
     pub limit_margin: u32,
-    /// Also lower limits to peak usage, which risks OOM kills and throttling, and frees capacity only in Guaranteed pods
+    /// Also lower limits to peak usage, which risks OOM kills and throttling, and frees capacity where a request equals its limit
     #[arg(long)]
     pub lower_limits: bool,
     #[command(flatten)]
@@ -62,11 +63,6 @@ pub struct RecommendArgs {
 fn parse_history(text: &str) -> Result<Duration, String> {
     let span = parse_duration(text)?;
     if span < MIN_HISTORY { Err("must be at least 1d, to include a daily peak".to_owned()) } else { Ok(span) }
-}
-
-fn parse_percent(text: &str) -> Result<u32, &'static str> {
-    let percent = text.strip_suffix('%').unwrap_or(text).parse().ok();
-    percent.filter(|percent| *percent <= 1000).ok_or("expected a whole percentage from 0 to 1000, such as 15%")
 }
 
 pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
@@ -150,8 +146,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
 pub(crate) fn documents(view: &RecommendView) -> String {
     let documents = view.workloads.iter().filter_map(|workload| {
         let header_lines = recommend::comments(view, workload);
-        let export =
-            Export { recommendation: &workload.recommendation()?, template: None, header_lines: &header_lines };
+        let export = Export { recommendation: &workload.for_file()?, template: None, header_lines: &header_lines };
         Some(export.header("") + &yaml(&export.recommendation_file()))
     });
     documents.collect::<Vec<_>>().join("---\n")

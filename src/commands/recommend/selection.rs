@@ -1,8 +1,11 @@
 //! What `recommend` examines: named workloads, all of some types, or everything in scope.
 
+use std::collections::BTreeSet;
+
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
 use super::RecommendArgs;
+use crate::cluster::resources::namespaces;
 use crate::commands::args::workload::parse_all;
 use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::core::model::resources::Amounts;
@@ -104,7 +107,24 @@ impl Selection {
         if selection.candidates.is_empty() && selection.short_lived_pods == 0 {
             return Err(none_found(args, namespace));
         }
+        selection.add_namespace_annotations(session).await;
         Ok(selection)
+    }
+
+    async fn add_namespace_annotations(&mut self, session: &Session) {
+        let names = self.candidates.iter().map(|one| one.subject.namespace.clone()).collect::<BTreeSet<_>>();
+        let reads = iter(&names).map(|name| namespaces::annotations(&session.connection.read, name));
+        let results = reads.buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
+        for (name, result) in names.iter().zip(results) {
+            match result {
+                Ok(annotations) => {
+                    for candidate in self.candidates.iter_mut().filter(|one| one.subject.namespace == *name) {
+                        candidate.annotations = candidate.annotations.clone().or(&annotations);
+                    }
+                }
+                Err(error) => self.notes.push(format!("not checked: {error}")),
+            }
+        }
     }
 
     async fn add_named(&mut self, words: &[String], session: &Session) -> CommandResult<()> {
@@ -125,7 +145,10 @@ impl Selection {
         }
         let others = words.into_iter().filter(|word| !rows.iter().any(|row| row.subject.is_named_by(word)));
         self.add_named(&others.collect::<Vec<_>>(), session).await?;
-        self.candidates.extend(rows);
+        for mut row in rows {
+            row.is_named = true;
+            self.candidates.push(row);
+        }
         Ok(Some(()))
     }
 

@@ -19,5 +19,6 @@ pub mod resources;
 pub mod revision;
 pub mod stable_hash;
 pub mod steps;
+pub mod team_settings;
 pub mod workload;
 mod workload_kind;

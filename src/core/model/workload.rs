@@ -12,6 +12,7 @@ pub use super::workload_kind::WorkloadKind;
 use crate::core::model::hpa::Hpa;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::operator_owner::OperatorOwner;
+use crate::core::model::team_settings::TeamAnnotations;
 
 /// A workload by kind, namespace and name. It has no UID, because a recommendation file has none.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -66,6 +67,8 @@ pub struct WorkloadView {
     pub managed_by: Option<ManagedBy>,
     /// That tool's object for it.
     pub deployer: Option<Box<Deployer>>,
+    /// kapr's annotations of the workload and its pod template.
+    pub annotations: TeamAnnotations,
 }
 
 impl WorkloadView {

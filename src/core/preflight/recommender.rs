@@ -9,6 +9,7 @@ use crate::core::model::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags, format_values};
+use crate::core::model::team_settings::Minimums;
 use crate::core::model::workload::WorkloadView;
 use crate::core::suggestion::{Hint, command, hint};
 
@@ -70,6 +71,8 @@ pub(crate) struct FitInputs<'a> {
     pub limit_range: LimitRange,
     /// The workload's HPAs, or the error from listing them.
     pub hpas: Result<Vec<Hpa>, String>,
+    /// The workload's `kapr.dev/min`.
+    pub min: Option<Minimums>,
 }
 
 /// Why no valid recommendation remains after fitting.
@@ -94,6 +97,16 @@ impl FitInputs<'_> {
         let mut current = self.workload.template.clone();
         current.extend(injected);
         let mut recommended = recommended.clone();
+        if let Some(min) = &self.min {
+            let raised = min.raise(&mut recommended);
+            if !raised.is_empty() {
+                notices.push(format!(
+                    "{origin}: raised for {reference}, by {}: {}",
+                    min.origin,
+                    format_values(&raised)
+                ));
+            }
+        }
         if options.caps_to_limit_range {
             current = self.limit_range.with_defaults(&current);
             let (capped, changed) = self.limit_range.cap(&recommended, &current, &options.proportional_limits);
@@ -107,6 +120,9 @@ impl FitInputs<'_> {
             recommended = capped;
         }
         let mut recommended = options.adapt(&recommended, &current);
+        if let Some(min) = &self.min {
+            min.raise_limits(&mut recommended, &current);
+        }
         self.skip_hpa_requests(&mut recommended, notices)?;
         self.skip_unresizable(&mut recommended, notices)?;
         Recommendation::new(reference.clone(), recommended)
@@ -190,6 +206,16 @@ impl FitInputs<'_> {
     }
 }
 
+/// The containers of the template, and the injected ones.
+pub(crate) fn with_injected<'a>(
+    template: &ContainerResources,
+    pods: impl Iterator<Item = &'a PodView>,
+) -> ContainerResources {
+    let mut containers = template.clone();
+    containers.extend(injected(template, pods));
+    containers
+}
+
 /// The resources of containers that are in the pods but not in the template, such as an injected mesh sidecar.
 pub(crate) fn injected<'a>(
     template: &ContainerResources,
@@ -226,7 +252,8 @@ mod tests {
 
     use super::*;
     use crate::core::model::hpa::UtilizationTarget;
-    use crate::core::testing::{containers, parse_resources, pod, workload};
+    use crate::core::model::team_settings::Holder;
+    use crate::core::testing::{annotations, containers, parse_resources, pod, workload};
 
     fn inputs(workload: &WorkloadView) -> FitInputs<'_> {
         FitInputs {
@@ -237,6 +264,7 @@ mod tests {
             strict: false,
             limit_range: LimitRange::default(),
             hpas: Ok(Vec::new()),
+            min: None,
         }
     }
 
@@ -293,6 +321,24 @@ mod tests {
         );
         let hint = "to change it anyway: kubectl kapr plan deployment/api -n shop --set app=requests.cpu=250m";
         assert_eq!(error.hint.unwrap().to_string(), hint);
+    }
+
+    #[test]
+    fn a_minimum_raises_a_request_and_makes_room_for_it() {
+        let workload = workload("requests.cpu=1,limits.cpu=2,requests.memory=2Gi,limits.memory=2Gi");
+        let recommended = containers(&[("app", "requests.cpu=10m,requests.memory=100Mi,limits.memory=100Mi")]);
+        let fit = |name, text| {
+            let settings = annotations(Holder::Namespace, &[(name, text)]).parse(&workload.template).unwrap();
+            FitInputs { min: settings.min, ..inputs(&workload) }.fit(
+                &recommended,
+                &RecommenderOptions::default(),
+                &mut Vec::new(),
+            )
+        };
+        let want = containers(&[("app", "requests.cpu=10m,requests.memory=1Gi,limits.memory=1Gi")]);
+        assert_eq!(fit("kapr.dev/min", "requests.memory=1Gi").unwrap().containers(), &want);
+        let want = containers(&[("app", "requests.cpu=3,limits.cpu=3001m,requests.memory=100Mi,limits.memory=100Mi")]);
+        assert_eq!(fit("kapr.dev/min", "requests.cpu=3").unwrap().containers(), &want);
     }
 
     #[test]

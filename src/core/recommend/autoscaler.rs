@@ -1,8 +1,10 @@
 //! How far a request that an HPA measures can be lowered: until the highest total usage would reach the target at
-//! `minReplicas`. The HPA then adds no pod at any load that the history has seen.
+//! `minReplicas`. The HPA then adds no pod at any load that the history has seen. And how far it must be raised if
+//! the HPA misses its target even at `maxReplicas`.
 
 use std::collections::BTreeMap;
 
+use super::demand::Demand;
 use super::proposal::Proposal;
 use crate::core::model::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -47,4 +49,45 @@ pub(super) fn floors(
         measured().map(|(name, _)| (name.clone(), key, floor(name))).collect::<Vec<_>>()
     };
     hpa.targets.iter().flat_map(of_target).collect()
+}
+
+/// An HPA ignores a usage that is less than this percentage above its target.
+const TOLERANCE_PERCENT: u64 = 10;
+
+/// The request of each container with which `hpa` meets its target at `maxReplicas`, if it does not with `requests`.
+pub(super) fn minimums(
+    hpa: &Hpa,
+    requests: &ContainerResources,
+    usage: &BTreeMap<String, UsageSummary>,
+    margin: u32,
+) -> Vec<(String, ResourceKey, Proposal)> {
+    let replicas = hpa.max_replicas.max(hpa.min_replicas).max(1);
+    let mut minimums = Vec::new();
+    for target in &hpa.targets {
+        let key = target.key;
+        let is_measured = |name: &&String| target.container.as_ref().is_none_or(|only| only == *name);
+        let needed = |name: &String| {
+            let usage = usage.get(name)?;
+            let demand = if key.is_cpu() { Demand::of_cpu(usage) } else { Demand::of_memory(usage) }?;
+            let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
+            // The total shows that the load was reached, and the level of the pods that it was no burst.
+            let per_pod = total.div_ceil(replicas).min(demand.steady.value);
+            Some(per_pod.saturating_mul(100).div_ceil(target.percent.max(1)))
+        };
+        let names = || requests.keys().filter(is_measured);
+        let all_needed = names().filter_map(needed).fold(0, u64::saturating_add);
+        let requested = names().filter_map(|name| requests[name].get(key)).fold(0, u64::saturating_add);
+        if all_needed.saturating_mul(100) <= requested.saturating_mul(100 + TOLERANCE_PERCENT) {
+            continue;
+        }
+        let label = format!("{hpa} misses its {}% target at maxReplicas {replicas} below", target.percent);
+        for name in names() {
+            if let Some(needed) = needed(name)
+                && requests[name].get(key).is_some_and(|request| request < needed)
+            {
+                minimums.push((name.clone(), key, Proposal::with_margin(key, &label, needed, margin)));
+            }
+        }
+    }
+    minimums
 }

@@ -14,7 +14,9 @@ use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
 use crate::core::model::qos::qos_class;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
 use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
+use crate::core::preflight::recommender::with_injected;
 use crate::core::usage::{MemoryThreshold, UsageQuery, UsageTarget};
 
 /// Like [`WorkloadRef`], for any kind.
@@ -75,6 +77,8 @@ pub struct Candidate {
     pub(crate) is_named: bool,
     /// The tool that deploys its manifest.
     pub(crate) managed_by: Option<ManagedBy>,
+    /// Its own, and then those of its namespace.
+    pub(crate) annotations: TeamAnnotations,
 }
 
 impl Candidate {
@@ -83,8 +87,19 @@ impl Candidate {
         let (reference, template) = (&workload.reference, workload.template.clone());
         let (subject, names) = (reference.into(), PodNames::of(reference));
         let managed_by = workload.managed_by;
+        let annotations = workload.annotations.clone();
         let controller = Controller::Workload(Box::new(workload));
-        Self { subject, controller, template, names, pods, pod_template: None, is_named: false, managed_by }
+        Self {
+            subject,
+            controller,
+            template,
+            names,
+            pods,
+            pod_template: None,
+            is_named: false,
+            managed_by,
+            annotations,
+        }
     }
 
     pub(crate) fn cron_job(
@@ -96,7 +111,17 @@ impl Candidate {
     ) -> Self {
         let (names, subject) = (PodNames::of_cron_job(&name), Subject { kind: "CronJob".to_owned(), namespace, name });
         let (controller, pod_template) = (Controller::CronJob(owner), Some(manifest));
-        Self { subject, controller, template, names, pods: Vec::new(), pod_template, is_named: false, managed_by: None }
+        Self {
+            subject,
+            controller,
+            template,
+            names,
+            pods: Vec::new(),
+            pod_template,
+            is_named: false,
+            managed_by: None,
+            annotations: TeamAnnotations::default(),
+        }
     }
 
     /// The pods that `owner` controls directly, as one candidate for each pattern of names.
@@ -118,6 +143,7 @@ impl Candidate {
                 pod_template: None,
                 managed_by: None,
                 is_named: false,
+                annotations: TeamAnnotations::default(),
             }
         });
         candidates.collect()
@@ -173,8 +199,21 @@ impl Candidate {
         })
     }
 
+    pub(super) fn settings(&self) -> Result<TeamSettings, InvalidAnnotation> {
+        self.annotations.parse(&with_injected(&self.template, self.pods.iter()))
+    }
+
+    /// The options of the command line, with the margins of its annotations.
+    pub(super) fn options(&self, flags: Options) -> Options {
+        let settings = self.settings().unwrap_or_default();
+        let request = settings.request_margin.unwrap_or(flags.margins.request);
+        let limit = settings.limit_margin.unwrap_or(flags.margins.limit);
+        Options { margins: Margins { request, limit }, ..flags }
+    }
+
     /// The queries that the sizing rules need. `has_charts` adds those for the usage charts.
     pub(crate) fn usage_target(&self, options: Options, has_charts: bool) -> UsageTarget {
+        let options = self.options(options);
         let (current, is_job) = (self.current(), matches!(self.controller, Controller::CronJob(_)));
         let is_set = |key| current.values().any(|resources| resources.get(key).is_some());
         let is_autoscaled = |key| self.hpas().flat_map(|hpa| &hpa.targets).any(|target| target.key == key);
@@ -199,7 +238,8 @@ impl Candidate {
             (UsageQuery::CpuPeak, may_lower_cpu_limit && !is_job),
             (UsageQuery::CpuSamples, has_charts),
         ];
-        let queries = queries.into_iter().filter(|(_, is_needed)| *is_needed && self.skip_reason().is_none());
+        let is_skipped = self.skip_reason().is_some();
+        let queries = queries.into_iter().filter(|(_, is_needed)| *is_needed && !is_skipped);
         // An OOM kill gets a next step even without usage data.
         let (queries, queries_if_measured) = queries
             .map(|(query, _)| query)
@@ -214,6 +254,11 @@ impl Candidate {
 
     /// Why there is no recommendation, whatever the usage history.
     pub(super) fn skip_reason(&self) -> Option<SkipReason> {
+        match self.settings() {
+            Err(invalid) => return Some(SkipReason::InvalidAnnotation(invalid)),
+            Ok(TeamSettings { ignored_by: Some(origin), .. }) => return Some(SkipReason::Ignored(origin)),
+            Ok(_) => {}
+        }
         // Which values are set, and whether each request equals its limit.
         let shape = |pod: &PodView| {
             let pairs = |view: &ContainerView| {

@@ -1,8 +1,10 @@
 //! What the history shows about a container's need for one resource.
 
+use std::time::Duration;
+
 use super::proposal::{MIB, Proposal};
 use crate::core::model::resources::ResourceKey;
-use crate::core::usage::UsageSummary;
+use crate::core::usage::{LastWeek, UsageSummary};
 
 /// A smaller share of page cache in the working set, in percent, is ignored.
 const MIN_CACHE_PERCENT: u64 = 10;
@@ -21,6 +23,8 @@ pub(super) struct Demand {
     pub recent: Option<u64>,
     /// The same without daily and weekly peaks.
     pub non_recurring: Option<u64>,
+    /// How much of the period has usable data.
+    pub usable: Duration,
     /// Set if the container was throttled or OOM-killed, so that usage understates demand.
     pub starvation: Option<Starvation>,
 }
@@ -77,18 +81,26 @@ impl Usage {
     }
 }
 
+const fn earlier_level(last_week: LastWeek, highest: Option<u64>) -> Option<u64> {
+    match last_week {
+        LastWeek::Highest => None,
+        LastWeek::Lower(_) | LastWeek::NoPods => highest,
+    }
+}
+
 impl Demand {
     pub(super) fn of_cpu(usage: &UsageSummary) -> Option<Self> {
-        let p95 = Usage { label: "p95 usage", value: usage.cpu_last_week.unwrap_or(usage.cpu_p95?), with_cache: None };
+        let p95 = Usage { label: "p95 usage", value: usage.cpu_last_week.level(usage.cpu_p95?), with_cache: None };
         let starvation = Starvation { label: "throttled", limit: usage.throttled_limit };
         Some(Self {
             request_key: ResourceKey::RequestsCpu,
             limit_key: ResourceKey::LimitsCpu,
             steady: p95,
             highest: p95,
-            earlier: usage.cpu_last_week.and(usage.cpu_p95),
+            earlier: earlier_level(usage.cpu_last_week, usage.cpu_p95),
             recent: usage.cpu_recent,
-            non_recurring: usage.cpu_non_recurring.or(usage.cpu_recent),
+            non_recurring: usage.cpu_recurrence.new_level(usage.cpu_recent),
+            usable: usage.cpu_usable(),
             starvation: usage.is_heavily_throttled().then_some(starvation),
         })
     }
@@ -100,13 +112,14 @@ impl Demand {
             limit_key: ResourceKey::LimitsMemory,
             steady: Usage::of_memory(
                 "steady usage",
-                usage.memory_last_week.unwrap_or(usage.memory_steady?),
+                usage.memory_last_week.level(usage.memory_steady?),
                 usage.uncached_steady,
             ),
             highest: Usage::of_memory("peak usage", usage.memory_peak?, usage.uncached_peak),
-            earlier: usage.memory_last_week.and(usage.memory_steady),
+            earlier: earlier_level(usage.memory_last_week, usage.memory_steady),
             recent: usage.memory_recent,
-            non_recurring: usage.memory_non_recurring.or(usage.memory_recent),
+            non_recurring: usage.memory_recurrence.new_level(usage.memory_recent),
+            usable: usage.covered,
             starvation: usage.was_oom_killed().then_some(starvation),
         })
     }

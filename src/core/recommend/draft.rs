@@ -5,22 +5,35 @@ use std::time::Duration;
 
 use super::demand::with_memory_volumes;
 use super::findings::pattern_notes;
+use super::past_runs::{self, Hold};
 use super::proposal::Proposal;
-use super::sizing::Sizing;
+use super::sizing::{Sizing, Unused};
 use super::{
     Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, Options, SkipReason, WorkloadRecommendation,
     autoscaler,
 };
 use crate::core::fleet::RequestsDelta;
+use crate::core::journal::Record;
 use crate::core::model::pod::{ContainerRole, ContainerView};
-use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, format_set_flags};
+use crate::core::model::resources::{
+    Amounts, ContainerResources, ResourceKey, Resources, Setting, Slot, format_set_flags,
+};
+use crate::core::model::team_settings::Minimums;
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
+use crate::core::standing::Standing;
 use crate::core::suggestion::command;
 use crate::core::usage::{UsageSummary, WorkloadUsage};
 
-type Summaries = BTreeMap<String, UsageSummary>;
+pub(super) type Summaries = BTreeMap<String, UsageSummary>;
+
+/// What holds for all containers of a workload.
+struct Context {
+    span: Duration,
+    holds: Vec<Hold>,
+    unused_reason: Option<&'static str>,
+}
 
 impl Candidate {
     /// Drafts a recommendation, which [`WorkloadRecommendation::verified`] then checks against preflight.
@@ -50,8 +63,11 @@ impl Candidate {
         let (mut summary, mut kills) = (usage.summary(name), 0);
         if self.pod_template.is_some() {
             summary.covered = summary.covered.max(usage.extent(name));
-        } else if usage.cpu_covered(name) < MIN_HISTORY {
-            (summary.cpu_p95, summary.cpu_peak) = (None, None);
+        } else {
+            summary.without_cpu_rates = summary.covered.saturating_sub(usage.cpu_covered(name));
+            if usage.cpu_covered(name) < MIN_HISTORY {
+                (summary.cpu_p95, summary.cpu_peak, summary.cpu_busiest) = (None, None, None);
+            }
         }
         for (pod, view) in self.instances(name) {
             let oom_kill = view.last_termination().filter(|termination| termination.is_oom_kill());
@@ -72,15 +88,22 @@ impl Candidate {
         span: Duration,
         constraints: &Constraints<'_>,
     ) -> WorkloadRecommendation {
+        let constraints = &Constraints { options: self.options(constraints.options), ..*constraints };
         let (mut draft, current) = (WorkloadRecommendation::new(self, self.skip_reason()), self.current());
         let usage_of = |name: &String| summaries.get(name).copied().unwrap_or_default();
         let next_step = |(name, values): (&String, _)| {
             Some((name.clone(), self.oom_step(name, values, &usage_of(name), constraints)?))
         };
         draft.oom_kills = current.iter().filter_map(next_step).collect();
+        if !draft.is_ignored() {
+            draft.unadopted = self.unadopted(constraints.record);
+        }
         if draft.skipped.is_some() {
             return draft;
         }
+        let holds = self.workload().map(|workload| past_runs::holds(constraints.record, workload, constraints.now));
+        let context = Context { span, holds: holds.unwrap_or_default(), unused_reason: self.unused_reason(summaries) };
+        draft.notes.extend(context.unused_reason.map(|reason| self.unused_note(reason)));
         let (mut sizings, mut no_data_reason) = (BTreeMap::new(), None);
         for (name, values) in &current {
             let usage = usage_of(name);
@@ -92,7 +115,7 @@ impl Candidate {
                 draft.notes.push(format!("container {name} is not changed: {reason}"));
                 no_data_reason = Some(reason);
             } else {
-                sizings.insert(name.clone(), self.sizing(name, *values, &usage, constraints));
+                sizings.insert(name.clone(), self.sizing(name, *values, &usage, &context, constraints));
             }
         }
         self.bound_by_autoscalers(&mut sizings, summaries, constraints);
@@ -122,8 +145,12 @@ impl Candidate {
         name: &str,
         current: Resources,
         usage: &UsageSummary,
+        context: &Context,
         constraints: &Constraints<'a>,
     ) -> Sizing<'a> {
+        let minimums = self.settings().unwrap_or_default().min;
+        let listed = minimums.as_ref().and_then(|min| min.values.get(name)).copied().unwrap_or_default();
+        let released = if minimums.as_ref().is_some_and(Minimums::is_own) { listed } else { Resources::default() };
         let volumes = constraints.memory_volumes.iter().filter(|(container, _)| container == name);
         let assumed = with_memory_volumes(usage, volumes.map(|(_, size)| *size).max().unwrap_or(0));
         Sizing {
@@ -137,6 +164,12 @@ impl Candidate {
             limit_range: constraints.limit_ranges.container,
             heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),
             autoscaled: Vec::new(),
+            saturated: Vec::new(),
+            pods: u64::try_from(self.pods.len().max(1)).unwrap_or(u64::MAX),
+            span: context.span,
+            team_minimum: minimums.map(|min| (min.origin, listed)),
+            holds: context.holds.iter().filter(|hold| hold.slot.container == name).cloned().collect(),
+            unused: if self.is_named { None } else { context.unused_reason.map(|reason| Unused { reason, released }) },
             denied_limit: oom_denials::highest_killed_limit(constraints.record.compacted.denied.values(), name),
             is_memory_limit_fixed: self.resizable().is_some()
                 && forbids_memory_limit_decrease(constraints.server_minor)
@@ -152,6 +185,14 @@ impl Candidate {
         constraints: &Constraints<'_>,
     ) {
         let mut requests = self.current();
+        for hpa in self.hpas() {
+            let margin = constraints.options.margins.request;
+            for (name, key, minimum) in autoscaler::minimums(hpa, &requests, summaries, margin) {
+                if let Some(sizing) = sizings.get_mut(&name) {
+                    sizing.saturated.push((key, minimum));
+                }
+            }
+        }
         for summaries in [&Summaries::new(), summaries].into_iter().filter(|_| self.hpas().next().is_some()) {
             let floors = self
                 .hpas()
@@ -281,6 +322,23 @@ impl Candidate {
             let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| request(other, key) - request(one, key));
             self.instances(&one.name).fold(total, |total, _| total.plus(RequestsDelta { millicores, bytes }))
         })
+    }
+
+    /// The validated values that a pod has and the template lacks. A weekly pull request must not lose them.
+    fn unadopted(&self, record: &Record) -> ContainerResources {
+        let Some(workload) = self.resizable() else { return ContainerResources::new() };
+        if record.active().is_some() {
+            return ContainerResources::new();
+        }
+        let validated = Standing::of(record, Some(workload), self.pods.iter()).values_with(None);
+        let is_on_a_pod = |setting: &Setting| {
+            let Slot { container, key } = &setting.slot;
+            self.instances(container).any(|(_, view)| view.desired.get(*key) == Some(setting.amount))
+        };
+        let is_unadopted = |setting: &Setting| {
+            self.template.contains_key(&setting.slot.container) && !self.template.has(setting) && is_on_a_pod(setting)
+        };
+        validated.settings().filter(is_unadopted).collect()
     }
 
     /// Whether a pod was resized to values that new pods do not get.

@@ -2,10 +2,11 @@
 
 use super::ContainerRecommendation;
 use super::demand::{Demand, Starvation};
+use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::core::usage::{Growth, HotPod, Patterns, short_duration};
+use crate::core::usage::{Growth, HotPod, Patterns, is_fully_covered, short_duration};
 
 /// A memory peak at or above this percentage of the limit is a risk.
 const NEAR_LIMIT_PERCENT: u64 = 90;
@@ -120,8 +121,24 @@ impl Sizing<'_> {
                 "container {name} has a memory-backed emptyDir, so its page cache counts as usage up to the volume's sizeLimit"
             ));
         }
+        notes.extend(self.usable_data_note().map(|note| format!("container {name} {note}")));
+        notes.extend(self.failed_cut_notes(name));
         notes.extend(self.startup_note(after).map(|note| format!("container {name} {note}")));
         notes
+    }
+
+    fn usable_data_note(&self) -> Option<String> {
+        let usable = Demand::of_cpu(&self.usage)?.usable;
+        (!is_fully_covered(usable, self.usage.covered)).then(|| {
+            format!("has only {} of usable CPU data: a rate needs two samples within 5m", short_duration(usable))
+        })
+    }
+
+    fn failed_cut_notes(&self, name: &str) -> impl Iterator<Item = String> {
+        self.holds.iter().filter_map(move |hold| {
+            let HoldKind::FailedCut { allow } = &hold.kind else { return None };
+            Some(format!("{} of container {name} is {}; to lift that: {allow}", hold.slot.key, hold.reason))
+        })
     }
 
     fn startup_note(&self, after: &Resources) -> Option<String> {

@@ -1,19 +1,24 @@
 //! Recommendations from usage history: selection of the workloads and containers, and the constraints on their values.
 //!
-//! `sizing` has the rules for the values. They depend only on the history and never scale a current value, so
-//! `recommend` is idempotent.
+//! `sizing` has the rules for the values. Only the bound for a short history scales a current value, so
+//! `recommend` is otherwise idempotent.
 
 mod autoscaler;
+mod bound;
 mod candidate;
 mod demand;
 mod draft;
 mod findings;
+mod past_runs;
 mod proposal;
 mod replacement;
 mod result;
 mod sizing;
 mod skip;
 mod totals;
+mod unused;
+mod value_bounds;
+mod worth;
 
 pub(crate) use self::candidate::{Candidate, Subject, is_short_lived};
 pub(crate) use self::result::{ContainerRecommendation, WorkloadRecommendation};
@@ -29,7 +34,7 @@ pub(crate) use super::usage::MIN_HISTORY;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     pub margins: Margins,
-    /// Also lower the limits that need not follow their request.
+    /// Also lower limits.
     pub lower_limits: bool,
 }
 
@@ -44,9 +49,12 @@ pub struct Constraints<'a> {
     /// By container name, how much its memory-backed volumes can hold.
     pub memory_volumes: &'a [(String, u64)],
     pub server_minor: u32,
+    pub now: jiff::Timestamp,
 }
 
 #[cfg(test)]
 mod properties;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod weekly_tests;

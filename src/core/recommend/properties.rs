@@ -150,12 +150,12 @@ proptest! {
     }
 
     #[test]
-    fn a_limit_is_lowered_only_with_its_request_or_on_demand(mut fixture in any_fixture()) {
+    fn a_limit_is_lowered_only_on_demand(mut fixture in any_fixture()) {
         fixture.options.lower_limits = false;
         for ContainerRecommendation { current, recommended, .. } in fixture.draft().containers {
-            for (request, limit) in ResourceKey::PAIRS {
+            for (_, limit) in ResourceKey::PAIRS {
                 let is_lowered = recommended.get(limit).is_some_and(|value| Some(value) < current.get(limit));
-                prop_assert!(!is_lowered || (!limit.is_cpu() && recommended.get(request) == recommended.get(limit)), "{recommended}");
+                prop_assert!(!is_lowered, "{recommended}");
             }
         }
     }

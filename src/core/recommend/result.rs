@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::demand::Demand;
 use super::replacement::NotResizable;
 use super::{Candidate, SkipReason, Subject, requests_of};
 use crate::core::fleet::RequestsDelta;
@@ -11,7 +12,7 @@ use crate::core::model::ineligible::PodWarning;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::unknown_owner_warning;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, format_values};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting, format_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::runtime::heap_warnings;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -34,6 +35,8 @@ pub struct WorkloadRecommendation {
     pub notes: Vec<String>,
     /// Each container that was OOM-killed and has no higher limit since, with what to do if none is recommended.
     pub(super) oom_kills: Vec<(String, String)>,
+    /// Validated values that the pods have, and the template does not yet.
+    pub(super) unadopted: ContainerResources,
     /// The requests of all pods.
     pub requested: Amounts,
     /// The part of `requested` that has no verdict.
@@ -89,6 +92,7 @@ impl WorkloadRecommendation {
             containers: Vec::new(),
             notes: Vec::new(),
             oom_kills: Vec::new(),
+            unadopted: ContainerResources::new(),
             requested,
             not_examined: requested,
             requests_delta: RequestsDelta::default(),
@@ -119,15 +123,46 @@ impl WorkloadRecommendation {
         Recommendation::new(self.resizable.clone()?, self.target()).ok()
     }
 
-    /// Whether a heap setting or a memory-backed volume could change the result: a memory value is lowered or added, or
-    /// cache is left out.
+    /// The values for a file: the changes, and the validated values that the template still lacks.
+    pub(crate) fn for_file(&self) -> Option<Recommendation> {
+        let mut values = self.unadopted.clone();
+        for setting in self.target().settings() {
+            let validated = self.unadopted.amount(&setting.slot);
+            if !validated.is_some_and(|validated| self.only_evens_out(&setting, validated)) {
+                values.set(setting);
+            }
+        }
+        Recommendation::new(self.resizable.clone()?, values).ok()
+    }
+
+    /// Whether `change` is just the template's value, which a new pod has, while `validated` still covers the usage.
+    fn only_evens_out(&self, change: &Setting, validated: u64) -> bool {
+        let key = change.slot.key;
+        let Some(container) = self.containers.iter().find(|one| one.name == change.slot.container) else {
+            return false;
+        };
+        let demand = if key.is_cpu() { Demand::of_cpu(&container.usage) } else { Demand::of_memory(&container.usage) };
+        let is_covered = demand.is_none_or(|demand| {
+            let usage = if key.is_limit() { demand.highest } else { demand.steady };
+            demand.starvation.is_none() && usage.value <= validated
+        });
+        container.current.get(key) == Some(change.amount) && is_covered
+    }
+
+    pub(crate) const fn is_ignored(&self) -> bool {
+        matches!(self.skipped, Some(SkipReason::Ignored(_)))
+    }
+
+    /// Whether a heap setting or a memory-backed volume could change the result: a memory value is lowered or added,
+    /// `--lower-limits` would lower one, or cache is left out.
     pub(crate) fn depends_on_manifests(&self) -> bool {
-        self.containers.iter().any(|container| {
-            let changes = container.changes();
-            let mut memory = changes.present().filter(|(key, _)| !key.is_cpu());
-            container.usage.uncached_peak.is_some()
-                || memory.any(|(key, value)| container.current.get(key).is_none_or(|current| value < current))
-        })
+        self.lower_limits_delta.bytes < 0
+            || self.containers.iter().any(|container| {
+                let changes = container.changes();
+                let mut memory = changes.present().filter(|(key, _)| !key.is_cpu());
+                container.usage.uncached_peak.is_some()
+                    || memory.any(|(key, value)| container.current.get(key).is_none_or(|current| value < current))
+            })
     }
 
     /// What to do about each OOM kill for which no higher limit is recommended.

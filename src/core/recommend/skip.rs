@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use super::MIN_HISTORY;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::{InvalidAnnotation, Origin};
 use crate::core::preflight::error::PreflightError;
 use crate::core::usage::short_duration;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum SkipReason {
+    Ignored(Origin),
+    InvalidAnnotation(InvalidAnnotation),
     NoRunningPods,
     /// No single set of values preserves the quality-of-service class of every pod.
     PodsDiffer,
@@ -34,6 +37,8 @@ pub enum SkipReason {
 impl fmt::Display for SkipReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Ignored(origin) => write!(f, "{origin} excludes it"),
+            Self::InvalidAnnotation(invalid) => invalid.fmt(f),
             Self::NoRunningPods => f.write_str("it has no running pods"),
             Self::PodsDiffer => f.write_str(
                 "its pods differ in their containers, in which values they set, or in which requests equal their limits",

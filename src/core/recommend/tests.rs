@@ -23,7 +23,7 @@ use crate::core::preflight::runtime::{HeapCheck, MaxHeap, Runtime, UnknownSource
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::cause::Cause;
 use crate::core::testing::{self, parse_resources};
-use crate::core::usage::{Period, UsageSummary, WorkloadUsage};
+use crate::core::usage::{LastWeek, Period, Recurrence, UsageSummary, WorkloadUsage};
 
 pub(super) const SPAN: Duration = Duration::from_hours(14 * 24);
 const GUARANTEED: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi";
@@ -41,13 +41,14 @@ pub(super) struct Fixture {
     /// The size of its memory-backed volumes.
     pub memory_volumes: u64,
     pub server_minor: u32,
+    pub now: jiff::Timestamp,
 }
 
 fn jvm_heap(max: MaxHeap) -> Heap {
     Heap { runtime: Some(Runtime::Jvm), setting: "-Xmx", variable: None, max, may_be_larger: false }
 }
 
-fn usage() -> UsageSummary {
+pub(super) fn usage() -> UsageSummary {
     UsageSummary {
         covered: SPAN,
         cpu_p95: Some(100),
@@ -73,17 +74,18 @@ impl Fixture {
             heap: None,
             memory_volumes: 0,
             server_minor: 37,
+            now: jiff::Timestamp::UNIX_EPOCH,
         }
     }
 
-    fn lowering_limits(self) -> Self {
+    pub(super) fn lowering_limits(self) -> Self {
         Self { options: Options { lower_limits: true, ..self.options }, ..self }
     }
 
     /// Adds an HPA with a target of 80% of these requests.
     pub(super) fn autoscale(&mut self, keys: &[ResourceKey], min_replicas: u64) {
         let ConflictingController::Hpa(hpa) = testing::hpa_on("web", keys) else { unreachable!() };
-        self.candidate.add_hpas(vec![Hpa { min_replicas, ..hpa }]);
+        self.candidate.add_hpas(vec![Hpa { min_replicas, max_replicas: 20, ..hpa }]);
     }
 
     /// What preflight reports for container `app` with this new limit.
@@ -98,14 +100,15 @@ impl Fixture {
     }
 
     fn draft_with(&self, heap: Option<Heap>) -> WorkloadRecommendation {
-        let Self { options, limit_ranges, server_minor, .. } = *self;
+        let Self { options, limit_ranges, server_minor, now, .. } = *self;
         let heaps = Vec::from_iter(heap.map(|heap| ("app".to_owned(), heap)));
         let (record, memory_volumes) = (&self.record, &[("app".to_owned(), self.memory_volumes)]);
-        let constraints = Constraints { options, record, limit_ranges, heaps: &heaps, memory_volumes, server_minor };
+        let constraints =
+            Constraints { options, record, limit_ranges, heaps: &heaps, memory_volumes, server_minor, now };
         self.candidate.recommend_from(&self.usage, SPAN, &constraints)
     }
 
-    fn values(&self) -> String {
+    pub(super) fn values(&self) -> String {
         self.draft().containers[0].recommended.to_string()
     }
 
@@ -142,16 +145,11 @@ impl Fixture {
 #[rstest]
 #[case::burstable(BURSTABLE, usage(), "requests.cpu=120m,requests.memory=232Mi")]
 #[case::no_limit_is_added("requests.cpu=1", usage(), "requests.cpu=120m")]
-#[case::guaranteed(GUARANTEED, usage(), "requests.memory=512Mi,limits.memory=512Mi")]
-#[case::equal_memory_with_a_short_history(GUARANTEED, UsageSummary { covered: Duration::from_hours(143), ..usage() }, "")]
-#[case::earlier_usage_raises_nothing("requests.cpu=300m", UsageSummary { cpu_p95: Some(900), cpu_last_week: Some(100), ..usage() }, "")]
-#[case::earlier_usage_stops_a_decrease("requests.cpu=2", UsageSummary { cpu_p95: Some(900), cpu_last_week: Some(100), ..usage() }, "requests.cpu=1050m")]
-#[case::a_weekly_peak_is_no_new_level("requests.cpu=1", UsageSummary { cpu_recent: Some(600), cpu_non_recurring: Some(0), ..usage() }, "requests.cpu=120m")]
-#[case::memory_stays_equal(
-    "requests.memory=1Gi,limits.memory=1Gi",
-    usage(),
-    "requests.memory=512Mi,limits.memory=512Mi"
-)]
+#[case::guaranteed(GUARANTEED, usage(), "")]
+#[case::earlier_usage_raises_nothing("requests.cpu=300m", UsageSummary { cpu_p95: Some(900), cpu_last_week: LastWeek::Lower(100), ..usage() }, "")]
+#[case::earlier_usage_stops_a_decrease("requests.cpu=2", UsageSummary { cpu_p95: Some(900), cpu_last_week: LastWeek::Lower(100), ..usage() }, "requests.cpu=1050m")]
+#[case::a_weekly_peak_is_no_new_level("requests.cpu=1", UsageSummary { cpu_recent: Some(600), cpu_recurrence: Recurrence::Recurs { highest_new: None }, ..usage() }, "requests.cpu=120m")]
+#[case::equal_memory_keeps_its_limit("requests.memory=1Gi,limits.memory=1Gi", usage(), "")]
 #[case::small_changes("requests.cpu=130m,requests.memory=220Mi,limits.memory=480Mi", usage(), "")]
 #[case::too_low(
     "requests.cpu=50m,requests.memory=64Mi,limits.cpu=100m,limits.memory=410Mi",
@@ -207,7 +205,12 @@ fn memory_backed_volumes_are_demand(#[case] size: u64, #[case] knows_shared_memo
 #[case::guaranteed(GUARANTEED, usage(), "requests.cpu=380m,requests.memory=512Mi,limits.cpu=380m,limits.memory=512Mi")]
 #[case::throttled("requests.cpu=1,limits.cpu=2", UsageSummary { throttled_percent: Some(5), ..usage() }, "requests.cpu=120m")]
 #[case::throttled_now("requests.cpu=1,limits.cpu=2", UsageSummary { throttled_percent_now: Some(5), ..usage() }, "requests.cpu=120m")]
-#[case::short_history("requests.memory=1Gi,limits.memory=2Gi", UsageSummary { covered: Duration::from_hours(48), ..usage() }, "requests.memory=232Mi")]
+#[case::short_history("requests.memory=1Gi,limits.memory=2Gi", UsageSummary { covered: Duration::from_hours(48), ..usage() }, "requests.memory=512Mi")]
+#[case::memory_stays_equal(
+    "requests.memory=1Gi,limits.memory=1Gi",
+    usage(),
+    "requests.memory=512Mi,limits.memory=512Mi"
+)]
 fn limits_are_lowered_on_demand(#[case] current: &str, #[case] usage: UsageSummary, #[case] want: &str) {
     assert_eq!(Fixture::new(&[("app", current)], usage).lowering_limits().values(), want);
 }
@@ -218,7 +221,7 @@ fn limits_are_lowered_on_demand(#[case] current: &str, #[case] usage: UsageSumma
 #[case::stale(BURSTABLE, UsageSummary { cpu_recent: None, ..usage() }, "requests.cpu of container app is not lowered")]
 #[case::active_cache("requests.cpu=1,requests.memory=256Mi,limits.memory=4Gi", cached(120), "has 3930Mi of page cache")]
 #[case::maybe_shared("requests.cpu=1", cached(120), "shared memory, such as")]
-#[case::inactive_cache(GUARANTEED, UsageSummary { page_cache: Some(700 * MIB), ..usage() }, "700Mi of page cache, which the lower limits.memory")]
+#[case::inactive_cache(BURSTABLE, UsageSummary { page_cache: Some(700 * MIB), ..usage() }, "700Mi of page cache, which the lower requests.memory")]
 #[case::little_cache(GUARANTEED, UsageSummary { page_cache: Some(20 * MIB), ..usage() }, "")]
 #[case::unknown_cache("requests.cpu=1,requests.memory=64Mi,limits.memory=410Mi", usage(), "no container_memory_rss")]
 fn notes_say_what_a_value_leaves_out(#[case] current: &str, #[case] usage: UsageSummary, #[case] want: &str) {
@@ -232,6 +235,8 @@ fn the_deciding_bound_is_the_reason() {
     let reason = |fixture: &Fixture| fixture.draft().containers[0].reasons[&ResourceKey::LimitsMemory].clone();
     assert_eq!(reason(&fixture), "peak usage 400Mi + 25%");
     fixture.deny("revision", testing::containers(&[("app", "limits.memory=512Mi")]));
+    assert!(reason(&fixture).starts_with("not lowered until 1970-04-01: the cut to 512Mi in run 4 was denied"));
+    fixture.now += Duration::from_hours(90 * 24);
     assert_eq!(reason(&fixture), "run 4 was denied for an OOM kill at 512Mi + 25%");
     fixture.heap = Some(1024 * MIB);
     assert_eq!(reason(&fixture), "the heap may grow to 1Gi (-Xmx)");
@@ -250,7 +255,7 @@ fn a_request_is_not_lowered_below_the_heap() {
 #[test]
 fn a_limit_that_sizes_the_heap_is_not_lowered() {
     let fixture = Fixture::new(&[("app", "requests.cpu=1,requests.memory=2Gi,limits.memory=2Gi")], usage());
-    let draft = fixture.draft_with(Some(jvm_heap(MaxHeap::OfLimit(512 * MIB))));
+    let draft = fixture.lowering_limits().draft_with(Some(jvm_heap(MaxHeap::OfLimit(512 * MIB))));
     assert_eq!(draft.containers[0].recommended.to_string(), "requests.cpu=120m");
     assert_eq!(
         draft.notes,
@@ -262,10 +267,10 @@ fn a_limit_that_sizes_the_heap_is_not_lowered() {
 
 #[rstest]
 #[case::limit("requests.cpu=1,requests.memory=2Gi,limits.memory=2Gi", "requests.cpu=120m")]
-#[case::request(BURSTABLE, "requests.cpu=120m,requests.memory=232Mi")]
+#[case::request("requests.memory=1Gi,limits.memory=2Gi", "requests.memory=232Mi")]
 fn an_unreadable_heap_keeps_the_limit_and_is_named(#[case] current: &str, #[case] want: &str) {
     let heap = jvm_heap(MaxHeap::Unknown(UnknownSource::Secret));
-    let draft = Fixture::new(&[("app", current)], usage()).draft_with(Some(heap));
+    let draft = Fixture::new(&[("app", current)], usage()).lowering_limits().draft_with(Some(heap));
     assert_eq!(draft.containers[0].recommended.to_string(), want);
     assert!(draft.notes.concat().contains("heap settings cannot be read"), "{:?}", draft.notes);
 }
@@ -445,6 +450,7 @@ fn a_denied_revision_is_withdrawn() {
     let accepted = fixture.draft().verified(&fixture.preflight(&spec), &spec);
     assert_eq!(accepted.requests_delta.millicores, 2 * (120 - 1000), "two pods go from 1000m to 120m");
     fixture.deny(spec.revision().full(), spec.recommendation.containers().clone());
+    fixture.now += Duration::from_hours(90 * 24);
     let verified = fixture.draft().verified(&fixture.preflight(&spec), &spec);
     assert!(matches!(verified.skipped, Some(SkipReason::Preflight(PreflightError::Denied { .. }))));
     assert!(verified.recommendation().is_none());

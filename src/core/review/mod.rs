@@ -262,4 +262,4 @@ fn exclude_not_in_place(target: &mut ContainerResources, workload: &WorkloadView
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

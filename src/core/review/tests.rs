@@ -29,7 +29,7 @@ fn revision(run: u32) -> Revision {
 }
 
 /// Each run is `ENDING TARGET`, and starts from the original values. `allowed` lifts the run before it.
-fn record(runs: &[&str]) -> Record {
+pub(crate) fn record(runs: &[&str]) -> Record {
     let mut entries = Vec::new();
     for (run, number) in runs.iter().zip(1..) {
         let Some((ending, target)) = run.split_once(' ') else {

@@ -73,6 +73,7 @@ impl FakeCluster {
             update_scope: UpdateScope::All,
             managed_by: None,
             deployer: None,
+            annotations: crate::core::model::team_settings::TeamAnnotations::default(),
         };
         let mut cluster = Self {
             pods: (0..pods).map(|n| (PodUid::new(&format!("uid-{n}")), new_pod(n))).collect(),

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use serde::Serialize;
 
 use super::levels::{Level, Pods};
 use super::peaks::{IntervalPeaks, memory_points};
 use super::query_kind::{LATENCY_OFFSET_SECONDS, MILLICORES_PER_CORE};
 use super::recent::Recent;
-use super::{Batch, HEAVY_THROTTLING, MIN_HISTORY, Patterns, Period, UsageHistory, UsageQuery, UsageTarget};
+use super::{Batch, LastWeek, MIN_HISTORY, Patterns, Period, UsageHistory, UsageQuery, UsageSummary, UsageTarget};
 use crate::core::analysis::series::{Point, Series, round_to_u64};
-use crate::core::model::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 const THROTTLING: [UsageQuery; 2] = [UsageQuery::Throttling, UsageQuery::SteadyThrottling];
@@ -33,59 +31,6 @@ pub struct WorkloadUsage {
     pub(super) containers: BTreeMap<String, ContainerUsage>,
 }
 
-/// The figures that a recommendation is based on, in millicores and bytes. Unmeasured values are `None`, never zero.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct UsageSummary {
-    /// How much of the period has data.
-    #[serde(with = "duration_text")]
-    pub covered: Duration,
-    /// The higher of the levels in the last week and before it. Without starting containers, if starts are
-    /// frequent and most containers run for long.
-    pub cpu_p95: Option<u64>,
-    /// Set if the last week's level is lower. It is 0 if no pod ran.
-    #[serde(skip)]
-    pub cpu_last_week: Option<u64>,
-    pub cpu_peak: Option<u64>,
-    /// The highest level that a pod held for most of one of the last six hours.
-    pub cpu_recent: Option<u64>,
-    /// Set if `cpu_recent` is a daily or weekly peak: the highest recent level that is none, or 0.
-    #[serde(skip)]
-    pub cpu_non_recurring: Option<u64>,
-    /// The highest 5-minute average of the last container start.
-    pub cpu_startup: Option<u64>,
-    /// The highest sum over all pods. Measured only for an HPA.
-    pub cpu_total_peak: Option<u64>,
-    /// Like `cpu_p95`, of the 5-minute peaks.
-    pub memory_steady: Option<u64>,
-    #[serde(skip)]
-    pub memory_last_week: Option<u64>,
-    pub memory_peak: Option<u64>,
-    pub memory_recent: Option<u64>,
-    #[serde(skip)]
-    pub memory_non_recurring: Option<u64>,
-    pub memory_total_peak: Option<u64>,
-    /// Without page cache, in the last week. Measured only where the working set could raise a value.
-    pub uncached_steady: Option<u64>,
-    pub uncached_peak: Option<u64>,
-    /// Whether those two include shared memory and `tmpfs`, which the kernel counts as cache but cannot reclaim.
-    #[serde(skip)]
-    pub knows_shared_memory: bool,
-    /// The most page cache in the last six hours, including inactive pages, which the working set lacks.
-    pub page_cache: Option<u64>,
-    /// The share of CFS periods that were throttled: the level of the pods' 95th percentiles.
-    pub throttled_percent: Option<u64>,
-    /// The highest share of a pod in the last hour. Measured only where the limit could be lowered.
-    #[serde(skip)]
-    pub throttled_percent_now: Option<u64>,
-    /// The highest CPU limit at which a pod was heavily throttled.
-    pub throttled_limit: Option<u64>,
-    /// The number of pods with an OOM kill. `None` if none is known and kube-state-metrics is missing.
-    pub oom_kills: Option<u64>,
-    /// The highest memory limit at which a pod was OOM-killed.
-    pub oom_limit: Option<u64>,
-}
-
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct ContainerUsage {
     /// The figures that the server computes. `WorkloadUsage::summary` fills in the rest.
@@ -104,8 +49,6 @@ pub(super) struct ContainerUsage {
     restarts: Option<u64>,
     /// See [`UsageQuery::ChildOomKills`].
     pub child_oom_kills: Option<u64>,
-    /// The number of intervals with CPU data.
-    cpu_intervals: usize,
     pub memory: IntervalPeaks,
     pub uncached_memory: IntervalPeaks,
     cpu: IntervalPeaks,
@@ -134,10 +77,20 @@ impl ContainerUsage {
         [self.pods.level(query, &(0..period.last_week())).filter(|_| counts), last_week]
     }
 
-    /// The higher of the two levels, and the last week's if that is lower.
-    fn levels(&self, query: &UsageQuery, period: &Period) -> (Option<u64>, Option<u64>) {
+    /// The higher of the two levels, and how the last week compares.
+    fn levels(&self, query: &UsageQuery, period: &Period) -> (Option<u64>, LastWeek) {
         let [earlier, last_week] = self.weeks(query, period).map(|level| Some(level?.value));
-        (earlier.max(last_week), (last_week < earlier).then(|| last_week.unwrap_or(0)))
+        if last_week < earlier {
+            (earlier, last_week.map_or(LastWeek::NoPods, LastWeek::Lower))
+        } else {
+            (last_week, LastWeek::Highest)
+        }
+    }
+
+    /// The CPU peaks of the intervals without a start. A start's first minutes may fall into the next interval.
+    fn cpu_peaks_without_starts(&self, period: &Period) -> impl Iterator<Item = (&Timestamp, &u64)> {
+        let has_start = move |at: Timestamp| self.starts.range(at - period.interval..=at).next().is_some();
+        self.cpu_peaks.iter().filter(move |(at, _)| !has_start(**at))
     }
 
     fn whole_level(&self, query: &UsageQuery, period: &Period) -> Option<Level<'_>> {
@@ -169,18 +122,7 @@ impl ContainerUsage {
                 self.starts.insert(point.at);
             }
             (at, value) = (point.at.as_second(), point.value);
-            self.cpu_intervals += 1;
         }
-    }
-}
-
-impl UsageSummary {
-    pub(crate) fn is_heavily_throttled(&self) -> bool {
-        self.throttled_percent >= Some(HEAVY_THROTTLING)
-    }
-
-    pub fn was_oom_killed(&self) -> bool {
-        self.oom_kills > Some(0)
     }
 }
 
@@ -327,16 +269,17 @@ impl WorkloadUsage {
         let Some(usage) = self.containers.get(container) else { return UsageSummary::default() };
         let (cpu_p95, cpu_last_week) = usage.levels(&usage.cpu_query(), &self.period);
         let (memory_steady, memory_last_week) = usage.levels(&UsageQuery::MemoryPercentile, &self.period);
-        let (cpu_recent, cpu_non_recurring) = usage.recent_cpu.highest(&self.period);
-        let (memory_recent, memory_non_recurring) = usage.recent_memory.highest(&self.period);
+        let (cpu_recent, cpu_recurrence) = usage.recent_cpu.highest(&self.period);
+        let (memory_recent, memory_recurrence) = usage.recent_memory.highest(&self.period);
         UsageSummary {
             covered: usage.memory.covered(&self.period),
             cpu_p95,
             cpu_last_week,
+            cpu_busiest: usage.cpu_peaks_without_starts(&self.period).map(|(_, peak)| *peak).max().max(cpu_p95),
             cpu_recent,
-            cpu_non_recurring,
+            cpu_recurrence,
             memory_recent,
-            memory_non_recurring,
+            memory_recurrence,
             throttled_percent: usage.throttled_percent(&self.period),
             memory_steady,
             memory_last_week,
@@ -353,9 +296,7 @@ impl WorkloadUsage {
     pub(crate) fn patterns(&self, container: &str) -> [Patterns; 2] {
         let Some(usage) = self.containers.get(container) else { return Default::default() };
         let (period, mut cpu) = (&self.period, vec![None; self.period.intervals]);
-        // A start's first minutes may fall into the next interval.
-        let has_start = |at: Timestamp| usage.starts.range(at - period.interval..=at).next().is_some();
-        for (at, peak) in usage.cpu_peaks.iter().filter(|(at, _)| !has_start(**at)) {
+        for (at, peak) in usage.cpu_peaks_without_starts(period) {
             if let Some(index) = period.index_of(*at) {
                 cpu[index] = Some(*peak);
             }
@@ -372,9 +313,9 @@ impl WorkloadUsage {
         self.containers.get(container).map_or(Duration::ZERO, |usage| usage.memory.extent(&self.period))
     }
 
-    /// How much of the period has CPU data. Requires [`UsageQuery::CpuCounter`].
+    /// How much of the period has CPU rates. Requires [`UsageQuery::CpuIntervalPeaks`].
     pub fn cpu_covered(&self, container: &str) -> Duration {
-        self.period.length(self.containers.get(container).map_or(0, |usage| usage.cpu_intervals))
+        self.period.length(self.containers.get(container).map_or(0, |usage| usage.cpu_peaks.len()))
     }
 
     /// A container's usage compared with its new values.

@@ -15,18 +15,20 @@ mod queries;
 mod query_kind;
 mod reader;
 mod recent;
+mod summary;
 mod target;
 
 use std::time::Duration;
 
 pub use self::history::{Peak, UsageRisk};
 pub(crate) use self::history::{PeakSeries, UsageHistory, is_fully_covered, short_duration};
-pub(crate) use self::measured::{UsageSummary, WorkloadUsage};
+pub(crate) use self::measured::WorkloadUsage;
 pub(crate) use self::patterns::{Growth, HotPod, Patterns};
 pub use self::period::Period;
 pub(crate) use self::query_kind::Batch;
 pub use self::query_kind::UsageQuery;
 pub use self::reader::UsageReader;
+pub(crate) use self::summary::{LastWeek, Recurrence, UsageSummary};
 pub(crate) use self::target::MemoryThreshold;
 pub use self::target::UsageTarget;
 

@@ -164,7 +164,7 @@ impl<'a> QueryWriter<'a> {
                 let peaks = of_cpu(&rate, &|cpu| format!("max_over_time(({cpu})[{interval}:{window}])"));
                 format!("({peaks})[{span}:{interval}]")
             }
-            UsageQuery::CpuTotalPeak => peak(&self.sum_over_pods(&self.cpu(irate)), BURST_STEP),
+            UsageQuery::CpuTotalPeak => peak(&self.total_cpu(&irate), BURST_STEP),
             UsageQuery::CpuCounter => self.lowest_counter(),
             UsageQuery::LongLivedShare => self.long_lived_share(),
             UsageQuery::CpuStartup => self.startup_cpu(last_start.unwrap_or(self.period.end)),
@@ -262,6 +262,13 @@ impl<'a> QueryWriter<'a> {
 
     fn steady_cpu(&self) -> String {
         self.cpu(|series| Self::at_age(&format!("rate({series}[{}])", seconds(CPU_RATE_WINDOW)), series, STARTUP))
+    }
+
+    /// The sum over all pods. An HPA sets a starting pod aside, so it counts as the average of the others.
+    fn total_cpu(&self, rate: &dyn Fn(&str) -> String) -> String {
+        let started = self.cpu(|series| Self::at_age(&rate(series), series, CPU_RATE_WINDOW));
+        let average = self.by_workload("avg", &self.merged(&started));
+        format!("{average} * {}", self.by_workload("count", &self.merged(&self.cpu(rate))))
     }
 
     fn steady_throttled_share(&self) -> String {

@@ -53,7 +53,7 @@ pub enum UsageQuery {
     CpuPeak,
     /// The busiest pod's highest 5-minute average in each interval.
     CpuIntervalPeaks,
-    /// The highest sum over all pods, between two samples.
+    /// The highest sum over all pods, between two samples, without what starts use.
     CpuTotalPeak,
     /// The lowest CPU counter at the end of each interval with data. It rises unless a container started.
     CpuCounter,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{Period, RECENT, WEEK};
+use super::{Period, RECENT, Recurrence, WEEK};
 
 /// Usage is new if it is this many percent above that of a week earlier.
 const NEW_LEVEL_PERCENT: u64 = 25;
@@ -18,9 +18,9 @@ const SHIFT: Duration = Duration::from_mins(30);
 pub(super) struct Recent(pub BTreeMap<Timestamp, u64>);
 
 impl Recent {
-    /// The highest level, and the highest that is new if that is lower. A daily or weekly peak is not new, or the values
+    /// The highest level, and whether it recurs. A daily or weekly peak is not new, or the values
     /// would depend on the hour at which they are asked for.
-    pub(super) fn highest(&self, period: &Period) -> (Option<u64>, Option<u64>) {
+    pub(super) fn highest(&self, period: &Period) -> (Option<u64>, Recurrence) {
         let levels = || self.0.range(period.end - RECENT..);
         let is_new = |(at, level): &(&Timestamp, &u64)| {
             let week_ago = self.0.range(**at - WEEK - SHIFT..=**at - WEEK + SHIFT).map(|(_, level)| *level).max();
@@ -28,7 +28,7 @@ impl Recent {
         };
         let highest = levels().map(|(_, level)| *level).max();
         let new = levels().filter(is_new).map(|(_, level)| *level).max();
-        (highest, (new < highest).then(|| new.unwrap_or(0)))
+        (highest, if new < highest { Recurrence::Recurs { highest_new: new } } else { Recurrence::New })
     }
 }
 
@@ -40,13 +40,13 @@ mod tests {
 
     /// The usage is 900 in the given hours before the end, and 200 in the others.
     #[rstest]
-    #[case::a_release(0..3, 0..0, None)]
-    #[case::a_weekly_peak(2..4, 2..4, Some(0))]
-    #[case::a_release_and_an_earlier_incident(0..6, 2..4, None)]
+    #[case::a_release(0..3, 0..0, Recurrence::New)]
+    #[case::a_weekly_peak(2..4, 2..4, Recurrence::Recurs { highest_new: None })]
+    #[case::a_release_and_an_earlier_incident(0..6, 2..4, Recurrence::New)]
     fn a_peak_that_recurs_is_not_new(
         #[case] now: std::ops::Range<u64>,
         #[case] week_ago: std::ops::Range<u64>,
-        #[case] new: Option<u64>,
+        #[case] new: Recurrence,
     ) {
         let period = Period::new(Timestamp::UNIX_EPOCH, WEEK * 2);
         let points = [(Duration::ZERO, now), (WEEK, week_ago)].into_iter().flat_map(|(age, high)| {

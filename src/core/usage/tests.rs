@@ -221,7 +221,7 @@ fn frequent_starts_of_long_lived_containers_are_left_out(
     });
     let UsageSummary { cpu_p95, cpu_recent, throttled_percent, cpu_startup, .. } = usage.summary("app");
     assert_eq!(((cpu_p95.unwrap(), cpu_recent.unwrap(), throttled_percent.unwrap()), cpu_startup), (want, startup));
-    assert_eq!(usage.cpu_covered("app"), Duration::from_hours(14 * 24));
+    assert_eq!(usage.cpu_covered("app"), Duration::ZERO, "samples without rates are not usable");
 }
 
 #[rstest]
@@ -283,8 +283,15 @@ fn another_clusters_history_shows_no_risks() {
     let containers = [("app", "requests.memory=64Mi")];
     let workload = WorkloadView { template: testing::containers(&containers), ..testing::workload("") };
     let (options, record, limit_ranges) = Default::default();
-    let constraints =
-        Constraints { options, record: &record, limit_ranges, heaps: &[], memory_volumes: &[], server_minor: 37 };
+    let constraints = Constraints {
+        options,
+        record: &record,
+        limit_ranges,
+        heaps: &[],
+        memory_volumes: &[],
+        server_minor: 37,
+        now: Timestamp::UNIX_EPOCH,
+    };
     let draft = Candidate::new(workload, vec![testing::pod(&containers)]).recommend(&usage, &constraints);
     assert!(draft.containers.is_empty() && draft.skipped.unwrap().to_string().contains("another cluster"));
 }

@@ -26,6 +26,7 @@ use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
+use crate::cluster::resources::namespaces;
 use crate::cluster::resources::quotas::quotas;
 use crate::cluster::resources::{node_autoscalers, pod_config};
 use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle, WriteMode};
@@ -40,6 +41,7 @@ use crate::core::preflight::capacity::{NodeCapacity, NodeDetail};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::{Plan, plan};
+use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::{
     DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, restart_blocked,
 };
@@ -183,6 +185,14 @@ impl PreflightRunner<'_> {
         Ok((preflight, record_version))
     }
 
+    /// What `spec` disregards of the team's annotations. The values of `recommend` already obey them.
+    async fn annotation_warnings(&self, workload: &WorkloadView, pods: &[PodView], spec: &RunSpec) -> Vec<String> {
+        let namespace = namespaces::annotations(&self.connection.read, &workload.reference.namespace).await;
+        let annotations = workload.annotations.clone().or(&namespace.unwrap_or_default());
+        let containers = with_injected(&workload.template, pods.iter().filter(|pod| workload.owns(pod)));
+        annotations.warnings(&containers, spec.recommendation.containers())
+    }
+
     /// The checks that depend on the first findings.
     async fn check_plan(
         &self,
@@ -192,6 +202,10 @@ impl PreflightRunner<'_> {
         depth: PreflightDepth,
     ) -> Result<(), PreflightFailure> {
         preflight.surge_warning = self.surge_warning(preflight).await;
+        if depth != PreflightDepth::Recommendation {
+            let warnings = self.annotation_warnings(&preflight.workload, &pods, spec).await;
+            preflight.input_warnings.extend(warnings);
+        }
         let needs_history = depth == PreflightDepth::Run && preflight.starts_new_run(spec);
         if let Some(span) = spec.policy.require_history.filter(|_| needs_history) {
             let histories = self.usage_histories(&[spec], span, &mut preflight.notices, &|_, _| {}).await;

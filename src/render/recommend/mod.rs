@@ -81,6 +81,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "pods": workload.pods,
             "owner": workload.owner,
             "skipped": workload.skipped.as_ref().map(ToString::to_string),
+            "ignored": workload.is_ignored(),
             "containers": workload.containers,
             "notes": view.notes(workload),
             "requestsDelta": workload.requests_delta,
@@ -249,5 +250,6 @@ pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) 
         lines.extend(in_place.map(|(_, reason)| format!("{}: {reason}", container.name)));
     }
     lines.extend(view.notes(workload));
+    lines.extend(view.notes.iter().cloned());
     lines.iter().map(|line| sanitize(line).into_owned()).collect()
 }

@@ -101,6 +101,8 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             ("max", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::max)),
             ("min", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::min)),
             ("sum", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, |a, b| a + b)),
+            ("count", [inner]) => Ok(count(instant(inner, times, storage)?, by)),
+            ("avg", [inner]) => Ok(average(instant(inner, times, storage)?, by)),
             ("count_values", [Text(label), inner]) => Ok(count_values(&instant(inner, times, storage)?, by, label)),
             ("topk", [Number(1.0), inner]) => Ok(top_one(&instant(inner, times, storage)?, by)),
             _ => Err(format!("the sandbox does not support this use of {operator}")),
@@ -182,6 +184,20 @@ pub(super) fn aggregate(matrix: Matrix, by: &[String], combine: fn(f64, f64) -> 
         }
     }
     groups.into_iter().map(|(labels, points)| (labels, points.into_iter().collect())).collect()
+}
+
+fn count(mut matrix: Matrix, by: &[String]) -> Matrix {
+    matrix.values_mut().flatten().for_each(|(_, value)| *value = 1.0);
+    aggregate(matrix, by, |a, b| a + b)
+}
+
+fn average(matrix: Matrix, by: &[String]) -> Matrix {
+    let counts = count(matrix.clone(), by);
+    let mut sums = aggregate(matrix, by, |a, b| a + b);
+    for (sum, count) in sums.values_mut().flatten().zip(counts.values().flatten()) {
+        sum.1 /= count.1;
+    }
+    sums
 }
 
 fn count_values(matrix: &Matrix, by: &[String], label: &str) -> Matrix {

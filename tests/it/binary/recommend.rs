@@ -96,8 +96,26 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
         shop.run("rollout -f=shop.yaml --require-history=7d --steps=100% --pause=0s --min-ready=0s --parallel=2 --yes");
     assert_eq!(rollout.code, Some(0), "{rollout:?}");
     let again = shop.run("recommend -o=yaml");
-    assert!(again.stdout.is_empty() && again.stderr.contains("0 of 3 workloads to change"), "{again:?}");
+    assert!(again.stdout.contains("cpu: 25m"), "the template still lacks it: {again:?}");
+    assert!(again.stderr.contains("0 of 3 workloads to change"), "{again:?}");
     assert!(again.stderr.contains("the pods have values that the template lacks"), "{again:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn annotations_of_the_workload_and_its_namespace_are_obeyed() {
+    let shop = Shop::start().await;
+    for (path, annotations) in [
+        ("/api/v1/namespaces/shop", json!({"kapr.dev/min": "requests.cpu=50m"})),
+        ("/apis/apps/v1/namespaces/shop/deployments/api", json!({"kapr.dev/ignore": "true"})),
+    ] {
+        let patch = json!({"metadata": {"annotations": annotations}}).to_string();
+        shop.cluster.sandbox.request("PATCH", path, "application/merge-patch+json", patch.into()).await.unwrap();
+    }
+    let workloads = shop.json("recommend")["workloads"].take();
+    assert_eq!(workloads[0]["containers"][0]["recommended"]["requests"]["cpu"], "50m");
+    assert_eq!((&workloads[1]["workload"]["name"], &workloads[1]["ignored"]), (&json!("api"), &json!(true)));
+    let plan = shop.run("plan deploy/web --set=requests.cpu=30m");
+    assert!(plan.code == Some(0) && plan.stderr.contains("is below the 50m in kapr.dev/min"), "{plan:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -162,6 +162,7 @@ async fn usage_history_matches_the_known_week() {
     let mut targets = [UsageTarget::for_history(&workload)];
     targets[0].queries.extend([UsageQuery::CpuPercentile, UsageQuery::CpuPeak, UsageQuery::Throttling]);
     targets[0].queries.extend([UsageQuery::CpuCounter, UsageQuery::MemoryByPod, UsageQuery::MemoryPercentile]);
+    targets[0].queries.push(UsageQuery::CpuIntervalPeaks);
     // The extra 30 s test a period whose end is not a multiple of the query interval.
     let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
     let reader = UsageReader::new(&targets, &source, period);

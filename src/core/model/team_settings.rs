@@ -1,0 +1,289 @@
+//! What a team says about a workload's values, in annotations of the workload, its pod template or its namespace:
+//!
+//! ```yaml
+//! kapr.dev/ignore: "true"
+//! kapr.dev/min: app=requests.cpu=500m,requests.memory=1Gi log=requests.cpu=50m
+//! kapr.dev/request-margin: "40"
+//! kapr.dev/limit-margin: "50"
+//! ```
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::quantity::{Bytes, Millicores};
+use super::resources::{ContainerResources, ResourceKey, Resources, Setting};
+
+const MIB: u64 = 1 << 20;
+
+const IGNORE: &str = "kapr.dev/ignore";
+const MIN: &str = "kapr.dev/min";
+const REQUEST_MARGIN: &str = "kapr.dev/request-margin";
+const LIMIT_MARGIN: &str = "kapr.dev/limit-margin";
+
+/// The object that has an annotation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Holder {
+    Workload,
+    PodTemplate,
+    Namespace,
+}
+
+/// An annotation and its holder, for messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Origin {
+    name: &'static str,
+    holder: Holder,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.holder {
+            Holder::Workload => f.write_str(self.name),
+            Holder::PodTemplate => write!(f, "{} of its pod template", self.name),
+            Holder::Namespace => write!(f, "{} of its namespace", self.name),
+        }
+    }
+}
+
+/// The annotations as they were written, in their order of precedence.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TeamAnnotations(Vec<(Origin, String)>);
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the annotation {origin} is invalid: {problem}")]
+pub struct InvalidAnnotation {
+    origin: Origin,
+    problem: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct TeamSettings {
+    pub ignored_by: Option<Origin>,
+    pub min: Option<Minimums>,
+    pub request_margin: Option<u32>,
+    pub limit_margin: Option<u32>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Minimums {
+    pub origin: Origin,
+    pub values: ContainerResources,
+}
+
+impl Minimums {
+    /// Whether it was written for this workload, rather than for its whole namespace.
+    pub(crate) fn is_own(&self) -> bool {
+        self.origin.holder != Holder::Namespace
+    }
+
+    /// The minimums that `values` are below.
+    pub(crate) fn above(&self, values: &ContainerResources) -> ContainerResources {
+        let is_above = |min: &Setting| values.amount(&min.slot).is_some_and(|amount| amount < min.amount);
+        self.values.settings().filter(is_above).collect()
+    }
+
+    /// Raises another tool's values to their minimums, and returns those that changed.
+    pub(crate) fn raise(&self, values: &mut ContainerResources) -> ContainerResources {
+        let raised = self.above(values);
+        for setting in raised.settings() {
+            values.set(setting);
+        }
+        raised
+    }
+
+    /// Raises limits to their minimums, and makes room for requests at theirs. `current` has the containers' values now.
+    pub(crate) fn raise_limits(&self, values: &mut ContainerResources, current: &ContainerResources) {
+        for (name, values) in values {
+            let minimums = self.values.get(name).copied().unwrap_or_default();
+            let current = current.get(name).copied().unwrap_or_default().without_zero_limits();
+            for (request, limit) in ResourceKey::PAIRS {
+                if values.get(limit).is_some() {
+                    values.set(limit, values.get(limit).max(minimums.get(limit)));
+                }
+                let Some(min) = minimums.get(request) else { continue };
+                let Some(after) = values.get(limit).or(current.get(limit)) else { continue };
+                if values.get(request) != Some(min) || after > min {
+                    continue;
+                }
+                // A request that reaches its limit could make the pod Guaranteed.
+                let stays_equal = current.with_implied_requests().get(request) == current.get(limit);
+                let gap = if request.is_cpu() { 1 } else { MIB };
+                values.set(limit, Some(if stays_equal { min } else { min.saturating_add(gap) }));
+            }
+        }
+    }
+}
+
+impl TeamAnnotations {
+    /// Keeps kapr's annotations out of all those of `holder`.
+    pub(crate) fn of(holder: Holder, annotations: Option<&BTreeMap<String, String>>) -> Self {
+        Self::read(holder, |name| annotations?.get(name).cloned())
+    }
+
+    /// `lookup` returns the text of an annotation of `holder`.
+    pub(crate) fn read(holder: Holder, lookup: impl Fn(&str) -> Option<String>) -> Self {
+        let read = |name| Some((Origin { name, holder }, lookup(name)?));
+        Self([IGNORE, MIN, REQUEST_MARGIN, LIMIT_MARGIN].into_iter().filter_map(read).collect())
+    }
+
+    /// Like [`Self::of`], for a pod or a pod template as JSON.
+    pub(crate) fn of_pod(pod: &serde_json::Value) -> Self {
+        let annotations = serde_json::from_value(pod["metadata"]["annotations"].clone()).ok();
+        Self::of(Holder::PodTemplate, annotations.as_ref())
+    }
+
+    /// Adds annotations of lower precedence.
+    #[must_use]
+    pub(crate) fn or(mut self, fallback: &Self) -> Self {
+        self.0.extend(fallback.0.iter().cloned());
+        self
+    }
+
+    /// `template` has the workload's containers, also the injected ones.
+    pub(crate) fn parse(&self, template: &ContainerResources) -> Result<TeamSettings, InvalidAnnotation> {
+        let min = |origin, text: &str| Ok(Minimums { origin, values: parse_minimums(origin, text, template)? });
+        let margin = |_, text: &str| parse_percent(text).map_err(str::to_owned);
+        let ignore = |origin, text: &str| match text {
+            "true" => Ok(Some(origin)),
+            "false" => Ok(None),
+            _ => Err(r#"expected "true" or "false""#.to_owned()),
+        };
+        Ok(TeamSettings {
+            ignored_by: self.parse_one(IGNORE, ignore)?.flatten(),
+            min: self.parse_one(MIN, min)?,
+            request_margin: self.parse_one(REQUEST_MARGIN, margin)?,
+            limit_margin: self.parse_one(LIMIT_MARGIN, margin)?,
+        })
+    }
+
+    fn parse_one<T>(
+        &self,
+        name: &str,
+        parse: impl Fn(Origin, &str) -> Result<T, String>,
+    ) -> Result<Option<T>, InvalidAnnotation> {
+        let Some((origin, text)) = self.0.iter().find(|(origin, _)| origin.name == name) else { return Ok(None) };
+        parse(*origin, text.trim()).map(Some).map_err(|problem| InvalidAnnotation { origin: *origin, problem })
+    }
+
+    /// Values that a person has chosen apply in any case, so what they disregard is only a warning.
+    pub(crate) fn warnings(&self, template: &ContainerResources, values: &ContainerResources) -> Vec<String> {
+        let settings = match self.parse(template) {
+            Ok(settings) => settings,
+            Err(invalid) => return vec![invalid.to_string()],
+        };
+        let mut warnings = Vec::new();
+        if let Some(origin) = settings.ignored_by {
+            warnings.push(format!("{origin} excludes the workload from recommendations, but explicit values apply"));
+        }
+        if let Some(min) = &settings.min {
+            for Setting { slot, amount } in min.above(values).settings() {
+                let (container, key) = (slot.container, slot.key);
+                let amount = key.display(amount);
+                warnings.push(format!("{key} of container {container} is below the {amount} in {}", min.origin));
+            }
+        }
+        warnings
+    }
+}
+
+pub(crate) fn parse_percent(text: &str) -> Result<u32, &'static str> {
+    let percent = text.strip_suffix('%').unwrap_or(text).parse().ok();
+    percent.filter(|percent| *percent <= 1000).ok_or("expected a whole percentage from 0 to 1000, such as 15%")
+}
+
+/// Parses entries like those of `--set`, separated by spaces or semicolons. A named container overrides the entry for all.
+fn parse_minimums(origin: Origin, text: &str, template: &ContainerResources) -> Result<ContainerResources, String> {
+    let mut for_all = Resources::default();
+    let mut named = ContainerResources::new();
+    // A space after a comma does not start an entry.
+    let text = text.split(',').map(str::trim).collect::<Vec<_>>().join(",");
+    let entries = text.split(|letter: char| letter == ';' || letter.is_whitespace()).filter(|entry| !entry.is_empty());
+    for entry in entries {
+        // A container's name has no dot, and a key has one.
+        match entry.split_once('=') {
+            Some((name, assignments)) if !name.contains('.') && assignments.contains('=') => {
+                // A namespace's annotation may name the containers of other workloads.
+                if !template.contains_key(name) && origin.holder != Holder::Namespace {
+                    return Err(format!("the workload has no container {name:?}"));
+                }
+                assign(named.entry(name.to_owned()).or_default(), assignments)?;
+            }
+            _ => assign(&mut for_all, entry)?,
+        }
+    }
+    let of_container = |name: &String| for_all.overlaid(&named.get(name).copied().unwrap_or_default());
+    Ok(template.keys().map(|name| (name.clone(), of_container(name))).collect())
+}
+
+fn assign(values: &mut Resources, assignments: &str) -> Result<(), String> {
+    for assignment in assignments.split(',') {
+        let (path, quantity) = assignment.split_once('=').unwrap_or((assignment, ""));
+        let Some(key) = ResourceKey::ALL.into_iter().find(|key| key.path() == path) else {
+            return Err(format!("unknown key {path:?}: write it like app=requests.cpu=500m,requests.memory=1Gi"));
+        };
+        if values.get(key).is_some() {
+            return Err(format!("{key} is duplicated"));
+        }
+        let amount = if key.is_cpu() {
+            Millicores::parse(quantity).map(Millicores::get)
+        } else {
+            Bytes::parse(quantity).map(Bytes::get)
+        };
+        let amount = amount.map_err(|error| format!("{key}: {error}"))?;
+        if !key.is_cpu() && (1..MIB).contains(&amount) {
+            return Err(format!("{key} {quantity:?} is less than 1Mi: write its unit, such as 512Mi"));
+        }
+        values.set(key, Some(amount));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::{annotations, containers};
+
+    fn template() -> ContainerResources {
+        containers(&[("app", ""), ("log", "")])
+    }
+
+    #[rstest]
+    #[case::named("app=requests.cpu=500m, requests.memory=1Gi", "requests.cpu=500m,requests.memory=1Gi", "")]
+    #[case::every_container("requests.cpu=50m", "requests.cpu=50m", "requests.cpu=50m")]
+    #[case::a_name_overrides("log=requests.cpu=5m; requests.cpu=50m", "requests.cpu=50m", "requests.cpu=5m")]
+    #[case::empty("", "", "")]
+    fn minimums_are_written_as_for_set(#[case] text: &str, #[case] app: &str, #[case] log: &str) {
+        let settings = annotations(Holder::Workload, &[(MIN, text)]).parse(&template()).unwrap();
+        assert_eq!(settings.min.unwrap().values, containers(&[("app", app), ("log", log)]));
+    }
+
+    #[rstest]
+    #[case(IGNORE, "yes", r#"expected "true" or "false""#)]
+    #[case(MIN, "cpu=500m", r#"unknown key "cpu""#)]
+    #[case(MIN, "ap=requests.cpu=1", r#"no container "ap""#)]
+    #[case(MIN, "requests.cpu=lots", "is not a quantity")]
+    #[case(MIN, "requests.memory=512", "write its unit")]
+    #[case(MIN, "requests.cpu=1,requests.cpu=2", "is duplicated")]
+    #[case(LIMIT_MARGIN, "-5", "whole percentage")]
+    fn an_invalid_annotation_is_named(#[case] name: &str, #[case] text: &str, #[case] want: &str) {
+        let error = annotations(Holder::PodTemplate, &[(name, text)]).parse(&template()).unwrap_err().to_string();
+        assert!(error.contains(&format!("{name} of its pod template")) && error.contains(want), "{error}");
+    }
+
+    #[test]
+    fn each_annotation_comes_from_the_first_holder_that_has_it() {
+        let namespace = [(IGNORE, "true"), (LIMIT_MARGIN, "50"), (MIN, "other=requests.cpu=1")];
+        let all = annotations(Holder::Workload, &[(IGNORE, "false")]).or(&annotations(Holder::Namespace, &namespace));
+        let settings = all.parse(&template()).unwrap();
+        assert_eq!((settings.ignored_by, settings.limit_margin), (None, Some(50)));
+    }
+
+    #[test]
+    fn explicit_values_get_warnings() {
+        let all = annotations(Holder::Namespace, &[(IGNORE, "true"), (MIN, "requests.cpu=500m")]);
+        let warnings = all.warnings(&template(), &containers(&[("app", "requests.cpu=1m"), ("log", "requests.cpu=1")]));
+        assert_eq!(warnings[1..], ["requests.cpu of container app is below the 500m in kapr.dev/min of its namespace"]);
+    }
+}
