@@ -1,5 +1,5 @@
 //! What a branch that is under review may do to a workload: which of its values get a canary, and whether it may be
-//! merged. `rollout`, `plan` and `adopt` all ask [`Review::of`].
+//! merged. `rollout`, `plan` and `adopt` all ask `Review::of`.
 //!
 //! A pull request lowers a request from 100m to 50m, so the merge base has 100m and HEAD has 50m:
 //!
