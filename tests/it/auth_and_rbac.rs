@@ -94,7 +94,13 @@ async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
 
     assert!(missing_for(&kubeconfig, &name, "kapr-ann").await.contains(&"list pods".to_owned()));
     bind(&cluster_admin, &name, "admin", "kapr-ann").await;
-    let not_in_admin_role = ["patch pods/resize", "get rollouts.argoproj.io", LIST_VPAS, "list rollouts.argoproj.io"];
+    let not_in_admin_role = [
+        "patch pods/resize",
+        "get rollouts.argoproj.io",
+        LIST_VPAS,
+        "list scaledobjects.keda.sh",
+        "list rollouts.argoproj.io",
+    ];
     wait_missing(&kubeconfig, &name, "kapr-ann", &[&not_in_admin_role[..], &CLUSTER_SCOPED[..]].concat()).await;
 
     let roles: Vec<ClusterRole> = serde_saphyr::from_multiple(include_str!("../../docs/rbac.yaml")).unwrap();
