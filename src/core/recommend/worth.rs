@@ -1,4 +1,4 @@
-//! Which changes are worth a review and a canary. The thresholds come from the weekly loop in
+//! Which changes are worth a review and a canary. The thresholds are judged by the back-test in
 //! docs/internals/recommend-benchmarks.md.
 
 use super::proposal::{MIB, Proposal};
