@@ -4,6 +4,7 @@
 encoded once and shared by many series. The format is described in tsdb/docs/format of prometheus/prometheus."""
 
 import collections
+import functools
 import json
 import struct
 
@@ -81,12 +82,21 @@ def encode_chunk(first_ms, interval_ms, values):
     return Chunk(first_ms, last_ms, len(values), uvarint(len(data)) + with_crc(XOR_ENCODING + data))
 
 
+@functools.lru_cache(maxsize=1 << 14)
+def encode_constant(first_ms: int, interval_ms: int, value: float, count: int) -> Chunk:
+    return encode_chunk(first_ms, interval_ms, [value] * count)
+
+
 def encode_series(last_ms, interval_ms, values):
     """The chunks of samples that end at `last_ms`."""
     chunks, first_ms = [], last_ms - interval_ms * (len(values) - 1)
     while values:
         count = min(120, -(-(BLOCK_MS - first_ms % BLOCK_MS) // interval_ms))
-        chunks.append(encode_chunk(first_ms, interval_ms, values[:count]))
+        samples = values[:count]
+        if samples.count(samples[0]) == len(samples):
+            chunks.append(encode_constant(first_ms, interval_ms, samples[0], len(samples)))
+        else:
+            chunks.append(encode_chunk(first_ms, interval_ms, samples))
         first_ms, values = first_ms + count * interval_ms, values[count:]
     return chunks
 
