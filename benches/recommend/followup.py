@@ -20,8 +20,8 @@ from collections.abc import Iterator
 import aftermath
 import changes
 import exporters
+import future
 import harness
-import oracle
 import tsdb
 from aftermath import ASK, CHANGE, SCRAPE_SECONDS, Scenario, Truth
 from demand import HPA_TARGET
@@ -122,8 +122,8 @@ def back_fill(blocks: pathlib.Path, namespace: str, scenarios: list[Scenario], r
 
 def ask(blocks: pathlib.Path, seconds: int, command: list[str]) -> tuple[dict, dict[str, float]]:
     """The command's JSON and its cost, on a Prometheus of its own."""
-    with harness.prometheus(blocks) as server:
-        output, cost = harness.measure([*oracle.at(seconds), *command, f"--prometheus-url={server.url}", "-o=json"])
+    with harness.prometheus(blocks) as server, future.at(seconds) as later:
+        output, cost = harness.measure([*later, *command, f"--prometheus-url={server.url}", "-o=json"])
         return json.loads(output), {**cost, **server.usage()}
 
 

@@ -1,0 +1,77 @@
+"""Lets kapr see the benchmark's cluster at a later time.
+
+faketime alone does nothing, because kapr corrects its clock by the API server's Date header. A relay on loopback moves that too."""
+
+import contextlib
+import email.utils
+import http.client
+import http.server
+import json
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+
+import harness
+import oracle
+
+
+class Relay(http.server.ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def __init__(self, upstream: str, offset: float) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.upstream = upstream
+        self.offset = offset
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    """Each response ends with its connection, so a watch passes too."""
+    server: Relay
+
+    def forward(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        with contextlib.closing(http.client.HTTPConnection(self.server.upstream, timeout=600)) as upstream:
+            upstream.request(self.command, self.path, body or None, dict(self.headers))
+            response = upstream.getresponse()
+            self.send_response_only(response.status)
+            self.send_header("Date", email.utils.formatdate(time.time() + self.server.offset, usegmt=True))
+            for name, value in response.getheaders():
+                if name.lower() not in ("date", "transfer-encoding", "connection"):
+                    self.send_header(name, value)
+            self.end_headers()
+            with contextlib.suppress(ConnectionError, http.client.IncompleteRead):
+                while data := response.read1(1 << 16):
+                    self.wfile.write(data)
+
+    do_GET = do_POST = forward
+
+
+@contextlib.contextmanager
+def kubectl_proxy() -> Iterator[str]:
+    """Yields the address of a proxy that handles TLS and authentication."""
+    command = ["kubectl", "--kubeconfig", harness.required_env("KUBECONFIG"), "proxy", "--address=127.0.0.1", "--port=0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            words = process.stdout.readline().split()
+            yield words[-1] if words else sys.exit("kubectl proxy did not start")
+        finally:
+            process.terminate()
+
+
+@contextlib.contextmanager
+def at(seconds: int) -> Iterator[list[str]]:
+    """Yields the start of a command for which both the local clock and the cluster's begin at this time."""
+    with kubectl_proxy() as upstream, Relay(upstream, seconds - time.time()) as relay, tempfile.NamedTemporaryFile("w") as kubeconfig:
+        json.dump({"apiVersion": "v1", "kind": "Config", "current-context": "future",
+                   "clusters": [{"name": "future", "cluster": {"server": f"http://127.0.0.1:{relay.server_port}"}}],
+                   "users": [{"name": "future", "user": {}}],
+                   "contexts": [{"name": "future", "context": {"cluster": "future", "user": "future"}}]}, kubeconfig)
+        kubeconfig.flush()
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        try:
+            yield ["env", f"KUBECONFIG={kubeconfig.name}", *oracle.at(seconds)]
+        finally:
+            relay.shutdown()
