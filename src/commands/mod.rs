@@ -15,6 +15,7 @@ pub mod environment;
 pub(crate) mod eviction;
 pub(crate) mod export;
 pub(crate) mod fleet;
+mod followup;
 pub mod help;
 pub(crate) mod inject;
 pub(crate) mod job;

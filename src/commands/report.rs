@@ -6,16 +6,21 @@ use futures::stream::{self, StreamExt as _};
 use super::args::formats;
 use super::args::global::OutputFormat;
 use super::args::prices::PriceFlags;
+use super::args::prometheus::PrometheusFlags;
 use super::args::workload::OptionalWorkloadArg;
+use super::followup;
 use super::session::{Session, print};
 use super::status::history::{WorkloadRecord, read_workload_record};
 use super::status::{list_records, none_recorded};
 use super::ui::printer::document;
 use super::ui::progress;
 use crate::clock::Clock as _;
+use crate::cluster::resources::hpas::list_hpas;
 use crate::commands::environment::{self, Stream};
 use crate::core::exit::Exit;
+use crate::core::followup::Purpose;
 use crate::core::journal::Record;
+use crate::core::model::workload::ConflictingController;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::report::{LiveWorkload, Report, ReportInputs, ReportScope, RunReport};
 use crate::core::suggestion::{command, hint};
@@ -37,11 +42,16 @@ pub struct ReportArgs {
     /// Report this run instead of the last one
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
+    /// Add charts of usage from Prometheus, and whether lowered values have held up since their runs
+    #[arg(long)]
+    pub verify: bool,
     /// Report workloads across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     #[command(flatten)]
     pub prices: PriceFlags,
+    #[command(flatten)]
+    pub prometheus: PrometheusFlags,
 }
 
 /// Maximum workloads read concurrently.
@@ -53,6 +63,9 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     if *format != OutputFormat::Table {
         formats::validate(format, "report")?;
     }
+    followup::validate(args.verify, &args.prometheus)?;
+    // The workloads of a namespace share one list of HPAs.
+    session.connection.enable_response_cache();
     let is_html = matches!(format, OutputFormat::Table | OutputFormat::Html);
     if is_html && environment::is_terminal(Stream::Stdout) {
         return Err(CommandError::usage("the report is HTML, but stdout is a terminal")
@@ -83,7 +96,26 @@ async fn workload_report(args: &ReportArgs, session: &Session, reference: &Workl
     let inputs = ReportInputs { workload: reference, record: &record, holder: &holder, live: &live };
     let run_report = RunReport::of(inputs, args.run, session.clock.now())
         .map_err(|recorded_runs| no_run_error(reference, args.run, &recorded_runs))?;
-    Ok(build_report(args, session, ReportScope::Workload, vec![run_report], Vec::new()))
+    let runs = verified(args, session, vec![(inputs, run_report)]).await?;
+    Ok(build_report(args, session, ReportScope::Workload, runs, Vec::new()))
+}
+
+/// The reports, with the results of `--verify` if it is given.
+async fn verified(
+    args: &ReportArgs,
+    session: &Session,
+    mut runs: Vec<(ReportInputs<'_>, RunReport)>,
+) -> CommandResult<Vec<RunReport>> {
+    if args.verify {
+        let records = runs.iter().map(|(inputs, _)| (inputs.workload, inputs.record)).collect::<Vec<_>>();
+        let followed = followup::read(session, &args.prometheus, &records, Purpose::Charts).await?;
+        for ((inputs, run), followed) in runs.iter_mut().zip(followed) {
+            if let Some(usage) = &followed.usage {
+                run.verify(*inputs, followed.follow_up, usage);
+            }
+        }
+    }
+    Ok(runs.into_iter().map(|(_, run)| run).collect())
 }
 
 fn no_run_error(reference: &WorkloadRef, run: Option<u32>, recorded_runs: &[u32]) -> CommandError {
@@ -118,8 +150,9 @@ async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandR
     for ((workload, record, holder), live) in records.iter().zip(&live_workloads) {
         let inputs = ReportInputs { workload, record, holder, live };
         // Adds nothing for a record without a run, such as one with only denied revisions.
-        runs.extend(RunReport::of(inputs, None, session.clock.now()));
+        runs.extend(RunReport::of(inputs, None, session.clock.now()).map(|run| (inputs, run)));
     }
+    let runs = verified(args, session, runs).await?;
     if runs.is_empty() && unread.is_empty() {
         let refused = CommandError::refused(none_recorded(session, args.all_namespaces));
         return Err(if args.all_namespaces { refused } else { refused.hint("use -A for all namespaces") });
@@ -145,7 +178,10 @@ fn build_report(
 async fn read_live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
     let uid = record.run.as_ref().map(|run| run.started.workload_uid.clone()).unwrap_or_default();
     match final_check::read_cached(&session.cluster, &RecordOwner { workload: reference.clone(), uid }).await {
-        Ok(Some((workload, pods))) => {
+        Ok(Some((mut workload, pods))) => {
+            // Without the permission to list them, added pods count as a person's.
+            let hpas = list_hpas(&session.connection.read, reference).await.unwrap_or_default();
+            workload.conflicting_controllers.extend(hpas.into_iter().map(ConflictingController::Hpa));
             let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
             LiveWorkload::Present { workload: Box::new(workload), pods }
         }

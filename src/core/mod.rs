@@ -24,6 +24,7 @@ pub mod evidence;
 pub mod exit;
 pub mod final_check;
 pub mod fleet;
+pub mod followup;
 pub mod intent;
 pub mod journal;
 pub(crate) mod lease;

@@ -161,6 +161,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
         resize_pending: None,
         resize_in_progress: None,
         resized_by: None,
+        eviction: None,
         containers,
     };
     pod.qos = super::model::qos::qos_class(pod.containers.values().map(|container| &container.desired));

@@ -5,6 +5,7 @@ pub(crate) mod adopt;
 mod analysis;
 pub mod eviction;
 pub(crate) mod final_check;
+mod followup;
 mod journal;
 mod lease;
 mod persist;

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
 use crate::cluster::ClusterError;
 use crate::cluster::resources::{keda, other_pods, pod_config};
+use crate::core::followup::{ChangedWorkload, CheckedCut};
 use crate::core::journal::Record;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::{PodPhase, PodView};
@@ -115,10 +116,21 @@ impl PreflightRunner<'_> {
         })
     }
 
+    /// The candidate for the follow-up check. `None` if its record cannot be read, which [`Self::recommend`] reports.
+    pub(crate) async fn changed_candidate(&self, candidate: &Candidate) -> Option<ChangedWorkload> {
+        let workload = candidate.workload()?;
+        let (stored, _warnings) = self.record(workload, PreflightDepth::Recommendation).await.ok()?;
+        stored.record.run.as_ref()?;
+        // The candidate has only the running pods.
+        let pods = self.cluster.cached_pods(workload).await.ok()?;
+        Some(self.changed_workload(&stored.record, workload, &pods).await)
+    }
+
     pub async fn recommend(
         &self,
         candidate: &Candidate,
         usage: &WorkloadUsage,
+        regressed: &[CheckedCut],
         options: Options,
     ) -> Result<WorkloadRecommendation, PreflightFailure> {
         let record = async {
@@ -140,6 +152,7 @@ impl PreflightRunner<'_> {
         let constraints = Constraints {
             options,
             record: &record,
+            regressed,
             limit_ranges,
             heaps: &[],
             memory_volumes: &[],

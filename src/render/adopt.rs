@@ -21,7 +21,7 @@ use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use crate::core::run::wait_reason::WaitReason;
-use crate::core::suggestion::{Suggestion, command, deploy_command};
+use crate::core::suggestion::{Suggestion, Verb, command, deploy_command};
 
 const COMMIT_ADVICE: &str =
     "applying a manifest with the old values would replace the pods. If git does not have the new values yet:";
@@ -156,7 +156,7 @@ impl AdoptReporter {
             self.log(
                 "without a hold, a deploy of these values replaces the pods; if they are pushed, run adopt again now",
             );
-        } else if let Some(commit) = result.next.iter().find(|next| next.verb == "commit") {
+        } else if let Some(commit) = result.next.iter().find(|next| next.verb == Verb::Commit) {
             // `result.next` includes `commit` only if the values did not come from a manifest.
             if let Some(shared) = &self.shared {
                 return shared.lock().add_commit(commit, &self.flags);

@@ -3,11 +3,14 @@
 use super::prompt::Prompt;
 use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
+use std::collections::BTreeSet;
+
 use crate::core::control::{ControlAction, ControlError, resized_pods};
 use crate::core::fleet::approval::Incomplete;
 use crate::core::journal::Run;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::suggestion::{Hint, command, hint};
+use crate::render::rollout::change::key_label;
 
 const fn label_of(action: ControlAction) -> &'static str {
     match action {
@@ -24,6 +27,30 @@ pub(crate) fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> 
         _ if action.restores(run) => rollback_changes(&run.started.target, &run.distinct_baselines(), "→"),
         _ => changes(&run.started.target, &run.distinct_baselines(), "→"),
     }
+}
+
+/// One short text per changed value, such as `cpu 200m→100m`.
+pub(crate) fn short_changes(action: ControlAction, run: &Run, has_several_containers: bool) -> Vec<String> {
+    if action == ControlAction::Abort {
+        return Vec::new();
+    }
+    let baselines = run.distinct_baselines();
+    let is_named = has_several_containers || run.started.target.len() > 1;
+    let texts = run.started.target.settings().map(|setting| {
+        let key = setting.slot.key;
+        let mut others = baselines.iter().map(|baseline| baseline.amount(&setting.slot)).collect::<BTreeSet<_>>();
+        others.remove(&Some(setting.amount));
+        let old = others.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
+        let old = old.collect::<Vec<_>>().join(" or ");
+        let new = key.display(setting.amount);
+        let prefix = if is_named { format!("{}: ", setting.slot.container) } else { String::new() };
+        match key_label(key) {
+            label if others.is_empty() => format!("{prefix}{label} {new}"),
+            label if action.restores(run) => format!("{prefix}{label} {new}→{old}"),
+            label => format!("{prefix}{label} {old}→{new}"),
+        }
+    });
+    texts.collect()
 }
 
 /// What confirming the action does to the pods.

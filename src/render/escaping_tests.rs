@@ -341,6 +341,7 @@ fn pages(
         uid: String::new(),
         subcommands: None,
         final_check: None,
+        follow_up: None,
     });
     let (all_namespaces, wide) = (true, true);
     let mut pages = vec![

@@ -10,6 +10,7 @@ pub mod connection_flags;
 pub(crate) mod control;
 pub(crate) mod eviction;
 pub(crate) mod fleet;
+pub(crate) mod followup;
 pub(crate) mod format;
 pub(crate) mod persist;
 pub(crate) mod plan;

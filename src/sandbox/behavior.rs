@@ -56,6 +56,8 @@ pub struct Behavior {
     pub metrics_lag: Duration,
     /// How far back before the pod's start Prometheus has usage history (`history`).
     pub history: Duration,
+    /// In this last part of its history, the pod waited for CPU at each daily peak (`crowded-history`).
+    pub crowded_history: Duration,
     /// Prometheus does not scrape the pod (`unscraped`).
     pub unscraped: bool,
     /// The kubelet admits a resize and never actuates it (`never-actuates`, alias `stubborn`).
@@ -108,6 +110,7 @@ impl Default for Behavior {
             image_pull_fails: false,
             metrics_lag: Duration::from_secs(10),
             history: Duration::ZERO,
+            crowded_history: Duration::ZERO,
             unscraped: false,
             never_actuates: false,
             coalesces: false,
@@ -152,6 +155,7 @@ impl Behavior {
             "image-pull-fails" => self.image_pull_fails = enabled,
             "metrics-lag" => set(&mut self.metrics_lag),
             "history" => set(&mut self.history),
+            "crowded-history" => set(&mut self.crowded_history),
             "unscraped" => self.unscraped = enabled,
             "never-actuates" | "stubborn" => self.never_actuates = enabled,
             "coalesces" => self.coalesces = enabled,

@@ -21,6 +21,7 @@ mod faults;
 #[cfg(test)]
 mod fleet;
 #[cfg(test)]
+mod followup;
 mod generator;
 #[cfg(test)]
 mod harm;

@@ -12,8 +12,8 @@ use super::partial_pod::{
 };
 use crate::core::model::containers::Containers;
 use crate::core::model::pod::{
-    ContainerRole, ContainerState, ContainerTermination, ContainerView, PodPhase, PodUid, PodView, QosClass,
-    ResizeCondition, RestartsOn, UnresizablePod,
+    ContainerRole, ContainerState, ContainerTermination, ContainerView, KubeletEviction, PodPhase, PodUid, PodView,
+    QosClass, ResizeCondition, RestartsOn, UnresizablePod,
 };
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
@@ -53,6 +53,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         resize_pending: true_condition("PodResizePending").map(resize_condition),
         resize_in_progress: true_condition("PodResizeInProgress").map(resize_condition),
         resized_by: meta.resized_by().map(|manager| interner.intern(manager)),
+        eviction: true_condition("DisruptionTarget").and_then(kubelet_eviction),
         containers: containers(pod, interner),
     })
 }
@@ -84,6 +85,12 @@ fn unresizable_reason(pod: &PartialPod) -> Option<UnresizablePod> {
     } else {
         None
     }
+}
+
+fn kubelet_eviction(disruption: &Condition) -> Option<Box<KubeletEviction>> {
+    let message = disruption.message.as_deref().unwrap_or_default();
+    let is_by_kubelet = disruption.reason.as_deref() == Some("TerminationByKubelet");
+    is_by_kubelet.then(|| Box::new(KubeletEviction::new(disruption.last_transition_time, message)))
 }
 
 fn resize_condition(condition: &Condition) -> ResizeCondition {

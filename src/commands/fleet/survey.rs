@@ -212,9 +212,10 @@ async fn survey_control(
         Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
     };
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
-    (member.has_several_containers, member.is_single) = (workload.template.len() > 1, run.started.eligible == 1);
+    member.is_single = run.started.eligible == 1;
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);
+    member.short_changes = control::short_changes(request.action, &run, workload.template.len() > 1);
     member.requests_delta = match request.action {
         ControlAction::RollBack => RequestsDelta::for_rollback(&run),
         ControlAction::Resume => RequestsDelta::resumed(&run),

@@ -59,7 +59,10 @@ pub(crate) const STATUS: &str = "Examples:
   kubectl kapr status deployment/web -w
 
   # List every workload that has a record
-  kubectl kapr status -A";
+  kubectl kapr status -A
+
+  # Check days later whether lowered values have held up
+  kubectl kapr status -n shop --verify --exit-code";
 
 pub(crate) const REPORT: &str = "Examples:
   # Write an HTML report of a deployment's last run
@@ -68,6 +71,9 @@ pub(crate) const REPORT: &str = "Examples:
   # Report the cost savings of all workloads
   kubectl kapr report -A --cpu-price 25 --memory-price 3 --currency EUR \\
       > report.html
+
+  # Add charts of usage since the runs, and their verdicts
+  kubectl kapr report -n shop --verify > report.html
 
   # Write Markdown for a pull request
   kubectl kapr report deployment/web -n shop -o markdown";

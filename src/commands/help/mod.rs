@@ -32,6 +32,21 @@ const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
         ],
     ),
     ("job", &["workload", "filename", "set", "image", "parallel", "max_failed", "steps", "verify", "timeout", OUTPUT]),
+    ("status", &["workload", "watch", "verify", "exit_code", "all_namespaces", "contexts", "prometheus_url", OUTPUT]),
+    (
+        "report",
+        &[
+            "workload",
+            "run",
+            "verify",
+            "all_namespaces",
+            "cpu_price",
+            "memory_price",
+            "currency",
+            "prometheus_url",
+            OUTPUT,
+        ],
+    ),
     ("revision", &["workload", "filename", "set", "canonical"]),
 ];
 

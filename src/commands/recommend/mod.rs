@@ -16,9 +16,11 @@ use super::session::{CONCURRENT_READS, Session, inform, print, stderr_columns, w
 use super::ui::printer::show;
 use super::ui::progress;
 use crate::clock::Clock as _;
+use crate::core::analysis::source::PrometheusSource;
 use crate::core::exit::Exit;
+use crate::core::followup::{CheckedCut, FollowUp, Purpose};
 use crate::core::model::team_settings::parse_percent;
-use crate::core::recommend::{MIN_HISTORY, Margins, Options, SkipReason, Totals, WorkloadRecommendation};
+use crate::core::recommend::{Candidate, MIN_HISTORY, Margins, Options, SkipReason, Totals, WorkloadRecommendation};
 use crate::core::run::policy::parse_duration;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::CommandResult;
@@ -107,18 +109,20 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let only = candidates.first().filter(|_| has_charts).and_then(|only| Some(&only.workload()?.reference));
     let query = preflight.usage(&source, &targets, only, args.history, &mut notices, &progress::update);
     let usage = progress::during(mode, "querying usage history", Some(0), query).await?;
+    let regressed = regressions(session, &source, candidates, &mut notices).await?;
     inform(&notices);
 
     let preflight = &preflight;
-    let recommendations = iter(candidates.iter().zip(&usage)).map(|(candidate, usage)| async move {
-        match preflight.recommend(candidate, usage, options).await {
-            // The workload was deleted in the meantime.
-            Err(PreflightFailure::NotFound(reason)) => {
-                Ok(WorkloadRecommendation::new(candidate, Some(SkipReason::Preflight(reason))))
+    let recommendations =
+        iter(candidates.iter().zip(&usage).zip(&regressed)).map(|((candidate, usage), regressed)| async move {
+            match preflight.recommend(candidate, usage, regressed, options).await {
+                // The workload was deleted in the meantime.
+                Err(PreflightFailure::NotFound(reason)) => {
+                    Ok(WorkloadRecommendation::new(candidate, Some(SkipReason::Preflight(reason))))
+                }
+                result => result,
             }
-            result => result,
-        }
-    });
+        });
     let recommendations =
         recommendations.buffered(CONCURRENT_READS).inspect(|_| progress::advance()).try_collect::<Vec<_>>();
     let mut workloads = progress::during(mode, "checking recommendations", Some(usage.len()), recommendations).await?;
@@ -140,6 +144,25 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         flags: session.connection_flags.clone(),
         has_prometheus_flags: source.is_configured() && !source.is_from_environment,
     })
+}
+
+/// For each candidate, the lowered values that have regressed since their runs.
+async fn regressions(
+    session: &Session,
+    source: &PrometheusSource,
+    candidates: &[Candidate],
+    notices: &mut Vec<String>,
+) -> CommandResult<Vec<Vec<CheckedCut>>> {
+    let preflight = session.preflight();
+    let changed = iter(candidates).map(|candidate| preflight.changed_candidate(candidate));
+    let changed = changed.buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
+    let query = Box::pin(preflight.follow_up_usage(source, &changed, Purpose::Regressions, notices, &progress::update));
+    let histories = progress::during(session.mode(), "checking past runs", Some(0), query).await?;
+    let regressed = changed.iter().zip(&histories).map(|(workload, usage)| {
+        let follow_up = workload.as_ref().zip(usage.as_ref()).and_then(|(workload, usage)| workload.follow_up(usage));
+        follow_up.iter().flat_map(FollowUp::regressed).cloned().collect()
+    });
+    Ok(regressed.collect())
 }
 
 /// A Recommendation document for each workload that is to change, with its reasons as comments.

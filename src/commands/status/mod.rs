@@ -13,7 +13,9 @@ use self::contexts::{combined_exit, warn_failed};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::OutputFormat;
+use super::args::prometheus::PrometheusFlags;
 use super::args::workload::{OptionalWorkloadArg, full_name};
+use super::followup;
 use super::session::{CONCURRENT_READS, Session, warn, write_stderr};
 use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
@@ -22,6 +24,7 @@ use crate::cluster::discovery::namespace_exists;
 use crate::core::eviction::pending::PendingEviction;
 use crate::core::exit::Exit;
 use crate::core::final_check::FinalCheck;
+use crate::core::followup::{FollowUp, Held, Purpose};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::standing::{Standing, Todo};
@@ -29,6 +32,7 @@ use crate::core::status::{Status, next_subcommands, scheduled_check_exit};
 use crate::engine::final_check::read_cached;
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::followup::{self as verdicts, Row};
 use crate::render::status::json;
 use crate::render::status::list::{self, StatusRow};
 use crate::render::status::workload::{self, StatusView};
@@ -47,7 +51,10 @@ pub struct StatusArgs {
     /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
-    /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, or has an unfinished run
+    /// Check in Prometheus whether lowered values have held up since their runs
+    #[arg(long, conflicts_with = "watch")]
+    pub verify: bool,
+    /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, has regressed, or has an unfinished run
     #[arg(long, conflicts_with = "watch")]
     pub exit_code: bool,
     /// List records across all namespaces
@@ -55,10 +62,13 @@ pub struct StatusArgs {
     pub all_namespaces: bool,
     #[command(flatten)]
     pub contexts_arg: ContextsArg,
+    #[command(flatten)]
+    pub prometheus: PrometheusFlags,
 }
 
 pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "status")?;
+    followup::validate(args.verify, &args.prometheus)?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         return if args.watch {
             watch::watch_records(session, args.all_namespaces).await
@@ -73,15 +83,27 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     let Some(workload) = session.find_workload(&reference).await? else {
         let deleted = reader.get_deleted(&reference).await?;
         let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
-        return print_status(args, session, &status, &[]);
+        return print_status(args, session, &status, None, &[]);
     };
-    let status = reader.get(&workload).await?;
+    let mut status = reader.get(&workload).await?;
     if args.watch && status.record.active().is_some() {
         return watch::watch_workload(session, workload).await;
     }
     let mut pending = evictions::list(session, Some(&reference.namespace)).await;
     pending.retain(|eviction| status.pods.iter().any(|pod| pod.uid == eviction.pod.uid));
-    print_status(args, session, &status, &pending)
+    let mut follow_up = None;
+    if args.verify {
+        let records = [(&reference, &*status.record)];
+        let mut followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
+        follow_up = followed.pop().and_then(|followed| followed.follow_up);
+    }
+    let has_regressed = follow_up.as_ref().is_some_and(|follow_up| follow_up.held() == Held::Regressed);
+    if has_regressed && status.record.active().is_none() {
+        // The follow-up check has the undo, and the values must not be kept.
+        status.subcommands.clear();
+    }
+    let exit = print_status(args, session, &status, follow_up.as_ref(), &pending)?;
+    Ok(if args.exit_code && has_regressed { exit.max(Exit::ChangesPending) } else { exit })
 }
 
 /// The read-only status client.
@@ -105,7 +127,13 @@ pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> Com
 }
 
 /// Prints the status in the requested format.
-fn print_status(args: &StatusArgs, session: &Session, status: &Status, pending: &[PendingEviction]) -> CommandResult {
+fn print_status(
+    args: &StatusArgs,
+    session: &Session,
+    status: &Status,
+    follow_up: Option<&FollowUp>,
+    pending: &[PendingEviction],
+) -> CommandResult {
     let view = StatusView {
         context: session.connection.context.as_deref(),
         status,
@@ -114,10 +142,30 @@ fn print_status(args: &StatusArgs, session: &Session, status: &Status, pending: 
     };
     let text = |wide, columns| match session.output.output {
         OutputFormat::Name => name_line(&status.workload),
-        _ => evictions::add_to_text(workload::table(&view, wide, columns), session, pending, false, columns),
+        _ => {
+            let row = follow_up.map(|follow_up| Row { context: None, workload: &status.workload, follow_up });
+            let text =
+                with_verdicts(workload::table(&view, wide, columns), args, session, Vec::from_iter(row), columns);
+            evictions::add_to_text(text, session, pending, false, columns)
+        }
     };
-    show(session, || evictions::add_to_document(json::json(&view), pending), text)?;
+    let document = || {
+        let mut document = evictions::add_to_document(json::json(&view), pending);
+        if let Some(follow_up) = follow_up {
+            document.fields["followUp"] = verdicts::json(follow_up);
+        }
+        document
+    };
+    show(session, document, text)?;
     Ok(if args.exit_code { scheduled_check_exit(&status.record, &status.final_check) } else { Exit::Done })
+}
+
+/// Appends the section of `--verify`, except to output that is meant for scripts.
+fn with_verdicts(text: String, args: &StatusArgs, session: &Session, rows: Vec<Row<'_>>, columns: usize) -> String {
+    if !args.verify || session.output.no_headers || text.is_empty() {
+        return text;
+    }
+    format!("{text}\n{}", verdicts::section(rows, args.all_namespaces, &session.connection_flags, columns))
 }
 
 fn name_line(workload: &WorkloadRef) -> String {
@@ -129,20 +177,9 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     // All sessions have the same output flags.
     let first = &sessions[0];
     formats::validate(&first.output.output, "status")?;
+    followup::validate(args.verify, &args.prometheus)?;
     let (mut all_rows, mut pending, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    let reads = join_all(sessions.iter().map(|session| async {
-        let mut rows = list_records(session, args.all_namespaces).await?;
-        // A scheduled check of a misspelled namespace would pass forever.
-        if args.exit_code && rows.is_empty() && !args.all_namespaces {
-            let namespace = &session.connection.namespace;
-            if let Ok(Some(false)) = namespace_exists(&session.connection.read, namespace).await {
-                return Err(PreflightError::NamespaceNotFound(namespace.clone()).into());
-            }
-        }
-        read_present(session, &mut rows).await;
-        let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
-        CommandResult::Ok((rows, evictions::list(session, namespace).await))
-    }));
+    let reads = join_all(sessions.iter().map(|session| read_list(args, session)));
     let results = progress::during(first.mode(), "reading records", None, reads).await;
     for (session, result) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| args.contexts_arg.contexts.len() > 1);
@@ -160,6 +197,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     }
     warn(&Vec::from_iter(record_only_warning(&all_rows)));
     let row_exit = |row: &StatusRow| match (&row.record, &row.final_check) {
+        _ if row.has_regressed() => Exit::ChangesPending,
         (Ok(record), Some(check)) => scheduled_check_exit(record, check),
         (Ok(_), None) => Exit::Done,
         (Err(_), _) => Exit::Unexpected,
@@ -170,16 +208,40 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
         if first.output.output == OutputFormat::Name {
             return all_rows.iter().map(|row| name_line(&row.workload)).collect();
         }
-        evictions::add_to_text(
-            table_or_notice(first, &all_rows, args.all_namespaces),
-            first,
-            &pending,
-            args.all_namespaces,
-            columns,
-        )
+        let verified = all_rows.iter().filter_map(|row| {
+            Some(Row { context: row.context.as_deref(), workload: &row.workload, follow_up: row.follow_up.as_ref()? })
+        });
+        let text = table_or_notice(first, &all_rows, args.all_namespaces);
+        let text = with_verdicts(text, args, first, verified.collect(), columns);
+        evictions::add_to_text(text, first, &pending, args.all_namespaces, columns)
     };
     show(first, || evictions::add_to_document(list::json(&all_rows), &pending), text)?;
     Ok(exit)
+}
+
+/// The rows and the pending evictions of one cluster.
+async fn read_list(args: &StatusArgs, session: &Session) -> CommandResult<(Vec<StatusRow>, Vec<PendingEviction>)> {
+    let mut rows = list_records(session, args.all_namespaces).await?;
+    let namespace = &session.connection.namespace;
+    // A scheduled check of a misspelled namespace would pass forever.
+    if args.exit_code
+        && rows.is_empty()
+        && !args.all_namespaces
+        && let Ok(Some(false)) = namespace_exists(&session.connection.read, namespace).await
+    {
+        return Err(PreflightError::NamespaceNotFound(namespace.clone()).into());
+    }
+    read_present(session, &mut rows).await;
+    if args.verify {
+        let records =
+            rows.iter().filter_map(|row| Some((&row.workload, row.record.as_ref().ok()?))).collect::<Vec<_>>();
+        let followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
+        for (row, followed) in rows.iter_mut().filter(|row| row.record.is_ok()).zip(followed) {
+            row.follow_up = followed.follow_up;
+        }
+    }
+    let namespace = (!args.all_namespaces).then_some(namespace.as_str());
+    Ok((rows, evictions::list(session, namespace).await))
 }
 
 /// The message for an empty list.
@@ -223,6 +285,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
             holder,
             subcommands: None,
             final_check: None,
+            follow_up: None,
         }
     });
     let mut rows = join_all(rows).await;

@@ -9,6 +9,7 @@ use super::evaluators::{
 };
 use super::http::HttpSource;
 use super::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::evidence::caveat::{CPU_CONTENTION, GapReason, GapSubject};
 use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 
@@ -50,7 +51,7 @@ pub(crate) enum Availability {
     Available,
     /// The evaluator applies to none of the current pods.
     NotApplicable,
-    Unavailable(String),
+    Unavailable(GapReason),
 }
 
 /// The result of `auto`.
@@ -71,7 +72,8 @@ pub(crate) struct Selection {
 impl Selection {
     /// Why there is no analysis, if no evaluator reads a metric.
     pub(crate) fn gap_without_metrics(&self) -> Option<Gap> {
-        let reason = self.not_checked.first().map_or("no metric applies to these pods", |gap| &gap.reason);
+        let none_applies = || GapReason::Other("no metric applies to these pods".to_owned());
+        let reason = self.not_checked.first().map_or_else(none_applies, |gap| gap.reason.clone());
         self.has_no_metrics.then(|| Gap::whole(OptionalCheck::Metrics, reason))
     }
 
@@ -101,7 +103,7 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
     let lowers_memory_limit = lowered.contains(&ResourceKey::LimitsMemory);
     let candidates = [
         if_lowered(ResourceKey::LimitsCpu, cpu_throttling::NAME, throttling_threshold, "CPU throttling"),
-        if_lowered(ResourceKey::RequestsCpu, cpu_pressure::NAME, None, "CPU contention"),
+        if_lowered(ResourceKey::RequestsCpu, cpu_pressure::NAME, None, CPU_CONTENTION),
         if_lowered(ResourceKey::RequestsCpu, cpu_starvation::NAME, None, "CPU starvation").filter(|_| has_control),
         if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, None, "memory headroom").or(Some(kills_only)),
         if_lowered(ResourceKey::RequestsMemory, memory_headroom::NAME, None, "usage against the memory request")
@@ -147,8 +149,8 @@ pub(crate) fn finds_more_than_crashes(evaluator: &str, is_kills_only: bool, is_s
 pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Selection {
     let mut evaluators = policy.evaluators.iter().filter(|spec| spec.name != NAME).cloned().collect::<Vec<_>>();
     let mut names = evaluators.iter().map(ToString::to_string).collect::<Vec<_>>();
-    // `unchecked` has pairs of subjects and the reason that they share.
-    let (mut unchecked, mut has_unchecked_limit) = (Vec::<(String, String)>::new(), false);
+    let mut not_checked = Vec::<Gap>::new();
+    let mut has_unchecked_limit = false;
     let mut has_advisory = false;
     for (candidate, availability) in results {
         let is_advisory = candidate.is_advisory();
@@ -168,15 +170,19 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
             }
             Availability::Unavailable(reason) => {
                 has_unchecked_limit |= lowered_key.is_some_and(ResourceKey::is_limit);
-                match unchecked.iter_mut().find(|(_, other)| *other == reason) {
-                    Some((subjects, _)) => subjects.extend([" or ", subject]),
-                    None => unchecked.push((subject.to_owned(), reason)),
+                match not_checked.iter_mut().find(|gap| gap.reason == reason) {
+                    Some(gap) => gap.subject.push(subject),
+                    None => {
+                        not_checked.push(Gap {
+                            check: OptionalCheck::Metrics,
+                            subject: GapSubject::one(subject),
+                            reason,
+                        });
+                    }
                 }
             }
         }
     }
-    let not_checked =
-        unchecked.into_iter().map(|(subject, reason)| Gap { check: OptionalCheck::Metrics, subject, reason });
     let selected = |name: &str| evaluators.iter().any(|spec| spec.name == name);
     let has_no_metrics = !has_advisory && evaluators.iter().all(|spec| spec.name == restarts::NAME);
     // Latency can substitute for the missing metric of a lowered limit.
@@ -197,5 +203,5 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
         advisory_note.unwrap_or_default(),
         source_note.unwrap_or_default()
     );
-    Selection { evaluators, summary, not_checked: not_checked.collect(), has_no_metrics, has_unchecked_limit }
+    Selection { evaluators, summary, not_checked, has_no_metrics, has_unchecked_limit }
 }

@@ -18,6 +18,7 @@ use super::sample::{PodSample, SampleState};
 use super::selector::SeriesSelector;
 use super::series::{Labels, QueryResult};
 use super::window::{SeriesIndex, Window};
+use crate::core::evidence::caveat::{GapReason, Remark};
 
 /// The registry of evaluators: name and constructor.
 const REGISTRY: &[(&str, EvaluatorConstructor)] = &[
@@ -184,7 +185,7 @@ pub trait Evaluator: Send + Sync {
         _expected: &ExpectedPods,
         _index: &SeriesIndex<'_>,
         _lookback: Duration,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, GapReason> {
         Ok(None)
     }
 
@@ -194,7 +195,12 @@ pub trait Evaluator: Send + Sync {
     }
 
     /// Notes for the user that do not affect the verdict.
-    fn remarks(&self, _expected: &ExpectedPods, _index: &SeriesIndex<'_>) -> Vec<String> {
+    fn remarks(&self, _expected: &ExpectedPods, _index: &SeriesIndex<'_>) -> Vec<Remark> {
+        Vec::new()
+    }
+
+    /// Warnings about the new values, from the series before the run.
+    fn plan_warnings(&self, _expected: &ExpectedPods, _index: &SeriesIndex<'_>) -> Vec<String> {
         Vec::new()
     }
 

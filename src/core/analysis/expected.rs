@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::model::pod::{ContainerRole, ContainerState, PodPhase, PodUid, PodView};
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 
 /// A pod's group in the comparison.
@@ -64,8 +64,8 @@ pub struct ExpectedPod {
 pub struct ExpectedPods {
     pub workload: WorkloadRef,
     pub pods: Vec<ExpectedPod>,
-    /// The memory requests that the run sets, by container.
-    pub memory_requests: BTreeMap<Box<str>, Bytes>,
+    /// The values that the run sets.
+    pub target: ContainerResources,
 }
 
 /// What the run recorded about a canary pod.
@@ -105,13 +105,17 @@ impl ExpectedPods {
             .filter(|uid| !canary.contains_key(**uid))
             .filter_map(|uid| pods.get(*uid))
             .map(|view| expected_pod(view, AnalysisGroup::Control, targeted, None));
-        Self { workload: workload.clone(), pods: canaries.chain(controls).collect(), memory_requests: BTreeMap::new() }
+        Self { workload: workload.clone(), pods: canaries.chain(controls).collect(), target: ContainerResources::new() }
     }
 
     #[must_use]
-    pub(crate) fn with_memory_requests(self, target: &ContainerResources) -> Self {
-        let requests = target.iter().filter_map(|(name, values)| Some((name.as_str().into(), values.requests.memory?)));
-        Self { memory_requests: requests.collect(), ..self }
+    pub(crate) fn with_target(self, target: &ContainerResources) -> Self {
+        Self { target: target.clone(), ..self }
+    }
+
+    /// The containers for which the run sets this request, each with the amount.
+    pub(crate) fn new_requests(&self, key: ResourceKey) -> impl Iterator<Item = (&str, u64)> {
+        self.target.iter().filter_map(move |(name, values)| Some((name.as_str(), values.get(key)?)))
     }
 
     /// Gives the other canary pods no sample, as if their containers had restarted.

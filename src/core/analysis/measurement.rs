@@ -19,6 +19,7 @@ use super::series::QueryResult;
 use super::unit::Unit;
 use super::verdict::{AggregationRule, InconclusiveReason, Verdict, judge};
 use super::window::{SeriesIndex, Window};
+use crate::core::evidence::caveat::Remark;
 use crate::core::model::duration_text;
 
 /// Maximum pod samples stored per measurement, so that a measurement of 5,000 pods fits the record.
@@ -46,7 +47,7 @@ pub struct Measurement {
     pub pods: Vec<PodMeasurement>,
     /// Server warnings and evaluator notes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Remark>,
     /// The verdict is a failure for severe harm, and the pods have the cutoffs of that rule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub severe: bool,
@@ -175,6 +176,7 @@ impl Measurement {
         remarks.extend(results.vanished_metrics().map(|metric| format!("Prometheus no longer has {metric} series")));
         // Only the remarks so far mean that data may be missing; the evaluator's own are added after the verdict.
         let is_partial = !remarks.is_empty();
+        let mut remarks = remarks.into_iter().map(Remark::Other).collect::<Vec<_>>();
         let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
         let mut comparison = Comparison::for_harm(Harm::Severe, &comparison_rules, samples);
         let severe = evaluator.has_early_check() && judge(rule, &comparison, samples, is_partial) == Verdict::Fail;

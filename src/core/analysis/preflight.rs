@@ -14,17 +14,12 @@ use super::policy::AnalysisPolicy;
 use super::sample::SampleState;
 use super::series::{QueryResult, Series};
 use super::window::{SeriesIndex, Window, refresh_interval};
+use crate::core::evidence::caveat::GapReason;
 use crate::core::model::duration_text;
 use crate::core::time::elapsed;
 
 /// The largest clock skew that is tolerated.
 const MAX_SKEW: Duration = Duration::from_secs(30);
-
-/// The reason why `latency` and `errors` cannot run if no preset matches any series in Prometheus.
-pub(crate) const NO_REQUEST_METRICS: &str = "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd, \
-                                      Spring Boot or http_request_duration_seconds";
-
-const NO_PRESSURE: &str = "the pressure counters are always 0: the nodes have no PSI, which needs cgroup v2";
 
 /// The measured server timing, and warnings for the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,8 +64,8 @@ pub(crate) fn preflight(
     expected: &ExpectedPods,
     result: &QueryResult,
     (now, skew): (Timestamp, Duration),
-) -> Result<MetricsPreflight, String> {
-    check_skew(skew)?;
+) -> Result<MetricsPreflight, GapReason> {
+    check_skew(skew).map_err(GapReason::Other)?;
     let name = evaluator.name();
     let live_pods = expected.pods.iter().filter(|pod| !pod.gone).map(|pod| &*pod.name).collect::<BTreeSet<_>>();
     let pods = applicable_pods(policy, evaluator, expected);
@@ -91,12 +86,12 @@ pub(crate) fn preflight(
             let total = pods.len();
             if policy.selects(auto::NAME) {
                 // Without a count, so that a plan can list the workloads that share the reason.
-                return Err(format!("Prometheus has no {metric} series for these pods"));
+                return Err(GapReason::NoSeries((*metric).to_owned()));
             }
-            return Err(format!(
+            return Err(GapReason::Other(format!(
                 "Prometheus has no {metric} series for any of the {total} pods, which {name} requires: check that this server \
                  scrapes this cluster and keeps the metric, and whether --prometheus-label or --prometheus-label-names is needed"
-            ));
+            )));
         }
         if covered < pods.len() {
             let (total, missing) = (pods.len(), pods.len() - covered);
@@ -104,22 +99,21 @@ pub(crate) fn preflight(
         }
         let Some(median) = median_interval(series.into_iter()) else {
             let window = humantime::format_duration(query_range(policy));
-            return Err(format!(
+            return Err(GapReason::Other(format!(
                 "every {metric} series has only one sample in {window}: the pods are too new, or the scrape interval is too long"
-            ));
+            )));
         };
         interval = interval.max(median);
     }
-    check_lookback(policy, interval)?;
+    check_lookback(policy, interval).map_err(GapReason::Other)?;
     let index = SeriesIndex::new(result, evaluator);
-    warnings.extend(evaluator.remarks(expected, &index));
+    warnings.extend(evaluator.remarks(expected, &index).iter().map(ToString::to_string));
+    warnings.extend(evaluator.plan_warnings(expected, &index));
     let availability = match evaluator.check_series(expected, &index, policy.lookback)? {
-        _ if is_inapplicable && live_series().next().is_none() => {
-            Availability::Unavailable("Prometheus has no series for these pods".to_owned())
-        }
+        _ if is_inapplicable && live_series().next().is_none() => Availability::Unavailable(GapReason::NoSeriesAtAll),
         _ if is_inapplicable => Availability::NotApplicable,
-        _ if evaluator.has_only_placeholders(result) => Availability::Unavailable(NO_PRESSURE.to_owned()),
-        Some(reason) => Availability::Unavailable(reason),
+        _ if evaluator.has_only_placeholders(result) => Availability::Unavailable(GapReason::NoPsi),
+        Some(reason) => Availability::Unavailable(GapReason::Other(reason)),
         None => Availability::Available,
     };
     // Aggregated series have one point, at the time of the query.

@@ -57,6 +57,14 @@ pub struct PrometheusSource {
 }
 
 impl PrometheusSource {
+    /// ` --prometheus-url URL`, if that is the only setting and the URL has neither a secret nor anything to quote.
+    pub(crate) fn as_url_flag(&self) -> Option<String> {
+        let url = self.url.as_ref()?;
+        let is_plain = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/.-_".contains(c));
+        let is_only_setting = *self == Self { url: self.url.clone(), ..Self::default() };
+        (is_plain && is_only_setting).then(|| format!(" --prometheus-url {url}"))
+    }
+
     /// Whether a URL or Service is set.
     pub(crate) const fn is_configured(&self) -> bool {
         self.url.is_some() || self.service.is_some()
@@ -235,6 +243,15 @@ mod tests {
     #[case("monitoring/prometheus")]
     fn services_round_trip(#[case] text: &str) {
         assert_eq!(text.parse::<ServiceRef>().unwrap().to_string(), text);
+    }
+
+    #[rstest]
+    #[case("http://prom:9090/x", Some(" --prometheus-url http://prom:9090/x"))]
+    #[case("http://ann:secret@prom", None)]
+    #[case("http://prom?token=secret", None)]
+    fn only_a_plain_url_is_repeated_in_a_suggestion(#[case] url: &str, #[case] want: Option<&str>) {
+        let source = PrometheusSource { url: Some(url.to_owned()), ..PrometheusSource::default() };
+        assert_eq!(source.as_url_flag().as_deref(), want);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The evidence for a run's values: which checks passed, and whether the pods are still healthy.
 
+pub mod caveat;
 pub(crate) mod preflight;
 pub(crate) mod recheck;
 pub mod scope;

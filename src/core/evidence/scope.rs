@@ -5,12 +5,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::caveat::{CPU_CONTENTION, GapReason, GapSubject, MEMORY_CONTENTION, Remark};
 use crate::core::analysis::auto::finds_more_than_crashes;
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluators::memory_headroom;
+use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, memory_headroom};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::{RunStarted, StepRecord};
+use crate::core::model::resources::{ResourceKey, Setting};
 use crate::core::run::policy::Policy;
 
 /// The checks that depend on the workload and the cluster.
@@ -25,26 +27,28 @@ pub enum OptionalCheck {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Gap {
     pub check: OptionalCheck,
-    /// The part, such as `latency or errors`. Empty for the whole check.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub subject: String,
-    pub reason: String,
+    #[serde(default, skip_serializing_if = "GapSubject::is_empty")]
+    pub subject: GapSubject,
+    pub reason: GapReason,
 }
 
 impl Gap {
-    pub(crate) fn whole(check: OptionalCheck, reason: impl Into<String>) -> Self {
-        Self { check, subject: String::new(), reason: reason.into() }
+    pub(crate) fn whole(check: OptionalCheck, reason: GapReason) -> Self {
+        Self { check, subject: GapSubject::default(), reason }
+    }
+
+    fn of_metrics(part: &str, reason: GapReason) -> Self {
+        Self { check: OptionalCheck::Metrics, subject: GapSubject::one(part), reason }
     }
 }
 
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let subject = match (self.subject.as_str(), self.check) {
-            ("", OptionalCheck::Metrics) => "metrics",
-            ("", OptionalCheck::Startup) => "startup",
-            (subject, _) => subject,
-        };
-        write!(f, "cannot check {subject}: {}", self.reason)
+        match self.check {
+            _ if !self.subject.is_empty() => write!(f, "cannot check {}: {}", self.subject, self.reason),
+            OptionalCheck::Metrics => write!(f, "cannot check metrics: {}", self.reason),
+            OptionalCheck::Startup => write!(f, "cannot check startup: {}", self.reason),
+        }
     }
 }
 
@@ -55,7 +59,7 @@ pub struct CheckScope {
     pub evaluators: Vec<String>,
     pub not_checked: Vec<Gap>,
     /// What qualifies the last pass of an evaluator, such as a quiet node.
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Remark>,
 }
 
 impl CheckScope {
@@ -68,13 +72,18 @@ impl CheckScope {
                 MeasurementOutcome::Judged(_) | MeasurementOutcome::Error { .. } => None,
             };
         }
-        let never_applied = skipped.into_keys().filter(|name| !last_passes.contains_key(name)).map(|name| Gap {
-            check: OptionalCheck::Metrics,
-            subject: name.clone(),
-            reason: "it applied to no pod".to_owned(),
-        });
+        let never_applied = skipped.into_keys().filter(|name| !last_passes.contains_key(name));
+        let mut not_checked = started.not_checked.clone();
+        not_checked.extend(never_applied.map(|name| Gap::of_metrics(name, GapReason::AppliedToNoPod)));
+        let lists_contention = not_checked.iter().any(|gap| gap.subject.parts().any(|part| part == CPU_CONTENTION));
+        if !lists_contention && let Some(reason) = untested_cpu_contention(steps) {
+            not_checked.push(Gap::of_metrics(CPU_CONTENTION, reason));
+        }
+        if !last_passes.is_empty() && lowers_memory_request(started) {
+            not_checked.push(Gap::of_metrics(MEMORY_CONTENTION, GapReason::NeedsMemoryShortage));
+        }
         Self {
-            not_checked: started.not_checked.iter().cloned().chain(never_applied).collect(),
+            not_checked,
             remarks: last_passes.values().copied().flat_map(remarks).collect(),
             evaluators: last_passes.into_keys().cloned().collect(),
         }
@@ -84,9 +93,14 @@ impl CheckScope {
         *self == Self::default()
     }
 
+    /// The remarks that `not_checked` does not repeat or overrule.
+    pub(crate) fn other_remarks(&self) -> impl Iterator<Item = &Remark> {
+        self.remarks.iter().filter(|remark| remark.untested_contention().is_none())
+    }
+
     /// Whether an evaluator has passed that can find more than restarts and OOM kills.
     pub(crate) fn has_judged_metrics(&self, is_single: bool) -> bool {
-        let is_kills_only = self.remarks.contains(&kills_only_remark());
+        let is_kills_only = self.remarks.contains(&Remark::KillsOnly);
         self.evaluators.iter().any(|name| finds_more_than_crashes(name, is_kills_only, is_single))
     }
 
@@ -96,14 +110,28 @@ impl CheckScope {
     }
 }
 
-fn kills_only_remark() -> String {
-    format!("{} checked only for OOM kills", memory_headroom::NAME)
+/// Why no step has met contention for CPU. `None` if one has, or if no evaluator of the CPU request has passed.
+fn untested_cpu_contention(steps: &[StepRecord]) -> Option<GapReason> {
+    let reason_of = |measurement: &Measurement| measurement.remarks.iter().find_map(Remark::untested_contention);
+    let passes_of = |evaluator: &'static str| {
+        let measurements = steps.iter().flat_map(|step| &step.measurements);
+        measurements.filter(move |one| one.evaluator == evaluator && one.verdict() == Some(&Verdict::Pass))
+    };
+    if passes_of(cpu_pressure::NAME).any(|pass| reason_of(pass).is_none()) {
+        return None;
+    }
+    passes_of(cpu_pressure::NAME).chain(passes_of(cpu_starvation::NAME)).find_map(reason_of)
+}
+
+fn lowers_memory_request(started: &RunStarted) -> bool {
+    let is_lower = |setting: &Setting| Some(setting.amount) < started.template.amount(&setting.slot);
+    started.target.settings().any(|setting| setting.slot.key == ResourceKey::RequestsMemory && is_lower(&setting))
 }
 
 /// Everything that qualifies a pass.
-fn remarks(measurement: &Measurement) -> Vec<String> {
+fn remarks(measurement: &Measurement) -> Vec<Remark> {
     let is_kills_only = measurement.evaluator == memory_headroom::NAME && measurement.threshold >= Decimal::ONE;
-    let scope = is_kills_only.then(kills_only_remark);
+    let scope = is_kills_only.then_some(Remark::KillsOnly);
     scope.into_iter().chain(measurement.remarks.iter().cloned()).collect()
 }
 
@@ -147,10 +175,9 @@ mod tests {
     use crate::core::analysis::measurement::GroupStats;
     use crate::core::testing;
 
-    #[test]
-    fn a_pass_keeps_everything_that_qualifies_it() {
+    fn step(evaluator: &str, remarks: Vec<Remark>) -> StepRecord {
         let measurement = Measurement {
-            evaluator: memory_headroom::NAME.to_owned(),
+            evaluator: evaluator.to_owned(),
             at: Timestamp::UNIX_EPOCH,
             lookback: std::time::Duration::ZERO,
             outcome: MeasurementOutcome::Judged(Verdict::Pass),
@@ -159,13 +186,38 @@ mod tests {
             canary: GroupStats::default(),
             control: GroupStats::default(),
             pods: Vec::new(),
-            remarks: vec!["first".to_owned(), "second".to_owned()],
+            remarks,
             severe: false,
         };
-        let (started, measurements) = (measurement.at, vec![measurement]);
-        let step =
-            StepRecord { step: 0, started, pods: 1, at_target: None, approval: None, passed: None, measurements };
+        let started = measurement.at;
+        let measurements = vec![measurement];
+        StepRecord { step: 0, started, pods: 1, at_target: None, approval: None, passed: None, measurements }
+    }
+
+    #[test]
+    fn a_pass_keeps_everything_that_qualifies_it() {
+        let step = step(memory_headroom::NAME, vec!["first".into(), "second".into()]);
         let scope = CheckScope::of(&testing::run_started(), &[step]);
-        assert_eq!(scope.remarks, ["memory-headroom checked only for OOM kills", "first", "second"]);
+        assert_eq!(scope.remarks, [Remark::KillsOnly, "first".into(), "second".into()]);
+    }
+
+    #[test]
+    fn a_cpu_request_is_not_checked_unless_a_step_has_met_contention() {
+        let quiet = step(cpu_pressure::NAME, vec![Remark::QuietNodes]);
+        let busy = step(cpu_pressure::NAME, Vec::new());
+        let not_checked = |steps: &[StepRecord]| CheckScope::of(&testing::run_started(), steps).not_checked;
+        assert_eq!(not_checked(std::slice::from_ref(&quiet)), [Gap::of_metrics(CPU_CONTENTION, GapReason::QuietNodes)]);
+        assert_eq!(not_checked(&[busy, quiet]), []);
+        let without_psi = step(cpu_starvation::NAME, vec![Remark::UnknownContention]);
+        assert_eq!(not_checked(&[without_psi]), [Gap::of_metrics(CPU_CONTENTION, GapReason::UnknownContention)]);
+    }
+
+    #[test]
+    fn a_lower_memory_request_is_never_checked() {
+        let template = testing::containers(&[("app", "requests.memory=1Gi")]);
+        let target = testing::containers(&[("app", "requests.memory=256Mi")]);
+        let started = RunStarted { target, template, ..testing::run_started() };
+        let scope = CheckScope::of(&started, &[step(memory_headroom::NAME, Vec::new())]);
+        assert_eq!(scope.not_checked, [Gap::of_metrics(MEMORY_CONTENTION, GapReason::NeedsMemoryShortage)]);
     }
 }

@@ -38,6 +38,7 @@ pub(crate) fn check_again(
             }
             Problem::Unready { .. }
             | Problem::Crashed { .. }
+            | Problem::Evicted { .. }
             | Problem::Held
             | Problem::EarlierValuesLost { .. }
             | Problem::HadValuesBefore { .. }

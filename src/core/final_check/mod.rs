@@ -14,6 +14,7 @@ pub(crate) use self::again::check_again;
 pub use self::problem::{NamedPod, Problem};
 use self::rollback::ChangedValues;
 use super::evidence::recheck::{self, UnhealthyPod};
+use super::followup::standing_cuts;
 use super::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage, StepRecord};
 use super::model::pod::{ContainerView, PodView};
 use super::model::resize;
@@ -57,13 +58,14 @@ impl FinalCheck {
         pods: impl Iterator<Item = &'a PodView>,
         now: Timestamp,
     ) -> Self {
-        let pods = pods.filter(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none()).collect();
+        let (pods, ended) = pods.filter(|pod| workload.owns(pod)).partition(|pod| resize::gone_reason(pod).is_none());
         let live = Live { workload, pods, now };
         let crashed = recheck::of_current_run(record, live.pods.iter().copied(), now);
         let (with_values, mut problems) = match &record.run {
             Some(run) => {
                 let (with_values, mut problems) = live.compare(record, run, &crashed);
                 problems.extend(live.standing_problems(record, run));
+                problems.splice(..0, live.evicted(record, ended));
                 (with_values, problems)
             }
             None => (0, Vec::new()),
@@ -106,6 +108,13 @@ impl FinalCheck {
 
     pub(crate) fn unready(&self) -> Option<&Problem> {
         self.problems().iter().find(|problem| matches!(problem, Problem::Unready { .. }))
+    }
+
+    /// The run whose memory request has got pods evicted.
+    pub(crate) fn evicting_run(&self) -> Option<u32> {
+        self.problems()
+            .iter()
+            .find_map(|problem| if let Problem::Evicted { run, .. } = problem { Some(*run) } else { None })
     }
 
     /// Whether pods have the values of a run that was rolled back.
@@ -265,6 +274,19 @@ impl Live<'_> {
         };
         let uses_template = !workload.is_paused || matches!(workload.update_scope, UpdateScope::FromOrdinal(_));
         self.pods.iter().any(is_due) || uses_template && (self.pods.len() as u64) < workload.replicas
+    }
+
+    /// The `ended` pods that a lowered memory request has exposed to eviction.
+    fn evicted(&self, record: &Record, mut ended: Vec<&PodView>) -> Option<Problem> {
+        ended.retain(|pod| pod.eviction.is_some());
+        if ended.is_empty() {
+            return None;
+        }
+        let cuts = standing_cuts(record, &Standing::of(record, Some(self.workload), self.pods.iter().copied()));
+        ended.retain(|pod| cuts.iter().any(|cut| cut.has_evicted(pod)));
+        ended.sort_by_key(|pod| &pod.name);
+        let run = cuts.iter().filter(|cut| ended.iter().any(|pod| cut.has_evicted(pod))).map(|cut| cut.run).max()?;
+        Some(Problem::Evicted { pods: ended.into_iter().map(NamedPod::of).collect(), run })
     }
 
     /// What is wrong with the values that stand, apart from those that the last run has just validated.

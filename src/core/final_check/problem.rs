@@ -21,6 +21,11 @@ pub enum Problem {
     Unready {
         pods: Vec<NamedPod>,
     },
+    /// The kubelet has evicted pods for using more memory than the request that this run lowered.
+    Evicted {
+        pods: Vec<NamedPod>,
+        run: u32,
+    },
     /// The values were persisted, and the template no longer has them.
     TemplateLacksValues,
     LacksValues {
@@ -87,6 +92,9 @@ impl fmt::Display for Problem {
         match self {
             Self::Crashed { pods } => f.write_str(&recheck::describe(pods).unwrap_or_default()),
             Self::Unready { pods } => write_pods(f, pods, ["is", "are"], "not ready with the values"),
+            Self::Evicted { pods, run } => {
+                write_pods(f, pods, ["was", "were"], &format!("evicted for exceeding the memory request of run {run}"))
+            }
             Self::TemplateLacksValues => f.write_str("the template now has other values"),
             Self::LacksValues { pods } => write_pods(f, pods, ["does", "do"], "not have the values"),
             Self::Held => f.write_str("the workload is paused, so new pods may come from an older template"),

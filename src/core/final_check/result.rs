@@ -51,7 +51,10 @@ impl RunResult {
             Problem::ResizePending { pods } => self.mark(pods, PodState::Pending, "its resize was not cancelled"),
             Problem::HadValuesBefore { any_restored, .. } => !any_restored,
             Problem::TemplateLacksValues | Problem::Held | Problem::UpdateBringsValues => true,
-            Problem::Crashed { .. } | Problem::EarlierValuesLost { .. } | Problem::TemplateKeepsValues { .. } => false,
+            Problem::Crashed { .. }
+            | Problem::Evicted { .. }
+            | Problem::EarlierValuesLost { .. }
+            | Problem::TemplateKeepsValues { .. } => false,
         };
         if !is_news {
             return;

@@ -40,8 +40,6 @@ pub(crate) struct FleetMember {
     pub short_changes: Vec<String>,
     #[serde(rename = "plannedChecks", skip_serializing_if = "PlannedChecks::is_empty")]
     pub checks: PlannedChecks,
-    #[serde(skip)]
-    pub has_several_containers: bool,
     /// It has one eligible pod.
     #[serde(skip)]
     pub is_single: bool,
@@ -97,7 +95,6 @@ impl FleetMember {
             changes: Vec::new(),
             short_changes: Vec::new(),
             checks: PlannedChecks::default(),
-            has_several_containers: false,
             is_single: false,
             is_cut: false,
             is_judged_by_metrics: false,
@@ -154,7 +151,6 @@ impl FleetMember {
             changes,
             short_changes,
             checks: PlannedChecks::of(&policy, not_checked),
-            has_several_containers: preflight.workload.template.len() > 1,
             is_single,
             is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
             is_judged_by_metrics: auto::judges_metrics(&policy.analysis.evaluators, is_single),

@@ -54,7 +54,7 @@ pub struct TargetShift {
 }
 
 /// The controller's default tolerance, in percent of the target.
-const TOLERANCE_PERCENT: u128 = 10;
+pub(crate) const TOLERANCE_PERCENT: u64 = 10;
 
 impl fmt::Display for Hpa {
     /// The object that the user would edit.
@@ -83,7 +83,7 @@ impl fmt::Display for TargetShift {
 }
 
 impl UtilizationTarget {
-    fn applies_to(&self, container: &str) -> bool {
+    pub(crate) fn applies_to(&self, container: &str) -> bool {
         self.container.as_deref().is_none_or(|name| name == container)
     }
 
@@ -119,7 +119,7 @@ impl Hpa {
     fn desired_replicas(&self, target_percent: u64, used_percent: u64, before: u64, after: u64) -> u64 {
         let usage = u128::from(used_percent) * u128::from(before);
         let target = (u128::from(target_percent) * u128::from(after)).max(1);
-        let is_within_tolerance = usage.abs_diff(target) * 100 <= target * TOLERANCE_PERCENT;
+        let is_within_tolerance = usage.abs_diff(target) * 100 <= target * u128::from(TOLERANCE_PERCENT);
         let current = u128::from(self.replicas);
         let desired = if is_within_tolerance { current } else { (current * usage).div_ceil(target) };
         u64::try_from(desired).unwrap_or(u64::MAX).clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))

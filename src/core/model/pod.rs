@@ -77,8 +77,30 @@ pub struct PodView {
     pub resize_in_progress: Option<ResizeCondition>,
     /// The field manager of the latest write to the `resize` subresource.
     pub resized_by: Option<Arc<str>>,
+    /// Set if the kubelet has ended the pod, as it does when its node runs short of a resource.
+    pub eviction: Option<Box<KubeletEviction>>,
     /// Regular containers, sidecars and ordinary init containers by name.
     pub containers: Containers,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KubeletEviction {
+    pub at: Option<Timestamp>,
+    /// If the node was short of memory, the containers that used more than their requests.
+    pub above_memory_request: Vec<Box<str>>,
+}
+
+impl KubeletEviction {
+    /// From the kubelet's message, such as `The node was low on resource: memory. Container app was using 800Mi, …`.
+    pub(crate) fn new(at: Option<Timestamp>, message: &str) -> Self {
+        let (_, details) = message.split_once("low on resource: memory").unwrap_or_default();
+        let containers = details.split("Container ").filter_map(|rest| Some(rest.split_once(" was using ")?.0.into()));
+        Self { at, above_memory_request: containers.collect() }
+    }
+
+    pub(crate) fn was_above_memory_request(&self, container: &str) -> bool {
+        self.above_memory_request.iter().any(|name| **name == *container)
+    }
 }
 
 /// A kind of pod that the resize subresource rejects.

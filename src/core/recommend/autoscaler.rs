@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::demand::Demand;
 use super::proposal::Proposal;
-use crate::core::model::hpa::{Hpa, UtilizationTarget};
+use crate::core::model::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::usage::UsageSummary;
 
@@ -25,8 +25,7 @@ pub(super) fn floors(
             let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
             Some(total.saturating_mul(100 + u64::from(margin)).div_ceil(replicas.saturating_mul(target.percent.max(1))))
         };
-        let measured =
-            || requests.iter().filter(|(name, _)| target.container.as_ref().is_none_or(|only| only == *name));
+        let measured = || requests.iter().filter(|(name, _)| target.applies_to(name));
         // The HPA divides the sums of a pod, so the other containers make up for one that requests too little.
         let shortfall = measured().try_fold(0_u64, |sum, (name, values)| {
             Some(sum.saturating_add(needed(name)?.saturating_sub(values.get(key).unwrap_or(0))))
@@ -51,9 +50,6 @@ pub(super) fn floors(
     hpa.targets.iter().flat_map(of_target).collect()
 }
 
-/// An HPA ignores a usage that is less than this percentage above its target.
-const TOLERANCE_PERCENT: u64 = 10;
-
 /// The request of each container with which `hpa` meets its target at `maxReplicas`, if it does not with `requests`.
 pub(super) fn minimums(
     hpa: &Hpa,
@@ -65,7 +61,7 @@ pub(super) fn minimums(
     let mut minimums = Vec::new();
     for target in &hpa.targets {
         let key = target.key;
-        let is_measured = |name: &&String| target.container.as_ref().is_none_or(|only| only == *name);
+        let is_measured = |name: &&String| target.applies_to(name);
         let needed = |name: &String| {
             let usage = usage.get(name)?;
             let demand = if key.is_cpu() { Demand::of_cpu(usage) } else { Demand::of_memory(usage) }?;

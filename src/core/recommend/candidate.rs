@@ -233,6 +233,7 @@ impl Candidate {
             (UsageQuery::OomReason, true),
             (UsageQuery::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
             (UsageQuery::Throttling, is_set(ResourceKey::LimitsCpu)),
+            (UsageQuery::ThrottlingPeak, is_set(ResourceKey::LimitsCpu) && !is_job),
             (UsageQuery::ThrottlingNow, may_lower_cpu_limit && !is_job),
             // The few samples of a short Job say too little to lower its limit.
             (UsageQuery::CpuPeak, may_lower_cpu_limit && !is_job),

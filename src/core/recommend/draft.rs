@@ -15,14 +15,12 @@ use super::{
 use crate::core::fleet::RequestsDelta;
 use crate::core::journal::Record;
 use crate::core::model::pod::{ContainerRole, ContainerView};
-use crate::core::model::resources::{
-    Amounts, ContainerResources, ResourceKey, Resources, Setting, Slot, format_set_flags,
-};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
 use crate::core::model::team_settings::Minimums;
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
-use crate::core::standing::Standing;
+use crate::core::standing::{Standing, is_on_pod};
 use crate::core::suggestion::command;
 use crate::core::usage::{UsageSummary, WorkloadUsage};
 
@@ -169,6 +167,7 @@ impl Candidate {
             span: context.span,
             team_minimum: minimums.map(|min| (min.origin, listed)),
             holds: context.holds.iter().filter(|hold| hold.slot.container == name).cloned().collect(),
+            regressed: constraints.regressed.iter().filter(|value| value.cut.slot.container == name).collect(),
             unused: if self.is_named { None } else { context.unused_reason.map(|reason| Unused { reason, released }) },
             denied_limit: oom_denials::highest_killed_limit(constraints.record.compacted.denied.values(), name),
             is_memory_limit_fixed: self.resizable().is_some()
@@ -331,10 +330,7 @@ impl Candidate {
             return ContainerResources::new();
         }
         let validated = Standing::of(record, Some(workload), self.pods.iter()).values_with(None);
-        let is_on_a_pod = |setting: &Setting| {
-            let Slot { container, key } = &setting.slot;
-            self.instances(container).any(|(_, view)| view.desired.get(*key) == Some(setting.amount))
-        };
+        let is_on_a_pod = |setting: &Setting| self.pods.iter().any(|pod| is_on_pod(pod, setting));
         let is_unadopted = |setting: &Setting| {
             self.template.contains_key(&setting.slot.container) && !self.template.has(setting) && is_on_a_pod(setting)
         };

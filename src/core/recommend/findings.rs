@@ -6,7 +6,7 @@ use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::core::usage::{Growth, HotPod, Patterns, is_fully_covered, short_duration};
+use crate::core::usage::{DailyThrottling, Growth, HotPod, Patterns, is_fully_covered, short_duration};
 
 /// A memory peak at or above this percentage of the limit is a risk.
 const NEAR_LIMIT_PERCENT: u64 = 90;
@@ -61,7 +61,10 @@ pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patt
 impl Sizing<'_> {
     /// Signs that the current values are too low.
     pub(super) fn risks(&self) -> Vec<String> {
-        let mut risks = Vec::new();
+        let regressed = self.regressed.iter();
+        let mut risks = regressed
+            .map(|one| format!("has regressed at its {}: {}", one.cut.slot.key, one.message()))
+            .collect::<Vec<_>>();
         for demand in self.demands().collect::<Vec<_>>().into_iter().rev() {
             let Demand { request_key, limit_key, steady, .. } = demand;
             let limit = self.current.get(limit_key);
@@ -71,6 +74,13 @@ impl Sizing<'_> {
             if let Some(Starvation { label, limit }) = starvation {
                 let at = limit.map(|limit| format!(" at {limit_key} {}", limit_key.display(limit)));
                 risks.push(format!("was {label}{}", at.unwrap_or_default()));
+            } else if let Some(DailyThrottling { days, highest_percent }) = self.usage.daily_throttling
+                && limit_key.is_cpu()
+                && limit.is_some()
+            {
+                risks.push(format!(
+                    "was throttled on {days} of the last 7 days, in up to {highest_percent}% of its periods"
+                ));
             } else if let Some(limit) = limit.filter(|_| self.is_near_limit(&demand)) {
                 let [peak, limit] = [demand.highest.value, limit].map(|value| limit_key.display(value));
                 risks.push(format!("peaked at {peak} with {limit_key} {limit}"));
@@ -102,10 +112,8 @@ impl Sizing<'_> {
         let stale = stale.filter(|key| self.current.get(*key).is_some());
         notes.extend(stale.map(|key| format!("{key} of container {name} is {RECENT_USAGE_IS_UNKNOWN}")));
         for demand in self.demands().filter(|demand| !demand.limit_key.is_cpu()) {
-            let reason = self.current.get(demand.limit_key).map(|limit| self.limit(&demand, limit).reason);
-            if let Some(reason @ (HEAP_FOLLOWS_LIMIT | HEAP_IS_UNREADABLE)) = reason.as_deref() {
-                notes.push(unchanged(demand.limit_key, reason));
-            }
+            let reason = self.heap_keeping_limit(&demand);
+            notes.extend(reason.map(|reason| unchanged(demand.limit_key, reason)));
             let key = demand.request_key;
             if after.get(key) < self.current.get(key) && self.heaps.iter().any(|heap| heap.is_unreadable()) {
                 notes.push(format!("container {name} may outgrow the lower {key}: {HEAP_IS_UNREADABLE}"));
@@ -125,6 +133,17 @@ impl Sizing<'_> {
         notes.extend(self.failed_cut_notes(name));
         notes.extend(self.startup_note(after).map(|note| format!("container {name} {note}")));
         notes
+    }
+
+    /// Why the heap keeps a memory limit that would otherwise be lowered.
+    fn heap_keeping_limit(&self, demand: &Demand) -> Option<&'static str> {
+        let current = self.current.get(demand.limit_key)?;
+        let mut without = self.clone();
+        without.heaps.retain(|heap| !heap.follows_limit() && !heap.is_unreadable());
+        if without.limit(demand, current).value >= self.limit(demand, current).value {
+            return None;
+        }
+        Some(if self.heaps.iter().any(|heap| heap.follows_limit()) { HEAP_FOLLOWS_LIMIT } else { HEAP_IS_UNREADABLE })
     }
 
     fn usable_data_note(&self) -> Option<String> {

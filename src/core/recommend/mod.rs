@@ -25,6 +25,7 @@ pub(crate) use self::result::{ContainerRecommendation, WorkloadRecommendation};
 pub(crate) use self::sizing::Margins;
 pub(crate) use self::skip::SkipReason;
 pub(crate) use self::totals::{Totals, requests_of};
+use super::followup::CheckedCut;
 use super::journal::Record;
 use super::preflight::limit_range::LimitRanges;
 use super::preflight::runtime::Heap;
@@ -43,6 +44,8 @@ pub struct Options {
 pub struct Constraints<'a> {
     pub options: Options,
     pub record: &'a Record,
+    /// The lowered values that have regressed.
+    pub regressed: &'a [CheckedCut],
     pub limit_ranges: LimitRanges,
     /// The heap settings, each with the name of its container.
     pub heaps: &'a [(String, Heap)],

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use super::sizing::MIN_HISTORY_FOR_DEEP_CUTS;
 use crate::core::journal::{Record, RunSummary};
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
+use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadView;
 use crate::core::review::withdrawal::{WithdrawalKind, withdrawals};
 use crate::core::suggestion::command;
@@ -15,8 +16,6 @@ const AFTER_FAILED_CUT: Duration = Duration::from_hours(90 * 24);
 
 /// Long enough for a monthly peak to come again.
 const AFTER_RAISE: Duration = Duration::from_hours(28 * 24);
-
-const SHORT_REVISION: usize = 10;
 
 /// A value that is not lowered.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,6 +32,8 @@ pub(super) enum HoldKind {
         allow: String,
     },
     Raise,
+    /// A raise that took back the whole cut of an earlier run, as after a regression.
+    UndoneCut,
     /// It applies only on a short history, which would otherwise halve the value every day.
     RecentCut,
 }
@@ -43,7 +44,7 @@ pub(super) fn holds(record: &Record, workload: &WorkloadView, now: Timestamp) ->
     let mut holds = Vec::new();
     let mut add = |slot: Slot, kind: HoldKind, since: Timestamp, event: String| {
         let duration = match kind {
-            HoldKind::FailedCut { .. } => AFTER_FAILED_CUT,
+            HoldKind::FailedCut { .. } | HoldKind::UndoneCut => AFTER_FAILED_CUT,
             HoldKind::Raise => AFTER_RAISE,
             HoldKind::RecentCut => MIN_HISTORY_FOR_DEEP_CUTS,
         };
@@ -57,24 +58,42 @@ pub(super) fn holds(record: &Record, workload: &WorkloadView, now: Timestamp) ->
         let summary = record.summary_of(run);
         for setting in values.settings().filter(|setting| is_cut(setting, summary.as_ref(), template)) {
             let amount = setting.slot.key.display(setting.amount);
-            let revision = &revision[..revision.len().min(SHORT_REVISION)];
+            let revision = &revision[..revision.len().min(SHORT_LENGTH)];
             let event = format!("the cut to {amount} in run {run} was {how}");
             let allow = command("allow", &workload.reference).operand(revision).to_string();
             add(setting.slot, HoldKind::FailedCut { allow }, at, event);
         }
     }
-    for run in record.all_runs().iter().filter(|run| run.is_validated() || run.leaves_values()) {
+    let runs = record.all_runs();
+    let runs = runs.iter().filter(|run| run.is_validated() || run.leaves_values()).collect::<Vec<_>>();
+    for (index, run) in runs.iter().copied().enumerate() {
         let ended = run.first_ended.unwrap_or(run.ended);
         let number = run.started.run;
         for setting in run.started.target.settings() {
             if amounts_before(run, &setting.slot).any(|before| before < setting.amount) {
-                add(setting.slot, HoldKind::Raise, ended, format!("run {number} raised it"));
+                match undone_cut(&runs[..index], &setting) {
+                    Some(cut) => add(
+                        setting.slot,
+                        HoldKind::UndoneCut,
+                        ended,
+                        format!("run {number} undid the cut of run {cut}"),
+                    ),
+                    None => add(setting.slot, HoldKind::Raise, ended, format!("run {number} raised it")),
+                }
             } else if is_cut(&setting, Some(run), template) {
                 add(setting.slot, HoldKind::RecentCut, ended, format!("run {number} lowered it on too little data"));
             }
         }
     }
     holds
+}
+
+/// The last of the runs that set the value, if it was a cut from this very amount.
+fn undone_cut(earlier: &[&RunSummary], setting: &Setting) -> Option<u32> {
+    let last = earlier.iter().rfind(|run| run.started.target.amount(&setting.slot).is_some())?;
+    let is_lower = last.started.target.amount(&setting.slot) < Some(setting.amount);
+    let is_from_amount = amounts_before(last, &setting.slot).any(|before| before == setting.amount);
+    (is_lower && is_from_amount).then_some(last.started.run)
 }
 
 /// Values that were denied, rolled back by hand or reverted.

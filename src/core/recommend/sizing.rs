@@ -10,6 +10,7 @@ use super::past_runs::Hold;
 use super::proposal::Proposal;
 use super::value_bounds::floor;
 use super::worth::Existing;
+use crate::core::followup::CheckedCut;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::team_settings::Origin;
 use crate::core::preflight::limit_range::LimitRange;
@@ -71,6 +72,8 @@ pub(super) struct Sizing<'a> {
     /// What `kapr.dev/min` lists for the container.
     pub team_minimum: Option<(Origin, Resources)>,
     pub holds: Vec<Hold>,
+    /// The container's lowered values that have regressed.
+    pub regressed: Vec<&'a CheckedCut>,
     pub unused: Option<Unused>,
     /// The highest denied memory limit that caused an OOM kill, and its run.
     pub denied_limit: Option<(u64, u32)>,

@@ -103,8 +103,16 @@ impl Fixture {
         let Self { options, limit_ranges, server_minor, now, .. } = *self;
         let heaps = Vec::from_iter(heap.map(|heap| ("app".to_owned(), heap)));
         let (record, memory_volumes) = (&self.record, &[("app".to_owned(), self.memory_volumes)]);
-        let constraints =
-            Constraints { options, record, limit_ranges, heaps: &heaps, memory_volumes, server_minor, now };
+        let constraints = Constraints {
+            options,
+            record,
+            regressed: &[],
+            limit_ranges,
+            heaps: &heaps,
+            memory_volumes,
+            server_minor,
+            now,
+        };
         self.candidate.recommend_from(&self.usage, SPAN, &constraints)
     }
 

@@ -37,7 +37,7 @@ impl Totals {
         }
         let pods = workloads.iter().map(|workload| workload.pods).sum();
         Self {
-            change: RequestsChange { pods, before, after: after.requests },
+            change: RequestsChange { pods, added_pods: 0, before, after: after.requests },
             not_examined,
             not_resizable: sum(|workload| workload.not_resizable_delta),
             lower_limits: sum(|workload| workload.lower_limits_delta),

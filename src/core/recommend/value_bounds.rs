@@ -8,6 +8,7 @@ use super::sizing::{
     HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, MIN_HISTORY_FOR_DEEP_CUTS, RECENT_USAGE_IS_UNKNOWN, Sizing,
 };
 use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
+use crate::core::followup::{CheckedCut, CutVerdict};
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::runtime::{Heap, safe_limit};
 use crate::core::usage::{is_fully_covered, short_duration};
@@ -84,10 +85,25 @@ impl Sizing<'_> {
         Some(Proposal::new(values.get(key)?, origin.to_string()))
     }
 
-    /// What raises a request whatever its usage: the team, and an HPA that has no pods left to add.
+    /// The old amount of a value that has regressed.
+    fn before_regression(&self, key: ResourceKey) -> Option<Proposal> {
+        let CheckedCut { cut, verdict: CutVerdict::Regressed(finding) } =
+            self.regressed.iter().find(|one| one.cut.slot.key == key)?
+        else {
+            return None;
+        };
+        let reason = format!("as before run {}, whose cut has regressed: {}", cut.run, finding.symptom.label());
+        Some(Proposal::new(cut.old?, reason))
+    }
+
+    /// What raises a request whatever its usage: the team, a regression, and an HPA that has no pods left to add.
     pub(super) fn request_minimums(&self, demand: &Demand) -> Vec<Proposal> {
         let saturated = self.saturated.iter().filter(|(key, _)| *key == demand.request_key);
-        saturated.map(|(_, minimum)| minimum.clone()).chain(self.team_minimum(demand.request_key)).collect()
+        let saturated = saturated.map(|(_, minimum)| minimum.clone());
+        saturated
+            .chain(self.before_regression(demand.request_key))
+            .chain(self.team_minimum(demand.request_key))
+            .collect()
     }
 
     /// A limit has its own minimum, and makes room for those of its request.
@@ -103,7 +119,8 @@ impl Sizing<'_> {
             let value = if request_has_room { round_up(key, needed).min(current) } else { round_up(key, needed) };
             Proposal::new(value, format!("above the request, for {}", minimum.reason))
         };
-        self.request_minimums(demand).into_iter().map(make_room).chain(self.team_minimum(key)).collect()
+        let own = self.before_regression(key).into_iter().chain(self.team_minimum(key));
+        self.request_minimums(demand).into_iter().map(make_room).chain(own).collect()
     }
 
     /// Whether the usable data is too short for a deep cut, and shorter than the user has asked for.

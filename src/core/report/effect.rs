@@ -4,18 +4,23 @@
 use std::cell::Cell;
 
 use super::pods::LiveWorkload;
+use crate::core::followup::MeanPods;
 use crate::core::journal::{Run, RunSummary};
 use crate::core::model::pod::{ContainerView, PodPhase, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources, contains_values};
+use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::run::outcome::RunOutcome;
 use crate::core::status::history::HistoryEntry;
+use crate::core::usage::WHOLE;
 
 /// Total CPU and memory requests, before and after a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RequestsChange {
     pub pods: usize,
+    /// How many of them an HPA has added. They count for nothing in `before`.
+    pub added_pods: usize,
     pub before: Amounts,
     pub after: Amounts,
 }
@@ -101,17 +106,18 @@ impl RunEffect {
             Self::Unknown(UnknownEffect::MixedBaselines { at_target, .. }) if run.is_some() => at_target,
             effect @ (Self::Unchanged | Self::Lost | Self::Unknown(_)) => return effect,
         };
-        let (pods, pod_level_template) = match live {
-            LiveWorkload::Present { pods, workload } => (pods, &workload.pod_level),
+        let (all_pods, workload) = match live {
+            LiveWorkload::Present { pods, workload } => (pods, workload),
             LiveWorkload::Gone => return Self::Unknown(UnknownEffect::WorkloadGone),
             LiveWorkload::Unreadable(_) => return Self::Unknown(UnknownEffect::PodsNotRead),
         };
         let (target, baselines) = (&history_entry.summary.started.target, &history_entry.summary.baselines);
         let recorded = |pod: &PodView| run.and_then(|run| run.pods.get(&pod.uid));
-        let mut pods = pods.values().filter(|pod| reserves_values(pod, target)).collect::<Vec<_>>();
+        let pod_level_template = &workload.pod_level;
+        let mut pods = all_pods.values().filter(|pod| reserves_values(pod, target)).collect::<Vec<_>>();
         // Pods that the run resized come first.
         pods.sort_by_key(|pod| recorded(pod).is_none());
-        // A replacement pod counts in place of a resized one, with the lowest baseline. Added replicas do not count.
+        // A replacement pod counts in place of a resized one, with the lowest baseline.
         let changes = pods.into_iter().take(resized_count).filter_map(|pod| {
             let change = |baseline| {
                 RequestsChange::of_pod(pod, pod_level_template, &original(before_run(pod, baseline, target)))
@@ -122,7 +128,14 @@ impl RunEffect {
             };
             recorded(pod).map(|recorded| change(&recorded.baseline)).or_else(lowest)
         });
-        changes.reduce(RequestsChange::plus).map_or(Self::Lost, Self::Changed)
+        let Some(change) = changes.reduce(RequestsChange::plus) else { return Self::Lost };
+        // A lower request makes an HPA add pods. Replicas that a person has added are no effect of the run.
+        let may_scale = has_hpa(workload) && change.before != change.after;
+        let added = all_pods.values().filter(|pod| may_scale && occupies_node(pod));
+        let added = added.skip(history_entry.summary.started.eligible.max(resized_count));
+        Self::Changed(
+            added.map(|pod| RequestsChange::of_added_pod(pod, pod_level_template)).fold(change, RequestsChange::plus),
+        )
     }
 
     /// The change in the resized containers when the run ended, from the record alone.
@@ -194,7 +207,15 @@ fn reserves_values(pod: &PodView, target: &ContainerResources) -> bool {
     let has_values = target.iter().all(|(name, values)| {
         pod.containers.get(name.as_str()).is_some_and(|container| values.changes_from(&container.desired).is_empty())
     });
-    has_values && pod.node.is_some() && !pod.terminating && !matches!(pod.phase, PodPhase::Succeeded | PodPhase::Failed)
+    has_values && occupies_node(pod)
+}
+
+fn has_hpa(workload: &WorkloadView) -> bool {
+    workload.conflicting_controllers.iter().any(|one| matches!(one, ConflictingController::Hpa(_)))
+}
+
+const fn occupies_node(pod: &PodView) -> bool {
+    pod.node.is_some() && !pod.terminating && !matches!(pod.phase, PodPhase::Succeeded | PodPhase::Failed)
 }
 
 /// The change over the pods that were last observed at target.
@@ -232,7 +253,31 @@ impl RequestsChange {
             changed.copied().unwrap_or_else(|| current(name, container))
         };
         let before = pod_level::effective(pod, template, previous).requests;
-        Self { pods: 1, before, after: pod_level::effective(pod, template, current).requests }
+        Self { pods: 1, added_pods: 0, before, after: pod_level::effective(pod, template, current).requests }
+    }
+
+    fn of_added_pod(pod: &PodView, template: &Resources) -> Self {
+        Self { added_pods: 1, before: Amounts::default(), ..Self::of_pod(pod, template, &ContainerResources::new()) }
+    }
+
+    /// The same change for the mean numbers of pods. The present counts all pods, also those that lack the values.
+    pub(super) fn for_mean_pods(&self, mean: MeanPods, live: &LiveWorkload) -> Option<Self> {
+        let LiveWorkload::Present { workload, pods } = live else { return None };
+        let running = pods.values().filter(|pod| occupies_node(pod));
+        let now = running.map(|pod| Self::of_added_pod(pod, &workload.pod_level)).reduce(Self::plus)?;
+        // Without an HPA, fewer pods are a person's decision, and no saving of the run.
+        let mean_before = if has_hpa(workload) { mean.before } else { mean.before.min(mean.after) };
+        let scaled = |total: Amounts, counted: usize, mean: u64| {
+            let divisor = (counted.max(1) as u128) * u128::from(WHOLE);
+            let scale = |amount, _| u64::try_from(u128::from(amount) * u128::from(mean) / divisor).unwrap_or(u64::MAX);
+            total.combine(total, scale)
+        };
+        Some(Self {
+            pods: usize::try_from((mean.after + WHOLE / 2) / WHOLE).ok()?,
+            added_pods: 0,
+            before: scaled(self.before, self.pods - self.added_pods, mean_before),
+            after: scaled(now.after, now.pods, mean.after),
+        })
     }
 
     /// The change in the requests of the containers in `baseline`, summed over `pods` pods.
@@ -241,7 +286,12 @@ impl RequestsChange {
             let desired = target.get(name).map_or(*resources, |desired| resources.overlaid(desired));
             (name.clone(), desired)
         });
-        Self { pods, before: total_requests(baseline, pods), after: total_requests(&after.collect(), pods) }
+        Self {
+            pods,
+            added_pods: 0,
+            before: total_requests(baseline, pods),
+            after: total_requests(&after.collect(), pods),
+        }
     }
 
     /// The sum of both changes.
@@ -249,6 +299,7 @@ impl RequestsChange {
     pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             pods: self.pods.saturating_add(other.pods),
+            added_pods: self.added_pods.saturating_add(other.added_pods),
             before: self.before.combine(other.before, u64::saturating_add),
             after: self.after.combine(other.after, u64::saturating_add),
         }

@@ -4,6 +4,7 @@ mod effect;
 mod pods;
 mod price;
 mod run;
+mod usage;
 
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ pub(crate) use self::run::{
     EvaluatorMeasurements, NewPodValues, ObservationGap, ReportInputs, ReportStatus, RollbackOption, RunReport,
     TargetValue,
 };
+pub(crate) use self::usage::{UsageChart, ValueStep};
 
 use super::model::workload::WorkloadRef;
 
@@ -50,12 +52,15 @@ pub(crate) struct Totals {
     pub unchanged: usize,
     /// Workloads excluded from the sums.
     pub unknown: usize,
+    /// Also excluded: their values should not stay.
+    pub regressed: usize,
 }
 
 impl Report {
     pub(crate) fn totals(&self) -> Totals {
         let start = Totals { unknown: self.unread.len(), ..Totals::default() };
         self.runs.iter().fold(start, |totals, run_report| match run_report.effect {
+            _ if run_report.has_regressed() => Totals { regressed: totals.regressed + 1, ..totals },
             RunEffect::Changed(change) => {
                 Totals { change: totals.change.plus(change), changed: totals.changed + 1, ..totals }
             }

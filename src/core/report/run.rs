@@ -2,6 +2,7 @@
 
 use super::effect::RunEffect;
 use super::pods::{LiveWorkload, PodRow, ReportPods, pod_rows};
+use super::usage::UsageChart;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, cpu_throttling, memory_pressure};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
@@ -9,6 +10,7 @@ use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::FinalCheck;
+use crate::core::followup::{FollowUp, Held};
 use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::resources::{self, ContainerResources, ResourceKey};
@@ -43,6 +45,11 @@ pub(crate) struct RunReport {
     pub effect: RunEffect,
     /// The earliest of the consecutive runs that `effect` includes, if that is not this one.
     pub counted_from: Option<u32>,
+    /// `effect` counts the mean number of pods before and after, not the pods that are running.
+    pub has_mean_pods: bool,
+    /// With `--verify`, if a lowered value stands.
+    pub follow_up: Option<FollowUp>,
+    pub usage_charts: Vec<UsageChart>,
     pub targets: Vec<TargetValue>,
     /// The analysis measurements, by evaluator.
     pub series: Vec<EvaluatorMeasurements>,
@@ -154,6 +161,10 @@ pub(crate) enum RollbackOption {
 }
 
 impl RunReport {
+    pub(crate) fn has_regressed(&self) -> bool {
+        self.follow_up.as_ref().is_some_and(|follow_up| follow_up.held() == Held::Regressed)
+    }
+
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
     pub(crate) fn of(inputs: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
         let mut entries = history_entries(inputs.record, inputs.holder, now);
@@ -195,6 +206,9 @@ impl RunReport {
             workload: inputs.workload.clone(),
             effect,
             counted_from,
+            has_mean_pods: false,
+            follow_up: None,
+            usage_charts: Vec::new(),
             gaps,
             new_pods: validated
                 .filter(|_| !is_unhealthy)

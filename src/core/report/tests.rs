@@ -198,8 +198,12 @@ fn savings_are_priced(
     let prices = Prices { cpu: price(cpu), memory: price(memory), currency: None };
     let amounts = |cpu: u64| testing::parse_resources(&format!("requests.cpu={cpu}m,requests.memory=1Gi")).requests;
     let delta = delta.trim_end_matches('m').parse::<i64>().unwrap();
-    let change =
-        RequestsChange { pods: 1, before: amounts(1000), after: amounts(1000_u64.saturating_add_signed(delta)) };
+    let change = RequestsChange {
+        pods: 1,
+        added_pods: 0,
+        before: amounts(1000),
+        after: amounts(1000_u64.saturating_add_signed(delta)),
+    };
     assert_eq!(prices.saved(&change), want.map(|want| want.parse().unwrap()));
 }
 

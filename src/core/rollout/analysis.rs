@@ -305,7 +305,7 @@ pub(super) fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) ->
         ControlMode::None => BTreeSet::new(),
     };
     ExpectedPods::new(&rollout.workload, &target_containers(&rollout.run), &canary, &control, observation.pods)
-        .with_memory_requests(&rollout.run.started.target)
+        .with_target(&rollout.run.started.target)
 }
 
 fn wait_reason(why: AnalysisWait) -> WaitReason {

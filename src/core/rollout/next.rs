@@ -40,9 +40,11 @@ pub(super) fn next_commands(
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
             vec![persist_command(rollout, managed_by), command("status"), command("rollback")]
         }
-        Conclusion::Ended(RunOutcome::RollbackIncomplete { .. } | RunOutcome::Aborted { .. }) => {
-            vec![command("status"), command("rollback")]
+        Conclusion::Ended(RunOutcome::RollbackIncomplete { .. }) => {
+            let evict = status::evict_deferred(&rollout.run, observation);
+            evict.into_iter().chain([command("status"), command("rollback")]).collect()
         }
+        Conclusion::Ended(RunOutcome::Aborted { .. }) => vec![command("status"), command("rollback")],
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
             vec![command("persist status"), command("rollback")]
         }

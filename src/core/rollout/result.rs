@@ -12,6 +12,7 @@ use crate::core::adopt::AdoptionState;
 use crate::core::control::ControlAction;
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
+use crate::core::followup::lowers_a_value;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::PodUid;
@@ -27,6 +28,7 @@ use crate::core::run::outcome::{Conclusion, OldValues, PodResult, RunOutcome, Ru
 use crate::core::run::policy::OnDeferred;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
+use crate::core::suggestion::follow_up;
 
 /// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
 /// which may lack the last entries of `rollout`.
@@ -78,7 +80,11 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let check_scope = CheckScope::of(&rollout.run.started, &rollout.run.steps);
     let (owner, mut next) =
         (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation));
-    next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb, &command.flags));
+    next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb.to_string(), &command.flags));
+    if validated && lowers_a_value(&rollout.run.summary(rollout.run.started.run, observation.now)) {
+        let server = rollout.run.started.policy.analysis.prometheus.as_url_flag();
+        next.push(follow_up().with_flags(&server.unwrap_or_default()).on(&rollout.workload));
+    }
     RunResult {
         conclusion: conclusion.clone(),
         outcome: outcome(rollout, conclusion, &pods),

@@ -43,7 +43,7 @@ pub(crate) fn pod_has(pod: &PodView, (name, key, amount): (&String, ResourceKey,
 }
 
 /// Whether the pod's spec has the value.
-pub(super) fn is_on_pod(pod: &PodView, setting: &Setting) -> bool {
+pub(crate) fn is_on_pod(pod: &PodView, setting: &Setting) -> bool {
     pod_has(pod, (&setting.slot.container, setting.slot.key, setting.amount))
 }
 

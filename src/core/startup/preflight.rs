@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::trial_blocker::TrialBlocker;
 use super::{StartupMode, trial};
+use crate::core::evidence::caveat::{GapReason, GapSubject};
 use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
@@ -140,8 +141,11 @@ pub(crate) fn standby_gap<'a>(leases: &[Value], pods: impl Iterator<Item = &'a P
     })?;
     Some(Gap {
         check: OptionalCheck::Startup,
-        subject: "the leader's startup".to_owned(),
-        reason: format!("another pod holds Lease {}, so the trial pod is a standby", name_of(&lease["metadata"])),
+        subject: GapSubject::one("the leader's startup"),
+        reason: GapReason::Other(format!(
+            "another pod holds Lease {}, so the trial pod is a standby",
+            name_of(&lease["metadata"])
+        )),
     })
 }
 

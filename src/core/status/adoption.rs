@@ -76,7 +76,8 @@ impl Status {
         };
         // Reverted values do not stand, so nothing replaces the `adopt` that would take them up again.
         let omits_adopt = self.adoption_blocker.is_some() && matches!(self.standing.todo, Todo::Accept(_));
-        self.subcommands.iter().filter(|subcommand| !omits_adopt || **subcommand != "adopt").map(resolve).collect()
+        let subcommands = self.subcommands.iter().filter(|subcommand| !omits_adopt || **subcommand != "adopt");
+        self.eviction.clone().into_iter().chain(subcommands.map(resolve)).collect()
     }
 
     /// The values that `adopt` would write by itself, if that is suggested.

@@ -15,8 +15,8 @@ use jiff::Timestamp;
 use self::adoption::AdoptionBlocker;
 
 pub(crate) use self::suggestions::{
-    bypasses_operator, next_subcommands, owner_advice, persist_subcommand, recorded_subcommands, restore_subcommands,
-    suggestion,
+    bypasses_operator, evict_deferred, next_subcommands, owner_advice, persist_subcommand, recorded_subcommands,
+    restore_subcommands, suggestion,
 };
 use super::evidence::recheck::UnhealthyPod;
 use super::evidence::{CheckResult, Checks};
@@ -34,6 +34,7 @@ use super::run::event::{PodEvent, PodState};
 use super::run::observation::{Observation, ObservedWorkload};
 use super::run::outcome::{RunOutcome, StopReason};
 use super::standing::Standing;
+use super::suggestion::Suggestion;
 
 /// A snapshot of a workload.
 #[derive(Clone, PartialEq, Debug)]
@@ -70,6 +71,8 @@ pub struct Status {
     pub standing: Standing,
     /// The subcommands to suggest, before `adoption_blocker` is considered.
     pub subcommands: Vec<&'static str>,
+    /// The command that finishes a rollback which a full node defers.
+    pub eviction: Option<Suggestion>,
     /// See [`WorkloadView::required_collision_count`](super::model::workload::WorkloadView::required_collision_count).
     pub required_collision_count: Option<i64>,
     /// Why `adopt` would be refused, if that is known.
@@ -246,6 +249,9 @@ pub fn status(
         adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
         standing,
         subcommands,
+        eviction: run
+            .filter(|run| run.outcome().and_then(RunOutcome::cause).is_some())
+            .and_then(|run| evict_deferred(run, observation)),
         required_collision_count: argo::required_collision_count(observation, &record),
         unhealthy: final_check.crashed().to_vec(),
         final_check,

@@ -1,13 +1,18 @@
 //! Which subcommand (verb) to run next on a workload.
 
+use std::collections::BTreeSet;
+
 use super::LeaseHolder;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Run, Stage};
 use crate::core::model::managed_by::{Deployer, ManagedBy};
-use crate::core::model::resources::contains_values;
+use crate::core::model::pod::PodView;
+use crate::core::model::resize;
+use crate::core::model::resources::{Setting, contains_values};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::review::is_from_git;
+use crate::core::run::observation::Observation;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::{LapseReason, Standing, Todo};
 use crate::core::suggestion::{Suggestion, command, merge_branch};
@@ -43,6 +48,25 @@ pub(crate) fn restore_subcommands(workload: &WorkloadRef, managed_by: Option<Man
     std::iter::once(first).chain(second).collect()
 }
 
+/// The eviction of the pods whose full node defers their rollback. `None` while the template has a value of the run,
+/// because their replacements would get it too.
+pub(crate) fn evict_deferred(run: &Run, observation: &Observation<'_>) -> Option<Suggestion> {
+    let workload = observation.workload.view()?;
+    let target = &run.started.target;
+    let was_changed = |setting: &Setting| run.pods.values().any(|pod| !pod.baseline.has(setting));
+    if target.settings().filter(was_changed).any(|setting| workload.template.has(&setting)) {
+        return None;
+    }
+    let is_deferred = |pod: &&PodView| {
+        let is_waiting = pod.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Deferred");
+        is_waiting && resize::gone_reason(pod).is_none() && resize::reports_values(pod, target)
+    };
+    let names = observation.pods.values().filter(is_deferred).map(|pod| &pod.name).collect::<BTreeSet<_>>();
+    let evict = Suggestion::kapr("evict").in_namespace(&workload.reference.namespace);
+    let evict = names.into_iter().fold(evict, |evict, name| evict.operand(format!("pod/{name}")));
+    evict.has_operands().then_some(evict)
+}
+
 /// A subcommand for the workload. Where a tool manages the manifest, `adopt` needs that tool's deploy command.
 pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, deployer: Option<&Deployer>) -> Suggestion {
     if subcommand == MERGE_BRANCH {
@@ -65,6 +89,9 @@ pub(crate) fn next_subcommands(
     let mut subcommands = match (run.outcome(), &standing.todo) {
         (None, _) => recorded_subcommands(reference, managed_by, run, holder),
         _ if check.has_unhealthy_pods() => undo.into_iter().chain(["history"]).collect(),
+        _ if check.evicting_run() == Some(run.started.run) => undo.into_iter().chain(["history"]).collect(),
+        // It names the old value.
+        _ if check.evicting_run().is_some() => vec!["status --verify", "history"],
         _ if check.keeps_values() && is_rolled_back => vec!["rollback", "history"],
         _ if !run.is_validated() && !is_rolled_back => recorded_subcommands(reference, managed_by, run, holder),
         // `adopt` gives a pod only the values of the last run.

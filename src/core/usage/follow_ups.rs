@@ -1,13 +1,22 @@
 //! The queries that only some results call for. They are too expensive to send for every workload.
 
 use super::measured::ContainerUsage;
-use super::{HEAVY_THROTTLING, UsageQuery, UsageTarget, WorkloadUsage};
+use super::{HEAVY_THROTTLING, Incident, Signal, UsageQuery, UsageTarget, WorkloadUsage};
+use crate::core::followup::CPU_MARGIN;
+use crate::core::model::resources::ResourceKey;
 
 /// With starts in fewer of the intervals than this, in percent, they hardly move the CPU percentile.
 const FREQUENT_STARTS_PERCENT: usize = 2;
 
+/// In thousandths of a period per second: a quarter of the periods, for ten minutes of an hour, of a container that is
+/// active in half of them.
+const MIN_THROTTLED_RATE: u64 = 200;
+
 /// The follow-up queries that the results so far call for, including any that were already sent.
 pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> {
+    if !target.lowered.is_empty() {
+        return for_symptoms(target, usage);
+    }
     let any = |test: &dyn Fn(&ContainerUsage) -> bool| usage.containers.values().any(test);
     let has_frequent_starts = |container: &ContainerUsage| {
         let starts = container.starts.len();
@@ -25,6 +34,7 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
         (UsageQuery::OomLimit, any(&|container| container.summary.was_oom_killed())),
         (UsageQuery::ChildOomLimit, any(&|container| container.child_oom_kills > Some(0))),
         (UsageQuery::ThrottledLimit, any(&is_throttled)),
+        (UsageQuery::Timeline(Signal::Throttling), any(&|one| one.throttling_peak >= Some(MIN_THROTTLED_RATE))),
         (UsageQuery::CpuStartup, usage.last_start().is_some()),
         (UsageQuery::LongLivedShare, any(&has_frequent_starts)),
         (UsageQuery::CpuRecentWithStarts, any(&is_short_lived)),
@@ -45,4 +55,32 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
         .chain(deferred)
         .chain(levels)
         .collect()
+}
+
+/// Those that tell what has caused a symptom, or that stand in for one that cannot be measured.
+fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> {
+    let any = |test: &dyn Fn(&ContainerUsage) -> bool| usage.containers.values().any(test);
+    let lowers = |key| target.lowered.contains(&key);
+    let has_pressure = any(&|one| {
+        let shares = one.timelines.hourly(Signal::CpuPressure).values();
+        shares.chain(one.timelines.recent(Signal::CpuPressure).values()).any(|share| *share > CPU_MARGIN)
+    });
+    let lacks_psi = any(&|one| {
+        let pressure = one.timelines.hourly(Signal::CpuPressure);
+        let hours = one.timelines.hourly(Signal::Pods);
+        hours.keys().filter(|at| pressure.get(at) > Some(&0)).count() * 10 < hours.len() * 9
+    });
+    let may_be_throttled = lowers(ResourceKey::RequestsCpu) && has_pressure;
+    let limits_memory = lowers(ResourceKey::LimitsMemory);
+    let lowers_memory = limits_memory || lowers(ResourceKey::RequestsMemory);
+    let queries = [
+        (UsageQuery::Timeline(Signal::Throttling), may_be_throttled),
+        (UsageQuery::RecentTimeline(Signal::Throttling), may_be_throttled),
+        (UsageQuery::Timeline(Signal::CpuPeak), lowers(ResourceKey::RequestsCpu) && lacks_psi),
+        (UsageQuery::Timeline(Signal::MemoryPeak), !usage.timelines("").incidents.is_empty()),
+        (UsageQuery::Incidents(Incident::OomKill), lowers_memory && any(&|one| one.has_oom_reason)),
+        (UsageQuery::Incidents(Incident::ChildOomKill), limits_memory && any(&|one| one.child_oom_kills > Some(0))),
+        (UsageQuery::RunningPods, usage.lacks_pods_of(target)),
+    ];
+    queries.into_iter().filter(|(_, is_needed)| *is_needed).map(|(query, _)| query).collect()
 }

@@ -9,7 +9,11 @@ use super::levels::{Level, Pods};
 use super::peaks::{IntervalPeaks, memory_points};
 use super::query_kind::{LATENCY_OFFSET_SECONDS, MILLICORES_PER_CORE};
 use super::recent::Recent;
-use super::{Batch, LastWeek, MIN_HISTORY, Patterns, Period, UsageHistory, UsageQuery, UsageSummary, UsageTarget};
+use super::timeline::{self, Timelines};
+use super::{
+    Batch, DailyThrottling, LastWeek, MIN_HISTORY, Patterns, Period, Signal, UsageHistory, UsageQuery, UsageSummary,
+    UsageTarget,
+};
 use crate::core::analysis::series::{Point, Series, round_to_u64};
 use crate::core::model::resources::{ResourceKey, Resources};
 
@@ -54,6 +58,9 @@ pub(super) struct ContainerUsage {
     cpu: IntervalPeaks,
     /// The number of samples by usage in millicores.
     cpu_histogram: BTreeMap<u64, u64>,
+    /// See [`UsageQuery::ThrottlingPeak`]. In thousandths.
+    pub throttling_peak: Option<u64>,
+    pub timelines: Timelines,
 }
 
 impl ContainerUsage {
@@ -223,6 +230,12 @@ impl WorkloadUsage {
                 usage.has_oom_reason |= scaled(1.0) > Some(0);
             }
             UsageQuery::OomKills => add_count(&mut summary.oom_kills),
+            UsageQuery::ThrottlingPeak => keep_highest(&mut usage.throttling_peak, 1e3),
+            UsageQuery::Timeline(signal) => timeline::add(&mut usage.timelines.hourly, *signal, points),
+            UsageQuery::RecentTimeline(signal) => timeline::add(&mut usage.timelines.recent, *signal, points),
+            UsageQuery::Incidents(_) => {
+                usage.timelines.incidents.entry(pod.into()).or_default().extend(points.map(|point| point.at));
+            }
         }
     }
 
@@ -232,7 +245,25 @@ impl WorkloadUsage {
     }
 
     pub(super) fn has_memory_data(&self) -> bool {
-        self.containers.values().any(|usage| usage.memory.peak().is_some())
+        let has_timeline = |usage: &ContainerUsage| !usage.timelines.hourly(Signal::MemoryPeak).is_empty();
+        self.containers.values().any(|usage| usage.memory.peak().is_some() || has_timeline(usage))
+    }
+
+    /// The evictions of the pods are those of the container without a name.
+    pub(crate) fn timelines(&self, container: &str) -> &Timelines {
+        static NONE: Timelines =
+            Timelines { hourly: BTreeMap::new(), recent: BTreeMap::new(), incidents: BTreeMap::new() };
+        self.containers.get(container).map_or(&NONE, |usage| &usage.timelines)
+    }
+
+    /// The usage of containers that kube-state-metrics knows.
+    #[cfg(test)]
+    pub(crate) fn of_timelines<'a>(period: Period, containers: impl IntoIterator<Item = (&'a str, Timelines)>) -> Self {
+        let summary = UsageSummary { oom_kills: Some(0), ..UsageSummary::default() };
+        let usage = |(name, timelines): (&str, _)| {
+            (name.to_owned(), ContainerUsage { summary, timelines, ..ContainerUsage::default() })
+        };
+        Self { containers: containers.into_iter().map(usage).collect(), ..Self::new(period) }
     }
 
     /// Whether there is data, but none from the target's running pods.
@@ -281,6 +312,7 @@ impl WorkloadUsage {
             memory_recent,
             memory_recurrence,
             throttled_percent: usage.throttled_percent(&self.period),
+            daily_throttling: DailyThrottling::of(usage.timelines.hourly(Signal::Throttling), self.period.end),
             memory_steady,
             memory_last_week,
             uncached_steady: usage.levels(&UsageQuery::UncachedPercentile, &self.period).0,

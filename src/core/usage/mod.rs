@@ -1,4 +1,4 @@
-//! Usage history from Prometheus, for `recommend`, `plan --history` and `--require-history`.
+//! Usage history from Prometheus, for `recommend`, `plan --history`, `--require-history` and the follow-up check.
 //!
 //! [`UsageReader`] decides which queries to send, `queries` builds their `PromQL`, `measured` accumulates their
 //! results, and `follow_ups` adds the expensive queries where those results call for them. `levels` combines the
@@ -17,6 +17,7 @@ mod reader;
 mod recent;
 mod summary;
 mod target;
+mod timeline;
 
 use std::time::Duration;
 
@@ -28,9 +29,11 @@ pub use self::period::Period;
 pub(crate) use self::query_kind::Batch;
 pub use self::query_kind::UsageQuery;
 pub use self::reader::UsageReader;
-pub(crate) use self::summary::{LastWeek, Recurrence, UsageSummary};
+pub(crate) use self::summary::{DailyThrottling, LastWeek, Recurrence, UsageSummary};
 pub(crate) use self::target::MemoryThreshold;
 pub use self::target::UsageTarget;
+pub(crate) use self::timeline::{HOUR, Timeline, Timelines, WHOLE};
+pub use self::timeline::{Incident, Signal};
 
 /// CPU usage is averaged over this window, so shorter bursts are not visible.
 pub(crate) const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);

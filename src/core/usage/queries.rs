@@ -4,6 +4,7 @@
 //! of a series there, are not used.
 
 mod levels;
+mod timelines;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -185,6 +186,10 @@ impl<'a> QueryWriter<'a> {
             UsageQuery::OomLimit => self.limit_during("memory", &self.oom_kill(), &window, RESTART_STEP),
             UsageQuery::ChildOomKills => self.sum_over_pods(&format!("clamp_max({}, 1)", self.child_kills())),
             UsageQuery::ChildOomLimit => self.child_oom_limit(),
+            UsageQuery::ThrottlingPeak => self.throttling_peak(),
+            UsageQuery::Timeline(signal) => self.timeline(*signal),
+            UsageQuery::RecentTimeline(signal) => self.recent_timeline(*signal),
+            UsageQuery::Incidents(incident) => self.incidents(*incident),
         }
     }
 

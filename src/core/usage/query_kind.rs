@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::Period;
+use super::{Incident, Period, Signal};
 
 /// What a query returns for each container of each workload. The busiest pod is the one with the highest usage at
 /// each point in time.
@@ -83,6 +83,14 @@ pub enum UsageQuery {
     ChildOomKills,
     /// The highest memory limit at which that happened.
     ChildOomLimit,
+    /// The most throttled periods per second in an hour of the last week. Much cheaper than their timeline.
+    ThrottlingPeak,
+    /// The signal in each hour.
+    Timeline(Signal),
+    /// Pressure or throttling in each minute of the last two hours.
+    RecentTimeline(Signal),
+    /// When each pod had one.
+    Incidents(Incident),
 }
 
 /// One query for some workloads and intervals.
@@ -138,14 +146,14 @@ impl UsageQuery {
                 (first_alone + 1..=end).map(at).chain([(0, first_alone)]).collect()
             }
             Self::MemoryRecent | Self::CpuRecent | Self::CpuRecentWithStarts => vec![at(end), at(last_week)],
-            Self::PageCache | Self::CpuStartup | Self::ThrottlingNow => vec![at(end)],
+            Self::PageCache | Self::CpuStartup | Self::ThrottlingNow | Self::RecentTimeline(_) => vec![at(end)],
             Self::Histogram(query) | Self::Medians(query) => return query.ranges(period),
             Self::MemoryPercentile | Self::CpuPercentile | Self::CpuSteady | Self::CpuOfJobs => {
                 vec![(0, last_week), (last_week, end)]
             }
             // These have many steps, for which the server needs memory.
             Self::CpuPeak | Self::CpuTotalPeak => vec![(0, end / 2), (end / 2, end)],
-            Self::UncachedPercentile => vec![(last_week, end)],
+            Self::UncachedPercentile | Self::ThrottlingPeak => vec![(last_week, end)],
             _ => vec![(0, end)],
         };
         bounds.into_iter().map(|(start, end)| start..end).filter(|range| !range.is_empty()).collect()

@@ -9,12 +9,15 @@
 //! | `cpu_recent` | 600 |
 //! | `cpu_recurrence` | `Recurs`, with the highest level of those hours that is new, if any |
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::Serialize;
 
-use super::HEAVY_THROTTLING;
+use super::{HEAVY_THROTTLING, Timeline, WEEK, WHOLE};
 use crate::core::model::duration_text;
+use crate::core::time::elapsed;
 
 /// How the last week compares with the history before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -55,6 +58,30 @@ impl Recurrence {
             Self::New => recent,
             Self::Recurs { highest_new } => highest_new,
         }
+    }
+}
+
+/// Heavy throttling that recurs on most days, however briefly.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DailyThrottling {
+    /// How many of the last seven days had it.
+    pub days: usize,
+    pub highest_percent: u64,
+}
+
+impl DailyThrottling {
+    const MIN_DAYS: usize = 3;
+
+    /// A weekend may lie between the last day with it and `now`.
+    const MAX_DAYS_AGO: u64 = 2;
+
+    pub(super) fn of(hourly: &Timeline, now: Timestamp) -> Option<Self> {
+        let percents = hourly.iter().map(|(at, share)| (elapsed(*at, now), share * 100 / WHOLE));
+        let heavy = percents.filter(|(age, percent)| *age < WEEK && *percent >= HEAVY_THROTTLING);
+        let days_ago = heavy.clone().map(|(age, _)| age.as_secs() / 86_400).collect::<BTreeSet<_>>();
+        let highest_percent = heavy.map(|(_, percent)| percent).max()?;
+        let recurs = days_ago.len() >= Self::MIN_DAYS && days_ago.first() <= Some(&Self::MAX_DAYS_AGO);
+        recurs.then_some(Self { days: days_ago.len(), highest_percent })
     }
 }
 
@@ -107,6 +134,8 @@ pub struct UsageSummary {
     /// The highest share of a pod in the last hour. Measured only where the limit could be lowered.
     #[serde(skip)]
     pub throttled_percent_now: Option<u64>,
+    #[serde(skip)]
+    pub daily_throttling: Option<DailyThrottling>,
     /// The highest CPU limit at which a pod was heavily throttled.
     pub throttled_limit: Option<u64>,
     /// The number of pods with an OOM kill. `None` if none is known and kube-state-metrics is missing.
@@ -127,5 +156,21 @@ impl UsageSummary {
 
     pub fn was_oom_killed(&self) -> bool {
         self.oom_kills > Some(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::daily(&[0, 1, 2, 3, 4, 5, 6], Some(7))]
+    #[case::on_weekdays(&[2, 3, 4, 5, 6], Some(5))]
+    #[case::twice(&[0, 1], None)]
+    #[case::until_a_raise(&[4, 5, 6], None)]
+    fn brief_throttling_counts_if_it_recurs(#[case] days_ago: &[u64], #[case] want: Option<usize>) {
+        let now = Timestamp::constant(1_000_000, 0);
+        let hourly = days_ago.iter().map(|days| (now - Duration::from_hours(days * 24 + 8), WHOLE / 10 * 8)).collect();
+        assert_eq!(DailyThrottling::of(&hourly, now).map(|daily| daily.days), want);
     }
 }

@@ -1,12 +1,13 @@
 //! A workload whose usage history is to be read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
 use super::UsageQuery;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::pod::{ContainerState, PodPhase, PodView};
+use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 
 #[derive(Clone, Debug)]
@@ -21,6 +22,8 @@ pub struct UsageTarget {
     pub(crate) queries_if_measured: Vec<UsageQuery>,
     /// By container, the working set above which page cache must be told apart from other memory.
     pub(crate) cache_thresholds: BTreeMap<String, MemoryThreshold>,
+    /// The values whose symptoms the follow-up check looks for.
+    pub(crate) lowered: BTreeSet<ResourceKey>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +41,7 @@ impl UsageTarget {
             queries,
             queries_if_measured: Vec::new(),
             cache_thresholds: BTreeMap::new(),
+            lowered: BTreeSet::new(),
         }
     }
 

@@ -286,6 +286,7 @@ fn another_clusters_history_shows_no_risks() {
     let constraints = Constraints {
         options,
         record: &record,
+        regressed: &[],
         limit_ranges,
         heaps: &[],
         memory_volumes: &[],

@@ -15,6 +15,7 @@ use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::preflight::{self, MetricsPreflight, check_lookback, check_skew, query_range};
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::evidence::caveat::GapReason;
 use crate::core::model::pod::PodView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -31,10 +32,10 @@ pub(super) enum Strictness {
 }
 
 impl Strictness {
-    fn availability(self, checked: Result<MetricsPreflight, String>) -> Availability {
+    fn availability(self, checked: Result<MetricsPreflight, GapReason>) -> Availability {
         match checked {
             Ok(checked) if checked.lacks_load && self == Self::BestEffort => {
-                Availability::Unavailable("the pods are idle".to_owned())
+                Availability::Unavailable(GapReason::Other("the pods are idle".to_owned()))
             }
             Ok(checked) => checked.availability,
             Err(reason) => Availability::Unavailable(reason),
@@ -129,7 +130,7 @@ impl PreflightRunner<'_> {
         }
         for evaluator in &policy.evaluators {
             for checked in probe.check(&policy, evaluator).await.map_err(query_failed)? {
-                let checked = checked.map_err(unusable)?;
+                let checked = checked.map_err(|reason| unusable(reason.to_string()))?;
                 merge_result(&checked, &mut timing, &mut report.input_warnings);
                 report.input_warnings.extend(checked.availability_warning(&evaluator.name));
             }
@@ -181,7 +182,7 @@ fn expected_pods(report: &PreflightReport, spec: &RunSpec, pods: Vec<PodView>) -
     let (workload, target) = (&report.workload.reference, spec.recommendation.containers());
     let targeted = target.keys().map(|name| name.as_str().into()).collect();
     let no_canaries = BTreeMap::new();
-    ExpectedPods::new(workload, &targeted, &no_canaries, &eligible, &pods).with_memory_requests(target)
+    ExpectedPods::new(workload, &targeted, &no_canaries, &eligible, &pods).with_target(target)
 }
 
 /// Asks Prometheus which series the workload's pods have.
@@ -208,10 +209,10 @@ impl SeriesProbe<'_> {
         &self,
         policy: &AnalysisPolicy,
         spec: &EvaluatorSpec,
-    ) -> Result<Vec<Result<MetricsPreflight, String>>, MetricsError> {
+    ) -> Result<Vec<Result<MetricsPreflight, GapReason>>, MetricsError> {
         let spec_policy = AnalysisPolicy { evaluators: vec![spec.clone()], ..policy.clone() };
         if spec_policy.uses_request_metrics() && spec_policy.http_metrics.is_none() {
-            return Ok(vec![Err(preflight::NO_REQUEST_METRICS.to_owned())]);
+            return Ok(vec![Err(GapReason::NoRequestMetrics)]);
         }
         let mut results = Vec::new();
         for evaluator in evaluators(&spec_policy) {

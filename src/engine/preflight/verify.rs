@@ -6,6 +6,7 @@ use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::pod_config;
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::EvaluatorSpec;
+use crate::core::evidence::caveat::GapReason;
 use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::pod::PodView;
 use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};
@@ -46,8 +47,7 @@ impl PreflightRunner<'_> {
         spec.policy.analysis.evaluators = vec![EvaluatorSpec { name: auto::NAME.to_owned(), threshold: None }];
         match Box::pin(self.check_analysis(report, &spec, pods.to_vec(), Strictness::BestEffort)).await {
             Err(PreflightError::PrometheusNotConfigured { reason, .. }) => {
-                let reason = format!("no Prometheus is configured and {reason}");
-                report.not_checked.push(Gap::whole(OptionalCheck::Metrics, reason));
+                report.not_checked.push(Gap::whole(OptionalCheck::Metrics, GapReason::NoPrometheus(reason)));
             }
             // Any other error is a mistake to correct or an outage, not a reason to go on without metrics.
             checked => report.analysis_check = checked,
@@ -55,7 +55,7 @@ impl PreflightRunner<'_> {
     }
 
     /// Why no node would take the trial pod. Best effort: `None` if anything cannot be read.
-    async fn lack_of_node(&self, report: &PreflightReport, context: &TrialContext) -> Option<&'static str> {
+    async fn lack_of_node(&self, report: &PreflightReport, context: &TrialContext) -> Option<GapReason> {
         let (read, namespace) = (&self.connection.read, &report.workload.reference.namespace);
         let template = &context.workload["spec"]["template"];
         // A pod that names its node bypasses the scheduler.
@@ -66,7 +66,7 @@ impl PreflightRunner<'_> {
         let occupied = report.plan.eligible().filter_map(|(planned, _)| planned.node.as_deref()).collect();
         let open = trial_room::open_nodes(template, &manifest, &nodes, &occupied);
         if open.is_empty() {
-            return Some("its anti-affinity, host ports or node selection leave no node for a trial pod");
+            return Some(GapReason::NoNodeForTrial);
         }
         for name in open {
             let capacity = self.cluster.capacity.read(read, namespace, vec![name], NodeDetail::Pods).await;
@@ -74,7 +74,7 @@ impl PreflightRunner<'_> {
                 return None;
             }
         }
-        Some("no node has room for a trial pod")
+        Some(GapReason::NoRoomForTrial)
     }
 
     /// What a trial pod would not cover, or why there can be none.
@@ -83,27 +83,32 @@ impl PreflightRunner<'_> {
         report: &PreflightReport,
         spec: &RunSpec,
         pods: &[PodView],
-    ) -> Result<Result<Option<Gap>, String>, PreflightFailure> {
+    ) -> Result<Result<Option<Gap>, GapReason>, PreflightFailure> {
         let (reference, values) = (&report.workload.reference, spec.recommendation.containers());
         let mut permissions = permissions_for(RbacFeature::VerifyStartup);
         permissions.retain(|permission| permission.required);
         if let Some(first) = self.missing_permissions(&reference.namespace, &permissions).await?.first() {
-            return Ok(Err(format!("a trial pod needs permission to {first}")));
+            return Ok(Err(GapReason::Other(format!("a trial pod needs permission to {first}"))));
         }
         let context = self.cluster.trial_context(reference).await?;
         if let Some(reason) =
             context.blocker(reference.kind, values).map(|blocker| blocker.reason()).or_else(|| context.doubt())
         {
-            return Ok(Err(format!("an extra pod is not safe: {reason}")));
+            return Ok(Err(GapReason::Other(format!("an extra pod is not safe: {reason}"))));
         }
         if let Some(reason) = self.lack_of_node(report, &context).await {
-            return Ok(Err(reason.to_owned()));
+            return Ok(Err(reason));
         }
         let owned = pods.iter().filter(|pod| report.workload.owns(pod) && !pod.terminating);
         let standby = standby_gap(&self.cluster.leases(reference).await, owned.clone());
         if let Some(gap) = standby.as_ref().filter(|_| owned.clone().any(|pod| !pod.is_ready())) {
-            return Ok(Err(format!("{}, and may never become ready", gap.reason)));
+            return Ok(Err(GapReason::Other(format!("{}, and may never become ready", gap.reason))));
         }
-        Ok(self.cluster.trial_rejection(reference, &context, values).await.map_or(Ok(standby), Err))
+        Ok(self
+            .cluster
+            .trial_rejection(reference, &context, values)
+            .await
+            .map(GapReason::Other)
+            .map_or(Ok(standby), Err))
     }
 }

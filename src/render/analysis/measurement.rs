@@ -99,6 +99,6 @@ pub(crate) fn log_lines(measurement: &Measurement) -> Vec<String> {
     // List the pods that fail or may fail, each with its cutoff.
     let suspects = measurement.pods.iter().filter(|pod| pod.fails != Fails::No);
     out.extend(suspects.take(MAX_PODS).map(|suspect| pod(suspect, measurement.unit())));
-    out.extend(measurement.remarks.iter().map(|remark| text::sanitize(remark).into_owned()));
+    out.extend(measurement.remarks.iter().map(|remark| text::sanitize(&remark.to_string()).into_owned()));
     out
 }

@@ -33,7 +33,10 @@ fn gaps() -> Vec<Gap> {
     let gaps = [
         ("CPU contention", "Prometheus has no container_pressure_cpu_waiting_seconds_total series for these pods"),
         ("memory thrashing", "Prometheus has no container_pressure_memory_stalled_seconds_total series for these pods"),
-        ("latency or errors", "Prometheus has no HTTP server metrics for these pods from OpenTelemetry or Istio"),
+        (
+            "latency or errors",
+            "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd, Spring Boot or http_request_duration_seconds",
+        ),
     ];
     gaps.map(|(subject, reason)| Gap { check: OptionalCheck::Metrics, subject: subject.into(), reason: reason.into() })
         .into()
@@ -63,7 +66,7 @@ fn item((name, pods, changes): (&str, usize, &str), outcome: &Outcome) -> FleetI
     };
     let (passed, startup) = (CheckResult::Passed, if startup { CheckResult::Passed } else { CheckResult::NotChecked });
     let checks = Checks { resize_applied: passed, readiness: passed, metrics: passed, startup };
-    let remarks = vec!["without PSI, it is unknown whether the CPU request was tested under contention".to_owned()];
+    let remarks = vec!["without PSI, it is unknown whether the CPU request was tested under contention".into()];
     let checks = (*outcome != Outcome::Planned)
         .then(|| Box::new((checks, CheckScope { evaluators, not_checked: gaps(), remarks })));
     let next = Some(command("commit", &workload));

@@ -128,7 +128,7 @@ mod tests {
     fn item(index: usize, outcome: Outcome, reason: &str) -> FleetItem {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: format!("web-{index}") };
-        let gap = Gap::whole(OptionalCheck::Startup, "no node has room");
+        let gap = Gap::whole(OptionalCheck::Startup, "no node has room for a trial pod".into());
         let member = FleetMember {
             pods: 2,
             is_judged_by_metrics: true,

@@ -1,5 +1,6 @@
 //! The fleet summary: a row per workload with failures last, and the totals.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
 
@@ -16,7 +17,7 @@ use crate::core::name_list::name_list;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::outcome::StopReason;
 use crate::core::startup::preflight::NOT_TESTED;
-use crate::core::suggestion::{Suggestion, command};
+use crate::core::suggestion::{Suggestion, Verb, command, follow_up};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::caveats::Caveats;
@@ -71,7 +72,7 @@ impl Summary {
         let scopes = || items.iter().filter_map(|item| Some(&item.outcome.checks.as_deref()?.1));
         let caveats = Caveats {
             gaps: scopes().flat_map(|scope| &scope.not_checked).collect(),
-            remarks: scopes().flat_map(|scope| &scope.remarks).map(String::as_str).collect(),
+            remarks: scopes().flat_map(|scope| &scope.remarks).collect(),
             unrequested: Vec::from_iter((!untested.is_empty()).then_some("startup with a lower limit")),
             single_replicas: items.iter().filter(|item| item.member.is_single).count(),
             workloads: totals.items.len(),
@@ -152,7 +153,7 @@ fn check_lines(items: &[&FleetItem]) -> Vec<String> {
     });
     let limits = checked().flat_map(|(member, (_, scope))| {
         let gaps = scope.not_checked.iter().filter(|gap| !gap.subject.is_empty()).map(ToString::to_string);
-        gaps.chain(scope.remarks.iter().cloned()).map(move |text| (member, text))
+        gaps.chain(scope.other_remarks().map(ToString::to_string)).map(move |text| (member, text))
     });
     let mut grouped = grouped_by_text(results.filter(|(_, line)| !unrequested.contains(line)));
     grouped.extend(grouped_by_text(limits));
@@ -180,7 +181,7 @@ const fn is_undone(outcome: &Outcome) -> bool {
 
 /// Whether a rollback has left nothing to restore in the template or in git.
 fn is_fully_undone(FleetItem { outcome, .. }: &FleetItem) -> bool {
-    is_undone(&outcome.outcome) && outcome.next.as_ref().is_none_or(|next| next.verb == "history")
+    is_undone(&outcome.outcome) && outcome.next.as_ref().is_none_or(|next| next.verb == Verb::History)
 }
 
 const fn is_held(outcome: &Outcome) -> bool {
@@ -215,26 +216,27 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     // Only a run whose values are in git suggests `commit` when it fails, and the merge must wait for that.
     let mut take_outs = Vec::new();
     for item in totals.items.iter().filter(|item| item.outcome.outcome == Outcome::Failed) {
-        let commit = item.outcome.next.clone().filter(|next| next.verb == "commit" && !next.has_operands());
+        let commit = item.outcome.next.clone().filter(|next| next.verb == Verb::Commit && !next.has_operands());
         take_outs.extend(commit.map(|commit| with_flags(commit, item)).filter(|line| !take_outs.contains(line)));
     }
     for commit in take_outs {
         add("to revert failures", &commit);
     }
     let follow_ups: [(OutcomeFilter, _, _); 4] = [
-        (is_held, "to undo held runs", "rollback"),
-        (needs_persistence, "to keep the values", "adopt"),
-        (is_undone, "to finish the undo", "commit"),
-        (Outcome::awaits_approval, "to approve", "resume"),
+        (is_held, "to undo held runs", Verb::Rollback),
+        (needs_persistence, "to keep the values", Verb::Adopt),
+        (is_undone, "to finish the undo", Verb::Commit),
+        (Outcome::awaits_approval, "to approve", Verb::Resume),
     ];
     for (matches, label, default_verb) in follow_ups {
         let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
         for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome) && !is_fully_undone(item)) {
-            if let Some(owner) = item.outcome.owner.as_ref().filter(|_| default_verb == "adopt") {
+            if let Some(owner) = item.outcome.owner.as_ref().filter(|_| default_verb == Verb::Adopt) {
                 add(label, &text::sanitize(&format!("set those of {} in {owner}", item.member.workload)));
                 continue;
             }
-            let next = item.outcome.next.clone().unwrap_or_else(|| command(default_verb, &item.member.workload));
+            let next =
+                item.outcome.next.clone().unwrap_or_else(|| command(&default_verb.to_string(), &item.member.workload));
             if !merged
                 .iter_mut()
                 .any(|(first, known)| first.member.context == item.member.context && known.merge(&next))
@@ -245,7 +247,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         // The files select the same workloads only if one command covers them all.
         // `commit -f` also takes the values of a failed workload out of a pull request.
         let is_covered = |item: &FleetItem| {
-            let is_taken_out = item.outcome.outcome == Outcome::Failed && merged[0].1.verb == "commit";
+            let is_taken_out = item.outcome.outcome == Outcome::Failed && merged[0].1.verb == Verb::Commit;
             is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && !is_fully_undone(item))
         };
         let is_whole = merged.len() == 1 && totals.items.len() > 1 && totals.items.iter().all(is_covered);
@@ -265,7 +267,28 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };
         add(label, "rerun the same command");
     }
+    for line in follow_up_commands(totals, flags) {
+        add("to check tomorrow", &line);
+    }
     text
+}
+
+/// One `status --verify` for each context in which lowered values are kept.
+fn follow_up_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> Vec<String> {
+    let mut namespaces = BTreeMap::<Option<&str>, BTreeSet<&str>>::new();
+    for FleetItem { member, outcome } in &totals.items {
+        if member.is_cut && !member.restores && outcome.checks.is_some() && outcome.is_success() {
+            namespaces.entry(member.context.as_deref()).or_default().insert(&member.workload.namespace);
+        }
+    }
+    let lines = namespaces.into_iter().map(|(context, namespaces)| {
+        let check = match namespaces.first() {
+            Some(only) if namespaces.len() == 1 => follow_up().in_namespace(only),
+            _ => follow_up().with_flags(" -A"),
+        };
+        flags.for_member(context).show(check)
+    });
+    lines.collect()
 }
 
 impl Reporter<FleetEvent> for Summary {

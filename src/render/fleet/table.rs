@@ -3,9 +3,7 @@
 use super::delta_cells;
 use crate::core::evidence::CheckResult;
 use crate::core::fleet::{FleetItem, FleetMember};
-use crate::core::model::resources::ResourceKey;
 use crate::core::outcome::Outcome;
-use crate::render::rollout::change::key_label;
 use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use crate::render::term::text;
 
@@ -37,13 +35,13 @@ pub(super) fn table(items: &[&FleetItem], columns: usize) -> String {
         has_room || differs(|member| Some(&member.workload.namespace)),
         has_room,
     );
-    let changes = items.iter().map(|item| changes(&item.member)).collect::<Vec<_>>();
+    let changes = items.iter().map(|item| &item.member.short_changes).collect::<Vec<_>>();
     let mut table = Table::new(COLUMNS, false);
     for item in items {
         table.row(row(item, "-".to_owned(), shown));
     }
     let room = columns.saturating_sub(table.width_without(CHANGE));
-    if changes.iter().flatten().any(|change| text::width(change) > room) {
+    if changes.iter().copied().flatten().any(|change| text::width(change) > room) {
         table.fit(columns, &[(0, TruncateAt::Middle), (1, TruncateAt::Middle), (2, TruncateAt::Middle)]);
         return table
             .with_details(changes.iter().map(|own| text::pack(own, columns.saturating_sub(DETAIL_INDENT.len()))));
@@ -57,23 +55,6 @@ pub(super) fn table(items: &[&FleetItem], columns: usize) -> String {
         }
     }
     table.to_string()
-}
-
-/// `cpu 200m→100m` for each value. The container is named only if there are several.
-fn changes(member: &FleetMember) -> Vec<String> {
-    let abbreviate = |change: &String| {
-        let (name, values) = change.split_once(": ").unwrap_or(("", change));
-        let prefix =
-            if member.has_several_containers || member.changes.len() > 1 { format!("{name}: ") } else { String::new() };
-        let shorten_key = |text: String, key: ResourceKey| text.replace(key.path(), key_label(key));
-        let values = ResourceKey::ALL.into_iter().fold(values.replace(" → ", "→"), shorten_key);
-        values.split(", ").map(|value| format!("{prefix}{value}")).collect::<Vec<_>>()
-    };
-    if member.short_changes.is_empty() {
-        member.changes.iter().flat_map(abbreviate).collect()
-    } else {
-        member.short_changes.clone()
-    }
 }
 
 /// What judges a planned change, or has judged one that stands.

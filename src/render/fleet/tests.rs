@@ -25,7 +25,13 @@ fn member(index: usize) -> FleetMember {
         WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: format!("web-{index}") };
     let changes = vec!["app: requests.cpu 100m → 50m".to_owned()];
     let requests_delta = RequestsDelta { millicores: -200, bytes: 0 };
-    FleetMember { pods: 4, changes, requests_delta, ..FleetMember::new(workload, Some("prod".to_owned())) }
+    FleetMember {
+        pods: 4,
+        changes,
+        short_changes: vec!["cpu 100m→50m".to_owned()],
+        requests_delta,
+        ..FleetMember::new(workload, Some("prod".to_owned()))
+    }
 }
 
 fn done() -> WorkloadOutcome {

@@ -93,7 +93,7 @@ impl Scale {
 }
 
 /// The x position in tenths of a percent. If the time range is empty, it is the center.
-fn x_position(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
+pub(super) fn x_position(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
     let span = to.as_second() - from.as_second();
     if span <= 0 {
         return 500;
@@ -101,7 +101,7 @@ fn x_position(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
     margin + (at.as_second() - from.as_second()).clamp(0, span) * (1000 - 2 * margin) / span
 }
 
-fn percent(tenths: i64) -> String {
+pub(super) fn percent(tenths: i64) -> String {
     format!("{}.{}%", tenths / 10, tenths % 10)
 }
 

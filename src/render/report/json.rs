@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::wording::{Format, no_change_reason};
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::report::{CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunReport};
+use crate::render::followup;
 
 pub(crate) fn json(report: &Report) -> Value {
     let totals = report.totals();
@@ -22,6 +23,7 @@ pub(crate) fn json(report: &Report) -> Value {
             "changed": totals.changed,
             "unchanged": totals.unchanged,
             "unknown": totals.unknown,
+            "regressed": totals.regressed,
         },
         "workloads": report.runs.iter().map(|run| run_json(run, report)).collect::<Vec<_>>(),
         "unread": report.unread.iter().map(|(workload, why)| json!({"workload": workload, "reason": why})).collect::<Vec<_>>(),
@@ -66,6 +68,7 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
         "checkScope": run_report.check_scope,
         "unhealthy": run_report.unhealthy,
         "finalCheck": run_report.final_check,
+        "followUp": run_report.follow_up.as_ref().map(followup::json),
         "pods": pods_json(run_report),
         "preempted": run.preempted,
         "notObserved": run_report.gaps.iter().map(|gap| Format::Plain.gap(gap, run_report)).collect::<Vec<_>>(),

@@ -26,7 +26,12 @@ pub(crate) fn markdown(report: &Report) -> String {
     if let Some(section) = page.single_section() {
         write_section(&mut out, section, 3);
     } else {
-        write_overview(&mut out, &page.sections);
+        for group in page.groups() {
+            if !group.has_total {
+                let _ = writeln!(out, "{}:\n", group.title);
+            }
+            write_overview(&mut out, &group.sections);
+        }
         for unread in &page.unreadable_workloads {
             let _ = writeln!(out, "Not read: {unread}\n");
         }
@@ -41,7 +46,7 @@ pub(crate) fn markdown(report: &Report) -> String {
     out
 }
 
-fn write_overview(out: &mut String, sections: &[Section]) {
+fn write_overview(out: &mut String, sections: &[&Section]) {
     let rows = sections.iter().map(|section| {
         let difference = |index: usize| {
             let figure = section.figures.get(index).map(|figure| figure.difference.clone());
@@ -70,6 +75,11 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
     write_table(out, &["Container", "Value", "Before", "After"], rows);
     if let Some(next_step) = &section.next_step {
         write_advice(out, next_step);
+    }
+    if !section.verdicts.is_empty() {
+        subheading(out, "Since the run");
+        let items = section.verdicts.iter().map(|verdict| format!("- {verdict}"));
+        let _ = writeln!(out, "{}\n", items.collect::<Vec<_>>().join("\n"));
     }
     for usage in &section.usage {
         subheading(out, "Usage history");

@@ -7,6 +7,7 @@ mod figures;
 mod json;
 mod markdown;
 mod section;
+mod usage_chart;
 mod wording;
 
 #[cfg(test)]
@@ -55,6 +56,13 @@ struct Page {
     unreadable_workloads: Vec<String>,
 }
 
+struct Group<'a> {
+    id: &'static str,
+    title: &'static str,
+    has_total: bool,
+    sections: Vec<&'a Section>,
+}
+
 impl Page {
     fn new(report: &Report, format: Format) -> Self {
         let totals = report.totals();
@@ -79,6 +87,16 @@ impl Page {
             notes: notes(report, &totals),
             unreadable_workloads: unread.collect(),
         }
+    }
+
+    /// The tables of workloads. Those that have regressed come first, and are not in the totals.
+    fn groups(&self) -> Vec<Group<'_>> {
+        let (regressed, others) = self.sections.iter().partition(|section| section.has_regressed);
+        let groups = [
+            Group { id: "regressed", title: "Regressed", has_total: false, sections: regressed },
+            Group { id: "workloads", title: "Workloads", has_total: true, sections: others },
+        ];
+        groups.into_iter().filter(|group| !group.sections.is_empty()).collect()
     }
 
     /// The section, if the report is about a single workload.
@@ -106,12 +124,21 @@ fn content_security_policy() -> String {
 /// Notes that explain the totals.
 fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     let mut notes = Vec::new();
-    if totals.changed > 0 {
+    let has_mean_pods = report.runs.iter().any(|run| run.has_mean_pods && !run.has_regressed());
+    if has_mean_pods {
+        notes.push(
+            "Totals show the capacity that the scheduler reserves, for the mean number of pods in the week before and \
+             since the change. A workload with less than a day of either counts by its running pods."
+                .to_owned(),
+        );
+    } else if totals.changed > 0 {
         notes.push(
             "Totals count only running pods that still have the new values. They show the capacity that the \
              scheduler reserves, including init containers and sidecars."
                 .to_owned(),
         );
+    } else if totals.regressed > 0 {
+        notes.push("No total: values that have regressed are no saving.".to_owned());
     } else if let Some(run) = report.single_run() {
         notes.push(match no_change_reason(&run.effect) {
             Some(reason) if run.effect != RunEffect::Unchanged => format!("No total: {reason}."),
@@ -129,6 +156,15 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     if report.scope != ReportScope::Workload && totals.unknown > 0 {
         let workloads_are = count_with_verb(totals.unknown, "workload", "is", "are");
         notes.push(format!("{workloads_are} left out of the totals; the table gives the reason."));
+    }
+    if totals.changed > 0 && totals.regressed > 0 {
+        notes.push("Workloads that have regressed are listed apart, and left out of the totals.".to_owned());
+    }
+    if totals.change.added_pods > 0 {
+        notes.push(format!(
+            "An HPA has added {} since, whose requests count too.",
+            plural(totals.change.added_pods, "pod")
+        ));
     }
     notes.extend(report.prices.as_ref().map(prices_note));
     notes

@@ -4,8 +4,10 @@ use jiff::Timestamp;
 
 use super::chart::{Bar, Chart, bars, step_label};
 use super::figures::{Figure, cost_change, key_label};
+use super::usage_chart::UsagePlot;
 use super::wording::{Advice, Format, baseline_text, format_minute, no_change_reason, status_badge, undo_advice};
 use crate::core::final_check::FinalCheck;
+use crate::core::followup::{CheckedCut, FollowUp, Held};
 use crate::core::journal::PodDisposition;
 use crate::core::report::{
     CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue,
@@ -39,6 +41,10 @@ pub(crate) struct Section {
     /// Shown if there are no figures.
     pub no_change_reason: Option<String>,
     pub values: Vec<ValueRow>,
+    pub has_regressed: bool,
+    /// A sentence for each lowered value, with `--verify`.
+    pub verdicts: Vec<String>,
+    pub usage_plots: Vec<UsagePlot>,
     pub usage: Vec<UsageSection>,
     pub charts: Vec<Chart>,
     pub timeline: Vec<Bar>,
@@ -96,7 +102,15 @@ impl Section {
         // Any problem gets the "Needs attention" badge of an incomplete rollback.
         let status = if alarm.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let is_lost = status == ReportStatus::Done && run_report.effect == RunEffect::Lost;
-        let (symbol, label, class) = if is_lost { ("!", "Values lost", "attention") } else { status_badge(status) };
+        let (symbol, label, class) = match run_report.follow_up.as_ref().map(FollowUp::held) {
+            Some(Held::Regressed) => ("✖", Held::Regressed.name(), "bad"),
+            _ if is_lost => ("!", "Values lost", "attention"),
+            Some(Held::Confirmed) if status == ReportStatus::Done => ("✔", Held::Confirmed.name(), "good"),
+            Some(Held::Unconfirmed) if status == ReportStatus::Done => ("?", Held::Unconfirmed.name(), "quiet"),
+            _ => status_badge(status),
+        };
+        let checked = run_report.follow_up.iter().flat_map(|follow_up| &follow_up.values);
+        let has_regressed = run_report.has_regressed();
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
         Self {
@@ -116,6 +130,9 @@ impl Section {
                 .map_or(0, |saved| -saved.get_millionths()),
             no_change_reason: no_change_reason(&run_report.effect),
             values: value_rows(run_report, format),
+            has_regressed,
+            verdicts: checked.map(|value| verdict_text(value, format)).collect(),
+            usage_plots: run_report.usage_charts.iter().filter_map(|chart| UsagePlot::of(chart, format)).collect(),
             usage: run.started.history.iter().map(usage_section).collect(),
             charts: run_report.series.iter().filter_map(|series| Chart::of(series, run_report, format)).collect(),
             timeline: bars(run_report),
@@ -125,8 +142,8 @@ impl Section {
                 ReportPods::Counted(_) => Vec::new(),
             },
             gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
-            next_step: format.next_step(run_report),
-            undo: undo_advice(&run_report.undo),
+            next_step: if has_regressed { None } else { format.next_step(run_report) },
+            undo: undo_advice(run_report),
             metadata: metadata(run_report, report.generated_at, format),
             other_runs: other_runs(run_report),
         }
@@ -136,6 +153,15 @@ impl Section {
     pub(crate) fn timeline_height(&self) -> usize {
         self.timeline.len() * 40
     }
+}
+
+fn verdict_text(value: &CheckedCut, format: Format) -> String {
+    let cut = &value.cut;
+    let key = cut.slot.key;
+    let old = cut.old.map_or("none".to_owned(), |old| key.display(old));
+    let change =
+        format!("{} of {} from {old} to {}", key_label(key), format.quote(&cut.slot.container), key.display(cut.new));
+    format!("{}: run {} lowered the {change}; {}.", value.held().name(), cut.run, format.quote(&value.message()))
 }
 
 fn kind(run: &RunReport, report: &Report, format: Format) -> String {

@@ -97,10 +97,13 @@ impl Format {
         let finds = |problem: fn(&FinalCheck) -> bool| run_report.final_check.as_ref().is_some_and(problem);
         let restored = if finds(FinalCheck::keeps_values) { "Some pods have its values now." } else { ALL_RESTORED };
         // Earlier runs may still be in effect.
-        let standing = run_report.effect.change().map(|change| format!(" {}", reserved(change)));
-        let restored = restored.to_owned() + &standing.unwrap_or_default();
+        let standing = run_report.effect.change().map(|change| format!(" {}", reserved(change))).unwrap_or_default();
+        let restored = restored.to_owned() + &standing;
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, _) if finds(FinalCheck::has_unhealthy_pods) => format!("{passed}, but {UNHEALTHY}."),
+            (ReportStatus::Done, _) if run_report.has_regressed() => {
+                format!("{passed}, but a lowered value has regressed since.{standing}")
+            }
             (ReportStatus::Done, RunEffect::Changed(change)) => {
                 // A step that added no pod tested nothing.
                 let steps =
@@ -171,10 +174,16 @@ impl Format {
         }
         let totals = report.totals();
         let workloads = report.runs.len() + report.unread.len();
-        let mut out =
-            format!("{} of {} new values.", totals.changed, count_with_verb(workloads, "workload", "has", "have"));
+        let mut out = format!(
+            "{} of {} new values.",
+            totals.changed + totals.regressed,
+            count_with_verb(workloads, "workload", "has", "have")
+        );
         if let Some(requests) = requests_text(&totals.change) {
-            out = format!("{out} The cluster now reserves {requests} for their {}.", plural(totals.change.pods, "pod"));
+            let pods = plural(totals.change.pods, "pod");
+            let pods =
+                if totals.regressed > 0 { format!("the {pods} without a regression") } else { format!("their {pods}") };
+            out = format!("{out} The cluster now reserves {requests} for {pods}.");
         }
         let count = |status, one: &str, many: &str| match report.count(status) {
             0 => None,
@@ -182,6 +191,7 @@ impl Format {
             n => Some(format!("{n} {many}")),
         };
         let others = [
+            (totals.regressed > 0).then(|| format!("{} regressed", totals.regressed)),
             count(ReportStatus::RollbackIncomplete, "needs attention", "need attention"),
             count(ReportStatus::Stopped, "is stopped", "are stopped"),
             count(ReportStatus::InProgress, "is in progress", "are in progress"),
@@ -301,8 +311,13 @@ pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
     })
 }
 
-pub(crate) fn undo_advice(option: &RollbackOption) -> Advice {
-    let text = match option {
+pub(crate) fn undo_advice(run: &RunReport) -> Advice {
+    if let Some(undo) = run.follow_up.as_ref().and_then(|follow_up| follow_up.undo.as_ref())
+        && run.has_regressed()
+    {
+        return Advice::new("To restore the values that have regressed:", Some(&undo.to_string()));
+    }
+    let text = match &run.undo {
         RollbackOption::Command(command) => {
             return Advice::new("To restore every pod's values from before this run:", Some(command));
         }

@@ -1,5 +1,7 @@
 //! What the checks of a plan or result do not cover, in a few plain lines. `-o wide` and `status` have the details.
 
+use crate::core::analysis::evaluators::cpu_starvation;
+use crate::core::evidence::caveat::{GapReason, Remark};
 use crate::core::evidence::scope::{CheckScope, Gap, OptionalCheck};
 use crate::core::evidence::{CheckResult, Checks};
 use crate::render::term::text;
@@ -7,24 +9,7 @@ use crate::render::term::text;
 /// The most lines that caveats take on a terminal.
 const MAX_LINES: usize = 3;
 
-/// A phrase in the reason of a gap or in a remark, and the cause in plain words.
-const CAUSES: [(&str, &str); 8] = [
-    ("HTTP server metrics", "no request metrics"),
-    ("container_pressure_", "no PSI"),
-    ("PSI", "no PSI"),
-    ("nodes were quiet", "quiet nodes"),
-    ("no Prometheus is configured", "no Prometheus"),
-    ("Prometheus has no", "no metrics"),
-    ("applied to no pod", "too little data"),
-    ("no node", "no room; see --verify-startup=replace"),
-];
-
-/// A phrase in a remark that only says that something was not checked, and what that is, if it is worth a mention.
-const SUBJECTS: [(&str, Option<&str>); 3] = [
-    ("under contention", Some("CPU contention")),
-    ("OOM-killed child processes", Some("OOM kills of child processes")),
-    ("only for OOM kills", None),
-];
+const NO_METRICS: &str = "no metrics";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Detail {
@@ -43,7 +28,7 @@ impl Detail {
 #[derive(Default)]
 pub(crate) struct Caveats<'a> {
     pub gaps: Vec<&'a Gap>,
-    pub remarks: Vec<&'a str>,
+    pub remarks: Vec<&'a Remark>,
     /// The checks that were not requested.
     pub unrequested: Vec<&'static str>,
     /// How many of the workloads have one replica.
@@ -51,18 +36,31 @@ pub(crate) struct Caveats<'a> {
     pub workloads: usize,
 }
 
-fn cause_of(reason: &str) -> &str {
+/// The reason in a few words; empty if it has no short form.
+fn cause_of(reason: &GapReason) -> &str {
     const MAX_WIDTH: usize = 30;
-    let known = CAUSES.iter().find(|(phrase, _)| reason.contains(phrase)).map(|(_, cause)| *cause);
-    known.unwrap_or(if text::width(reason) <= MAX_WIDTH { reason } else { "" })
+    match reason {
+        GapReason::NoRequestMetrics => "no request metrics",
+        GapReason::NoSeries(metric) if metric.starts_with("container_pressure_") => "no PSI",
+        GapReason::NoPsi | GapReason::UnknownContention => "no PSI",
+        GapReason::QuietNodes => "quiet nodes",
+        GapReason::NeedsMemoryShortage => "",
+        GapReason::NoPrometheus(_) => "no Prometheus",
+        GapReason::NoSeriesAtAll | GapReason::NoSeries(_) | GapReason::NoBuckets(_) => NO_METRICS,
+        GapReason::AppliedToNoPod => "too little data",
+        GapReason::NoNodeForTrial | GapReason::NoRoomForTrial => "no room; see --verify-startup=replace",
+        GapReason::Other(text) if text::width(text) <= MAX_WIDTH => text,
+        GapReason::Other(_) => "",
+    }
 }
 
 fn subjects_of(gap: &Gap) -> Vec<&str> {
-    match (gap.subject.as_str(), gap.check) {
-        ("", OptionalCheck::Metrics) => vec!["metrics"],
-        ("", OptionalCheck::Startup) => vec!["startup"],
-        ("cpu-starvation", _) => vec!["CPU starvation"],
-        (subject, _) => subject.split(" or ").collect(),
+    match gap.check {
+        OptionalCheck::Metrics if gap.subject.is_empty() => vec!["metrics"],
+        OptionalCheck::Startup if gap.subject.is_empty() => vec!["startup"],
+        _ => {
+            gap.subject.parts().map(|part| if part == cpu_starvation::NAME { "CPU starvation" } else { part }).collect()
+        }
     }
 }
 
@@ -77,7 +75,7 @@ impl<'a> Caveats<'a> {
         let startup = unrequested(|checks| checks.startup, "startup", "startup of some workloads");
         Self {
             gaps: runs.iter().flat_map(|(_, scope, _)| &scope.not_checked).collect(),
-            remarks: runs.iter().flat_map(|(_, scope, _)| &scope.remarks).map(String::as_str).collect(),
+            remarks: runs.iter().flat_map(|(_, scope, _)| &scope.remarks).collect(),
             unrequested: metrics.into_iter().chain(startup).collect(),
             single_replicas: runs.iter().filter(|(.., is_single)| *is_single).count(),
             workloads: runs.len(),
@@ -99,9 +97,8 @@ impl<'a> Caveats<'a> {
             .gaps
             .iter()
             .flat_map(|gap| subjects_of(gap).into_iter().map(|subject| (subject, cause_of(&gap.reason))));
-        let remarks = self.remarks.iter().filter_map(|remark| {
-            Some((SUBJECTS.iter().find(|(phrase, _)| remark.contains(phrase))?.1?, cause_of(remark)))
-        });
+        let lacks_counter = self.remarks.contains(&&Remark::NoChildKillCounter);
+        let remarks = lacks_counter.then_some(("OOM kills of child processes", NO_METRICS));
         let mut groups = Vec::<(&str, Vec<&str>)>::new();
         for (subject, cause) in gaps.chain(remarks).chain(self.unrequested.iter().map(|subject| (*subject, ""))) {
             if groups.iter().all(|(_, subjects)| !subjects.contains(&subject)) {
@@ -117,8 +114,9 @@ impl<'a> Caveats<'a> {
     /// Sanitized lines that take at most [`MAX_LINES`] when they are wrapped to `columns`. If they need more, the causes are
     /// dropped, and then the last lines.
     pub(crate) fn brief(&self, columns: usize) -> Vec<String> {
-        let mut remarks = self.remarks.clone();
-        remarks.retain(|remark| SUBJECTS.iter().all(|(phrase, _)| !remark.contains(phrase)));
+        // The other remarks only say that something was not checked.
+        let remarks = self.remarks.iter().filter(|remark| matches!(remark, Remark::Other(_)));
+        let mut remarks = remarks.map(ToString::to_string).collect::<Vec<_>>();
         remarks.sort_unstable();
         remarks.dedup();
         let with = |has_causes: bool| {
@@ -131,11 +129,7 @@ impl<'a> Caveats<'a> {
             };
             let groups = self.not_checked().into_iter().map(group).collect::<Vec<_>>();
             let not_checked = (!groups.is_empty()).then(|| format!("not checked: {}", groups.join(", ")));
-            let lines = self
-                .single_replica_line()
-                .into_iter()
-                .chain(not_checked)
-                .chain(remarks.iter().map(|remark| (*remark).to_owned()));
+            let lines = self.single_replica_line().into_iter().chain(not_checked).chain(remarks.iter().cloned());
             lines.map(|line| text::sanitize(&line).into_owned()).collect::<Vec<_>>()
         };
         let wrapped = |lines: &[String]| {

@@ -31,7 +31,7 @@ pub(crate) fn quoted_lines(checks: Checks, scope: &CheckScope, quote: impl Fn(&s
     let gaps = |check, result| {
         let of_check = scope.not_checked.iter().filter(|gap| gap.check == check);
         let texts = of_check.filter_map(|gap| match (gap.subject.is_empty(), result) {
-            (true, CheckResult::NotChecked) => Some(format!(" ({})", quote(&gap.reason))),
+            (true, CheckResult::NotChecked) => Some(format!(" ({})", quote(&gap.reason.to_string()))),
             (false, _) if result == CheckResult::Passed || checks.resize_applied == CheckResult::Passed => {
                 Some(format!("; {}", quote(&gap.to_string())))
             }
@@ -45,7 +45,9 @@ pub(crate) fn quoted_lines(checks: Checks, scope: &CheckScope, quote: impl Fn(&s
         metrics = format!("{metrics} ({})", quote(&scope.evaluators.join(", ")));
     }
     metrics += &gaps(OptionalCheck::Metrics, checks.metrics);
-    metrics.extend(scope.remarks.iter().filter(|_| has_passed).map(|remark| format!("; {}", quote(remark))));
+    if has_passed {
+        metrics.extend(scope.other_remarks().map(|remark| format!("; {}", quote(&remark.to_string()))));
+    }
     let startup = line("startup", checks.startup) + &gaps(OptionalCheck::Startup, checks.startup);
     [line("resize applied", checks.resize_applied), line("readiness", checks.readiness), metrics, startup]
 }

@@ -74,10 +74,12 @@ impl Summary {
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
         let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
         lines.push(field("workload", text::sanitize(&location).into_owned()));
-        // A success has one next step. `status` has the others, and the run.
+        // A success has one next step, and the follow-up check. `status` has the others, and the run.
         let is_brief = self.detail != Detail::Full && result.outcome.is_success() && result.conclusion.is_validated();
         lines.extend((!is_brief).then(|| field("run", self.run_summary(at, result))));
-        for command in result.next.iter().take(if is_brief { 1 } else { usize::MAX }) {
+        let shown =
+            result.next.iter().enumerate().filter(|(index, next)| !is_brief || *index == 0 || next.is_follow_up());
+        for (_, command) in shown {
             lines.push(field(wording::command_label(command), self.flags.show(command.clone())));
         }
         lines.iter().fold(String::new(), |mut out, line| {

@@ -17,7 +17,7 @@ use crate::core::run::outcome::{Conclusion, OldValues, RunOutcome, RunResult, St
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::status::history::HistoryEntry;
 use crate::core::status::owner_advice;
-use crate::core::suggestion::{FROM_GIT, Suggestion};
+use crate::core::suggestion::{FROM_GIT, Suggestion, Verb};
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
 
@@ -402,24 +402,26 @@ pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
 
 /// The label for a suggested `kubectl kapr VERB …` command, chosen by its verb.
 pub(crate) fn command_label(command: &Suggestion) -> &'static str {
-    match command.verb.as_str() {
-        "adopt" if command.flags.contains(FROM_GIT) => "to merge it",
-        "adopt" if command.deploys() => "to deploy it",
-        "adopt" | "export" => "to keep it",
-        "commit" if !command.has_operands() => "to revert it",
-        "commit" => "to commit it",
-        "status" => "to inspect",
-        "rollback" => "to undo it",
-        "history" | "denied" => "to see why",
-        "resume" => "to resume",
-        "resume --skip-analysis" => "to skip it",
-        "abort" => "to abort",
-        "allow" => "to allow it",
-        "plan" => "to try again",
-        "persist status" | "persist policy" => "to check it",
-        "rollout" if command.flags.ends_with("--persist=adopt") => "to adopt it",
-        "rollout" => "to resize",
-        _ => "next",
+    match command.verb {
+        Verb::Adopt if command.flags.contains(FROM_GIT) => "to merge it",
+        Verb::Adopt if command.deploys() => "to deploy it",
+        Verb::Adopt | Verb::Export => "to keep it",
+        Verb::Commit if !command.has_operands() => "to revert it",
+        Verb::Commit => "to commit it",
+        Verb::Status if command.is_follow_up() => "in a day",
+        Verb::Status => "to inspect",
+        Verb::Rollback => "to undo it",
+        Verb::History | Verb::Denied => "to see why",
+        Verb::Resume => "to resume",
+        Verb::ResumeWithoutAnalysis => "to skip it",
+        Verb::Abort => "to abort",
+        Verb::Allow => "to allow it",
+        Verb::Evict => "to move it",
+        Verb::Plan => "to try again",
+        Verb::PersistStatus | Verb::PersistPolicy => "to check it",
+        Verb::Rollout if command.flags.ends_with("--persist=adopt") => "to adopt it",
+        Verb::Rollout => "to resize",
+        Verb::Other(_) => "next",
     }
 }
 

@@ -4,11 +4,13 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::core::final_check::{FinalCheck, Problem};
+use crate::core::followup::{FollowUp, Held};
 use crate::core::journal::{PodDisposition, Record, Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::status::{LeaseHolder, recorded_subcommands, state_name, state_since, step_of};
+use crate::render::followup;
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
@@ -27,15 +29,23 @@ pub(crate) struct StatusRow {
     pub subcommands: Option<Vec<&'static str>>,
     /// `None` until the workload and its pods have been read.
     pub final_check: Option<FinalCheck>,
+    /// With `--verify`, if a lowered value stands.
+    pub follow_up: Option<FollowUp>,
 }
 
 impl StatusRow {
+    pub(crate) fn has_regressed(&self) -> bool {
+        self.follow_up.as_ref().is_some_and(|follow_up| follow_up.held() == Held::Regressed)
+    }
+
     /// The subcommands to suggest, most likely first.
     fn next(&self, run: &Run) -> Vec<&'static str> {
         match &self.final_check {
             // No command acts on the record of a deleted workload.
             Some(FinalCheck::WorkloadGone) => Vec::new(),
             Some(check) if run.is_ended() && check.keeps_values() => vec!["rollback"],
+            // The follow-up check has the undo, and the values must not be kept.
+            Some(_) if run.is_ended() && self.has_regressed() => Vec::new(),
             Some(check) if run.is_ended() && check.alarm().is_some() => vec!["status"],
             _ => self
                 .subcommands
@@ -118,12 +128,13 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         return [workload, dash(), dash(), state, dash(), dash(), holder, dash(), dash()];
     };
     let state = state_name(run, &status.holder);
+    let regressed = status.has_regressed().then_some(Held::Regressed.name());
     let step = step_of(run).and_then(|step| run.started.policy.steps.shares().get(step));
     [
         workload,
         run.started.run.to_string(),
         run.started.revision.to_string(),
-        match status.final_check.as_ref().and_then(present_state) {
+        match status.final_check.as_ref().and_then(present_state).or(regressed) {
             Some(present) if wide || !run.is_ended() => format!("{state},{present}"),
             Some(present) => present.to_owned(),
             None => if wide { state } else { wording::short_state(state) }.to_owned(),
@@ -151,6 +162,7 @@ fn present_state(check: &FinalCheck) -> Option<&'static str> {
     Some(match check.alarm()? {
         Problem::Crashed { pods } => pods.first()?.reason,
         Problem::Unready { .. } => "Unready",
+        Problem::Evicted { .. } => "Evicted",
         Problem::TemplateLacksValues => "Overwritten",
         Problem::LacksValues { .. } if !matches!(check, FinalCheck::Read { with_values: 0, .. }) => "PartlyLost",
         Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. } => "Lost",
@@ -194,6 +206,9 @@ pub(crate) fn item(status: &StatusRow) -> Value {
     }
     if let Some(check) = &status.final_check {
         out["finalCheck"] = json!(check);
+    }
+    if let Some(follow_up) = &status.follow_up {
+        out["followUp"] = followup::json(follow_up);
     }
     out["holder"] = match &status.holder {
         LeaseHolder::Vacant => Value::Null,

@@ -19,7 +19,7 @@ use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::standing::Todo;
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{Drift, LeaseHolder, PodStatus, Status, owner_advice, state_name, state_since, step_of};
-use crate::core::suggestion::{Suggestion, command, hint};
+use crate::core::suggestion::{Suggestion, Verb, command, hint};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
@@ -188,7 +188,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     }
     let accepts = matches!(status.standing.todo, Todo::Accept(_));
     let label = |command: &Suggestion| {
-        if accepts && command.verb == "rollout" {
+        if accepts && command.verb == Verb::Rollout {
             "to accept the template's values"
         } else {
             wording::command_label(command)

@@ -83,6 +83,9 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             ("max_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::max)),
             ("min_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::min)),
             ("sum_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(|a, b| a + b)),
+            ("avg_over_time", [inner]) => over_time(inner, &|points, _, _| {
+                Some(values(points).reduce(|a, b| a + b)? / points.iter().map(|_| 1.0).sum::<f64>())
+            }),
             ("ceil", [inner]) => Ok(map_values(instant(inner, times, storage)?, f64::ceil)),
             ("ln", [inner]) => Ok(map_values(instant(inner, times, storage)?, f64::ln)),
             ("last_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).last()),

@@ -18,6 +18,13 @@ const DAY_SECONDS: f64 = 86_400.0;
 const CPU_SWING: f64 = 0.6;
 const MEMORY_SWING: f64 = 0.15;
 
+/// The share of time in which it waits for CPU on a quiet node, and beyond that near the peak on a full one.
+const QUIET_WAITING: f64 = 0.02;
+const CROWDED_WAITING: f64 = 0.43;
+
+/// The time on either side of the daily peak for which a full node makes it wait.
+const HALF_PEAK_SECONDS: f64 = 5400.0;
+
 /// If the behavior sets `startup_memory`, the memory sample this many scrapes (5.6 days) before the last one has that
 /// value, as if the container had restarted.
 const STARTUP_SAMPLE_AGE: i64 = 4000;
@@ -30,6 +37,8 @@ pub(crate) struct UsageHistory {
     /// The time of the last sample.
     pub until: Timestamp,
     scrape_count: i64,
+    /// How long after its first sample its node became full.
+    crowded_after_seconds: f64,
     peak_cores: f64,
     peak_memory: f64,
     startup_memory: Option<f64>,
@@ -45,13 +54,14 @@ impl UsageHistory {
             pod: format!("{prefix}-99999"),
             until: now,
             scrape_count,
+            crowded_after_seconds: behavior.history.saturating_sub(behavior.crowded_history).as_secs_f64(),
             peak_cores: behavior.cpu_demand as f64 / 1e3,
             peak_memory: behavior.memory_usage as f64,
             startup_memory: behavior.startup_memory.map(|bytes| bytes as f64),
         })
     }
 
-    /// The samples of a metric in `(start, end]` (Unix milliseconds). Only CPU usage and the working set have any.
+    /// The samples of a metric in `(start, end]` (Unix milliseconds). Only usage and pressure have any.
     pub(crate) fn samples(&self, metric: &str, start: i64, end: i64) -> Vec<(i64, f64)> {
         // An age is the number of scrapes before `until`.
         let value = |age: i64| {
@@ -66,6 +76,11 @@ impl UsageHistory {
                 ("container_memory_working_set_bytes", _) => {
                     Some((self.peak_memory * (1.0 - MEMORY_SWING / 2.0 * (1.0 - phase.cos()))).round())
                 }
+                ("container_pressure_cpu_waiting_seconds_total", _) => {
+                    let crowded = time_near_peaks(seconds) - time_near_peaks(seconds.min(self.crowded_after_seconds));
+                    Some(seconds * QUIET_WAITING + crowded * CROWDED_WAITING)
+                }
+                ("container_pressure_memory_stalled_seconds_total", _) => Some(0.0),
                 _ => None,
             }
         };
@@ -74,4 +89,10 @@ impl UsageHistory {
         let ages = (0..=oldest).rev().filter(|age| at(*age) > start && at(*age) <= end);
         ages.map_while(|age| Some((at(age), value(age)?))).collect()
     }
+}
+
+/// How much of the first `seconds` lies near a daily peak, up to a constant. The first peak is at 0.
+fn time_near_peaks(seconds: f64) -> f64 {
+    let shifted = seconds + HALF_PEAK_SECONDS;
+    (shifted / DAY_SECONDS).floor() * 2.0 * HALF_PEAK_SECONDS + (shifted % DAY_SECONDS).min(2.0 * HALF_PEAK_SECONDS)
 }

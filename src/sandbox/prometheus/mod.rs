@@ -292,7 +292,8 @@ fn history_samples(state: &SandboxState, selector: &Selector, start: i64, end: i
     predecessors.sort_by_key(|(_, history)| history.until);
     let mut series = Matrix::new();
     for (meter, history) in predecessors {
-        for (metric, _) in METRICS.iter().filter(|(metric, _)| !state.prometheus.drops(metric)) {
+        let is_measured = |metric: &str| state.prometheus.has_psi || !metric.starts_with("container_pressure_");
+        for (metric, _) in METRICS.iter().filter(|(metric, _)| !state.prometheus.drops(metric) && is_measured(metric)) {
             let labels = labels(metric, meter, &[("pod", &history.pod)]);
             if selector.matches(&labels) {
                 series.entry(labels).or_insert_with(|| history.samples(metric, start, end));

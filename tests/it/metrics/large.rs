@@ -132,7 +132,7 @@ fn check_measurement_time(result: &QueryResult) {
         gone: false,
         containers: BTreeMap::from([("c0".into(), container()), ("c1".into(), container())]),
     });
-    let expected = ExpectedPods { workload: workload.clone(), pods: pods.collect(), memory_requests: [].into() };
+    let expected = ExpectedPods { workload: workload.clone(), pods: pods.collect(), target: [].into() };
     let policy = AnalysisPolicy { evaluators: vec!["cpu-throttling".parse().unwrap()], ..AnalysisPolicy::default() };
     let evaluators = evaluators(&policy);
     let selector = SeriesSelector {

@@ -107,7 +107,7 @@ async fn a_run_stops_if_the_new_credentials_are_rejected() {
     let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else { panic!("{result:?}") };
     assert!(message.ends_with("the API server does not accept the credentials (Unauthorized)"), "{message}");
     assert_eq!(result.exit_code(), 7);
-    assert!(result.next[0].verb == "resume", "{:?}", result.next);
+    assert!(result.next[0].verb == "resume".into(), "{:?}", result.next);
 
     // The revision is not denied, and the run can be resumed.
     let record = harness.record().await;

@@ -58,7 +58,7 @@ async fn a_revoked_permission_stops_the_run_resumably(
     let user = "sandbox";
     assert!(message.contains(expected_text) && message.contains(user), "{message}");
     assert_eq!(result.exit_code(), Exit::Refused.code());
-    assert!(result.next.iter().any(|next| next.verb == "resume"), "{:?}", result.next);
+    assert!(result.next.iter().any(|next| next.verb == "resume".into()), "{:?}", result.next);
 
     harness.sandbox.deny(Vec::new());
     let record = harness.record().await;
@@ -192,7 +192,7 @@ async fn a_denied_record_or_lease_write_stops_the_run_resumably(
     };
     assert!(message.contains(WEBHOOK_DENIAL), "{message}");
     assert_eq!(result.exit_code(), Exit::Refused.code());
-    assert!(result.next.iter().any(|next| next.verb == "resume"), "{:?}", result.next);
+    assert!(result.next.iter().any(|next| next.verb == "resume".into()), "{:?}", result.next);
 
     harness.sandbox.intercept(None);
     let resumed = harness.process("bob").execute(TestCommand::Resume).await.unwrap();
@@ -242,7 +242,7 @@ async fn denied_resizes_end_the_run_with_the_webhook_message() {
         panic!("{:?}", result.conclusion)
     };
     assert!(cause.to_string().contains(WEBHOOK_DENIAL), "{cause}");
-    assert!(result.next.iter().any(|next| next.verb == "rollback"), "{:?}", result.next);
+    assert!(result.next.iter().any(|next| next.verb == "rollback".into()), "{:?}", result.next);
     let stuck = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).collect::<Vec<_>>();
     assert!(stuck.len() == 3 && stuck.iter().all(|pod| pod.message.contains(WEBHOOK_DENIAL)), "{:#?}", result.pods);
 }

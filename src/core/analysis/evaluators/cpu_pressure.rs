@@ -13,6 +13,7 @@ use crate::core::analysis::sample::{PodSample, SampleState};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::evidence::caveat::Remark;
 
 pub(crate) const NAME: &str = "cpu-pressure";
 
@@ -68,12 +69,9 @@ impl Evaluator for CpuPressure {
         })
     }
 
-    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
+    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<Remark> {
         let waiting = psi::highest_waiting(expected.in_group(AnalysisGroup::Canary), index);
         let is_quiet = waiting.is_some_and(|waiting| waiting < MIN_CONTENTION);
-        is_quiet
-            .then(|| "the nodes were quiet, so the CPU request was not tested under contention".to_owned())
-            .into_iter()
-            .collect()
+        Vec::from_iter(is_quiet.then_some(Remark::QuietNodes))
     }
 }

@@ -15,6 +15,8 @@ use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::evidence::caveat::Remark;
+use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "cpu-starvation";
 
@@ -148,10 +150,25 @@ impl Evaluator for CpuStarvation {
         }
     }
 
-    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
+    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<Remark> {
         let canaries = || expected.in_group(AnalysisGroup::Canary);
         let lacks_psi = canaries().next().is_some() && psi::highest_waiting(canaries(), index).is_none();
-        let remark = "without PSI, it is unknown whether the CPU request was tested under contention";
-        lacks_psi.then(|| remark.to_owned()).into_iter().collect()
+        Vec::from_iter(lacks_psi.then_some(Remark::UnknownContention))
+    }
+
+    fn plan_warnings(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
+        let key = ResourceKey::RequestsCpu;
+        let warnings = expected.new_requests(key).filter_map(|(container, request)| {
+            let usage_of = |pod| index.of_container(pod, container).metric(USAGE)?.summary.thousandths_per_second();
+            let above = expected.pods.iter().filter_map(usage_of).filter(|usage| *usage > request).collect::<Vec<_>>();
+            let (usage, request) = key.display_pair(*above.iter().max()?, request);
+            Some(format!(
+                "container {container} uses up to {usage}, above its new CPU request of {request}, in {} of {} pods: on a \
+                 full node, such pods are slowed down",
+                above.len(),
+                expected.pods.len()
+            ))
+        });
+        warnings.collect()
     }
 }

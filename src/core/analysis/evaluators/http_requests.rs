@@ -15,6 +15,7 @@ use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::Labels;
 use crate::core::analysis::traffic::Requests;
 use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::evidence::caveat::GapReason;
 
 pub(crate) const LATENCY: &str = "latency";
 pub(crate) const ERRORS: &str = "errors";
@@ -166,7 +167,7 @@ impl Evaluator for RequestEvaluator {
         expected: &ExpectedPods,
         index: &SeriesIndex<'_>,
         lookback: Duration,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, GapReason> {
         let Some(source @ HttpSource { preset, .. }) = self.source else { return Ok(None) };
         let any_series = |predicate: fn(&Labels) -> bool| {
             expected.pods.iter().any(|pod| index.of_pod(&pod.name).any(|series| predicate(&series.labels)))
@@ -178,14 +179,11 @@ impl Evaluator for RequestEvaluator {
             .any(|requests| requests.total > 0);
         match self.signal {
             Signal::Errors if !any_series(|labels| labels.is_server_error.is_some()) => {
-                return Err(format!("{} has no label for the response status", preset.counter));
+                return Err(GapReason::Other(format!("{} has no label for the response status", preset.counter)));
             }
             // The buckets of probes are not queried, so they are absent without traffic.
             Signal::Latency if has_traffic && !any_series(|labels| !labels.le.is_empty()) => {
-                return Err(format!(
-                    "the histogram is not published: Prometheus has no {}_bucket series for these pods",
-                    preset.histogram
-                ));
+                return Err(GapReason::NoBuckets(preset.histogram.to_owned()));
             }
             Signal::Errors | Signal::Latency => {}
         }

@@ -12,6 +12,7 @@ use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::evidence::caveat::Remark;
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "memory-headroom";
@@ -97,20 +98,20 @@ impl Evaluator for MemoryHeadroom {
         true
     }
 
-    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
+    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<Remark> {
         // Before the run there are no canary pods, and every pod is about to get the request.
         let has_canaries = expected.in_group(AnalysisGroup::Canary).next().is_some();
         let pods = || expected.in_group(if has_canaries { AnalysisGroup::Canary } else { AnalysisGroup::Control });
         let has_metric = |metric| {
             pods().any(|pod| pod.containers.keys().any(|name| index.of_container(pod, name).metric(metric).is_some()))
         };
-        let no_kill_counter = (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS))
-            .then(|| format!("cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series"));
-        let above_request = expected.memory_requests.iter().filter_map(|(container, request)| {
+        let no_kill_counter =
+            (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS)).then_some(Remark::NoChildKillCounter);
+        let above_request = expected.new_requests(ResourceKey::RequestsMemory).filter_map(|(container, request)| {
             let working_sets = pods().filter_map(|pod| index.of_container(pod, container).metric(WORKING_SET));
             let peaks = working_sets.map(|series| round_to_u64(series.summary.max));
-            let peaks_above = peaks.filter(|peak| *peak > request.get()).collect::<Vec<_>>();
-            let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks_above.iter().max()?, request.get());
+            let peaks_above = peaks.filter(|peak| *peak > request).collect::<Vec<_>>();
+            let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks_above.iter().max()?, request);
             Some(format!(
                 "container {container} uses up to {peak}, above its new memory request of {request}, in {} of {} pods: \
                  under node memory pressure, such pods are evicted first",
@@ -118,6 +119,6 @@ impl Evaluator for MemoryHeadroom {
                 pods().count()
             ))
         });
-        above_request.chain(no_kill_counter).collect()
+        above_request.map(Remark::Other).chain(no_kill_counter).collect()
     }
 }

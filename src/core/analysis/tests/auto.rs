@@ -12,10 +12,7 @@ fn selection(analyze: &str, lowered: &[ResourceKey], missing: &[&str]) -> Result
     let policy = policy(&analyze.split(',').collect::<Vec<_>>());
     let results = candidates(&policy, &lowered.iter().copied().collect()).into_iter().map(|candidate| {
         let is_missing = missing.contains(&&*candidate.spec.name);
-        (
-            candidate,
-            if is_missing { Availability::Unavailable("no series".to_owned()) } else { Availability::Available },
-        )
+        (candidate, if is_missing { Availability::Unavailable("no series".into()) } else { Availability::Available })
     });
     let selection = select(&policy, results.collect());
     selection.refusal().map_or(Ok(selection), Err)

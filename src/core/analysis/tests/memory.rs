@@ -54,11 +54,14 @@ fn one_kill_fails_the_step_at_once_under_any_threshold_and_aggregation() {
 #[case("requests.memory=512Ki", None)]
 #[case("requests.cpu=1", None)]
 fn usage_above_the_new_request_is_a_warning(#[case] values: &str, #[case] warning: Option<&str>) {
-    let pods = pair().with_memory_requests(&containers(&[("app", values)]));
+    let pods = pair().with_target(&containers(&[("app", values)]));
     let current = query_result([with_kills("canary", NO_KILLS), with_kills("control", NO_KILLS)]);
     let measurement = measure(&policy(&["memory-headroom"]), &pods, &current, None);
     assert_eq!(measurement.verdict(), Some(&Verdict::Pass));
-    assert_eq!(measurement.remarks.first().and_then(|remark| remark.split(':').next()), warning);
+    assert_eq!(
+        measurement.remarks.first().map(ToString::to_string).as_ref().and_then(|remark| remark.split(':').next()),
+        warning
+    );
 }
 
 #[rstest]

@@ -81,7 +81,7 @@ fn pod(name: &str, group: AnalysisGroup) -> ExpectedPod {
 }
 
 fn expected(pods: Vec<ExpectedPod>) -> ExpectedPods {
-    ExpectedPods { workload: workload(), pods, memory_requests: BTreeMap::new() }
+    ExpectedPods { workload: workload(), pods, target: [].into() }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the numbers of these tests have few digits")]

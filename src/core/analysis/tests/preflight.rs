@@ -14,6 +14,7 @@ fn check_two_pods(result: &QueryResult, skew_seconds: u64) -> Result<MetricsPref
         result,
         (at(END), Duration::from_secs(skew_seconds)),
     )
+    .map_err(|reason| reason.to_string())
 }
 
 #[test]

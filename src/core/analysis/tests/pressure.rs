@@ -81,7 +81,7 @@ fn starvation_is_told_from_lower_load(
 fn a_quiet_node_is_named(#[case] waiting: f64, #[case] is_named: bool) {
     let load = (0.2, Some(waiting));
     let measurement = measure(&policy(&["cpu-pressure"]), &pair(), &loads(load, Some(load)), None);
-    assert_eq!(measurement.remarks.iter().any(|remark| remark.contains("not tested under contention")), is_named);
+    assert_eq!(measurement.remarks.iter().any(|remark| remark.untested_contention().is_some()), is_named);
 }
 
 #[test]
@@ -90,7 +90,9 @@ fn pressure_that_stays_zero_on_busy_pods_is_missing() {
     assert_eq!(judged("cpu-pressure", busy, busy, Some(busy)), "inconclusive");
     let (policy, times) = (policy(&["cpu-pressure"]), (at(END), Duration::ZERO));
     let checked = preflight(&policy, &*evaluators(&policy)[0], &pair(), &loads(busy, Some(busy)), times).unwrap();
-    assert!(matches!(checked.availability, Availability::Unavailable(reason) if reason.contains("always 0")));
+    assert!(
+        matches!(checked.availability, Availability::Unavailable(reason) if reason.to_string().contains("always 0"))
+    );
 }
 
 #[rstest]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::{Heap, MaxHeap};
+use crate::core::evidence::caveat::{GapReason, GapSubject};
 use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
@@ -159,8 +160,8 @@ pub(crate) fn heap_gaps(checks: &[HeapCheck]) -> impl Iterator<Item = Gap> {
     let containers = checks.iter().filter(|check| check.shrinks_at_next_start()).map(|check| &check.container);
     containers.collect::<BTreeSet<_>>().into_iter().map(|container| Gap {
         check: OptionalCheck::Metrics,
-        subject: format!("the smaller heap of container {container}"),
-        reason: "it shrinks only at the next container start".to_owned(),
+        subject: GapSubject::one(format!("the smaller heap of container {container}")),
+        reason: GapReason::Other("it shrinks only at the next container start".to_owned()),
     })
 }
 

@@ -15,6 +15,7 @@ fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -
         uid: String::new(),
         subcommands: None,
         final_check: None,
+        follow_up: None,
     }
 }
 

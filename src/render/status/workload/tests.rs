@@ -81,7 +81,7 @@ fn an_incomplete_rollback_suggests_rollback_instead_of_adopt() {
         builder.end(outcome, &[]);
         let status =
             record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, record_fixtures::at(builder.now));
-        status.next_commands().into_iter().map(|command| command.verb).collect::<Vec<_>>()
+        status.next_commands().into_iter().map(|command| command.verb.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(next_subcommands_after(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
     assert_eq!(next_subcommands_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
@@ -143,7 +143,7 @@ fn adopt_is_not_suggested_while_older_pods_lack_the_values() {
         record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, record_fixtures::at(builder.now));
     let expected = ["rollout --set app=requests.cpu=25m --persist=adopt", "rollback"];
     assert_eq!(
-        status.next_commands().into_iter().map(|command| command.verb + &command.flags).collect::<Vec<_>>(),
+        status.next_commands().into_iter().map(|command| command.verb.to_string() + &command.flags).collect::<Vec<_>>(),
         expected
     );
 }

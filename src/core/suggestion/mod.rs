@@ -3,10 +3,13 @@
 //! They have no connection flags, which only the command layer knows. `Display` and JSON omit them, and
 //! `render::connection_flags` supplies them when text is written for a person.
 
+mod verb;
+
 use std::fmt::{self, Write as _};
 
 use serde::{Serialize, Serializer};
 
+pub use self::verb::Verb;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::workload::WorkloadRef;
 
@@ -27,7 +30,7 @@ pub enum Program {
 pub struct Suggestion {
     pub program: Program,
     /// The words before the operands, such as `persist status`.
-    pub verb: String,
+    pub verb: Verb,
     operands: Vec<String>,
     namespace: Option<String>,
     /// Each with a leading space.
@@ -38,7 +41,7 @@ pub struct Suggestion {
 
 impl Suggestion {
     pub fn of(program: Program, verb: &str) -> Self {
-        let verb = verb.to_owned();
+        let verb = verb.into();
         Self { program, verb, operands: Vec::new(), namespace: None, flags: String::new(), deploys_with: None }
     }
 
@@ -99,6 +102,10 @@ impl Suggestion {
         self.deploys_with.is_some()
     }
 
+    pub(crate) fn is_follow_up(&self) -> bool {
+        self.verb == Verb::Status && self.flags.starts_with(VERIFY)
+    }
+
     pub(crate) const fn has_operands(&self) -> bool {
         !self.operands.is_empty()
     }
@@ -115,7 +122,7 @@ impl Suggestion {
             return true;
         }
         let takes_several = |one: &Self| {
-            matches!(one.verb.as_str(), "adopt" | "commit" | "resume")
+            matches!(one.verb, Verb::Adopt | Verb::Commit | Verb::Resume)
                 && one.has_operands()
                 && one.flags.is_empty()
                 && one.deploys_with.is_none()
@@ -158,6 +165,13 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
     // The default format of `export` would replace the whole container list of a custom resource.
     let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
     Suggestion::kapr(verb).on(workload).with_flags(if needs_json_patch { " --format json6902" } else { flags })
+}
+
+const VERIFY: &str = " --verify";
+
+/// Checks whether lowered values have held up since their runs.
+pub(crate) fn follow_up() -> Suggestion {
+    Suggestion::kapr("status").with_flags(VERIFY)
 }
 
 /// The flag that takes a command's values from the current branch.

@@ -1,5 +1,7 @@
 //! `kubectl kapr sandbox`: serves the embedded cluster for use with kubectl.
 
+mod past_run;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,7 +23,7 @@ pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serve the embedded cluster for kubectl and experiments, until Ctrl-C
 ///
-/// It has a Prometheus, and without -f four Deployments with usage history. `kubectl apply` needs --validate=false. Without --write-kubeconfig
+/// It has a Prometheus, and without -f five Deployments with usage history. `kubectl apply` needs --validate=false. Without --write-kubeconfig
 /// the kubeconfig goes to a temporary file, and also to stdout if that is not a terminal.
 #[derive(Args, Clone, Debug)]
 pub struct SandboxArgs {
@@ -77,6 +79,9 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
     let temporary = std::env::temp_dir().join(format!("kapr-sandbox-{}.yaml", std::process::id()));
     let path = args.write_kubeconfig.as_ref().unwrap_or(&temporary);
     server.write_kubeconfig(path)?;
+    if args.filename.is_empty() {
+        Box::pin(past_run::record(path)).await?;
+    }
     write_stderr(&startup_message(&format!("http://{}", server.address()), path, args.filename.is_empty()));
     if args.write_kubeconfig.is_none() && !environment::is_terminal(Stream::Stdout) {
         print(&server.kubeconfig())?;
@@ -88,13 +93,13 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
 }
 
 /// The default workloads, in the namespace `shop`. They are applied if `-f` is not given.
-pub(super) const SHOP: &str = include_str!("sandbox.yaml");
+pub(super) const SHOP: &str = include_str!("shop.yaml");
 /// The number of pods of the default workloads.
 pub(super) const SHOP_PODS: usize = 15;
 
 /// Applies the default workloads and waits until their pods are ready to be resized and analyzed.
 async fn apply_default_workloads(sandbox: &Sandbox) -> CommandResult<()> {
-    let applied = sandbox.apply_yaml(SHOP).await;
+    let applied = sandbox.apply_yaml(&format!("{SHOP}---\n{}", past_run::BILLING)).await;
     applied.map_err(|failure| embedded_error(&format!("refused its workload: {}", failure.message)))?;
     let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == SHOP_PODS).await;
     ready.map_err(|_| embedded_error("timed out waiting for ready pods"))?;
@@ -114,7 +119,7 @@ fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool
     let commands = if has_default_workloads {
         "kubectl get pods -n shop\n    kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m --pause 5s\n    \
          kubectl kapr rollout deployment/web -n shop --set limits.memory=160Mi \\\n        \
-         --pause 5s --verify --lookback 15s --collection-lag 2s\n    kubectl kapr recommend -n shop"
+         --pause 5s --verify --lookback 15s --collection-lag 2s\n    kubectl kapr recommend -n shop\n    kubectl kapr status -n billing --verify"
     } else {
         "kubectl get pods -A"
     };

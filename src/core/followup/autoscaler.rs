@@ -1,0 +1,86 @@
+//! Whether an HPA runs more pods for the same total usage since a request was lowered.
+
+use super::symptoms::{Evidence, decimal};
+use super::windows::{Sample, Sides, length, recurring_level, worst};
+use super::{Cut, Finding, Symptom};
+use crate::core::model::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
+use crate::core::usage::{MIN_HISTORY, Signal, Timeline, Timelines, WHOLE};
+
+/// The usage of all pods together in each hour.
+pub(super) fn total_usage(timelines: &Timelines, mean: Signal) -> Timeline {
+    let pods = timelines.hourly(Signal::Pods);
+    let totals = timelines.hourly(mean).iter().filter_map(|(at, mean)| {
+        let total = u128::from(*mean) * u128::from(*pods.get(at)?) / u128::from(WHOLE);
+        Some((*at, u64::try_from(total).unwrap_or(u64::MAX)))
+    });
+    totals.collect()
+}
+
+/// An hour before the cut.
+struct Hour {
+    total: u64,
+    pods: u64,
+}
+
+struct Scaling<'a> {
+    hpa: &'a Hpa,
+    target: &'a UtilizationTarget,
+    old_request: u64,
+    /// By rising total.
+    before: Vec<Hour>,
+}
+
+impl Scaling<'_> {
+    /// The most pods that the HPA ran for this usage, or for the next higher one that there was.
+    fn usual_pods(&self, total: u64) -> u64 {
+        let with_tolerance = total.saturating_mul(100 + TOLERANCE_PERCENT) / 100;
+        let lower = self.before.partition_point(|hour| hour.total < with_tolerance);
+        let seen = self.before.iter().take(lower + 1).map(|hour| hour.pods).max().unwrap_or(0);
+        let peak = self.before.last().map_or(0, |hour| hour.total);
+        let grown = if lower == self.before.len() { self.pods_beyond_peak(seen, total, peak) } else { 0 };
+        seen.max(grown).max(self.hpa.min_replicas.saturating_mul(WHOLE))
+    }
+
+    /// More work needs more pods in proportion. Each added pod brings its own memory, however, so that total is explained
+    /// only by the pods that the old request would have needed.
+    fn pods_beyond_peak(&self, at_peak: u64, total: u64, peak: u64) -> u64 {
+        let in_proportion =
+            (u128::from(at_peak) * u128::from(total)).div_ceil(u128::from(peak.max(1)) * u128::from(WHOLE));
+        let mut pods = u64::try_from(in_proportion).unwrap_or(u64::MAX);
+        if !self.target.key.is_cpu() {
+            let per_pod = self.old_request.saturating_mul(self.target.percent) / 100;
+            pods = pods.min(total.div_ceil(per_pod.max(1)));
+        }
+        pods.saturating_mul(WHOLE)
+    }
+}
+
+pub(super) fn evidence(hpa: &Hpa, target: &UtilizationTarget, cut: &Cut, timelines: &Timelines) -> Evidence {
+    let mean = if target.key.is_cpu() { Signal::CpuMean } else { Signal::MemoryMean };
+    let totals = total_usage(timelines, mean);
+    let hours = Sides::of(&totals, cut);
+    let Some(old_request) = cut.old else { return Evidence::Absent };
+    if length(&hours.before) < MIN_HISTORY {
+        return Evidence::Absent;
+    }
+    let pods_in = |hour: &Sample| timelines.hourly(Signal::Pods).get(&hour.at).copied().unwrap_or(0);
+    let mut before =
+        hours.before.iter().map(|hour| Hour { total: hour.value, pods: pods_in(hour) }).collect::<Vec<_>>();
+    before.sort_by_key(|hour| hour.total);
+    let scaling = Scaling { hpa, target, old_request, before };
+    let surplus = |hour: &Sample| {
+        let usual = scaling.usual_pods(hour.value);
+        let noise = (usual.saturating_mul(TOLERANCE_PERCENT) / 100).max(WHOLE / 2);
+        Sample { at: hour.at, value: pods_in(hour).saturating_sub(usual.saturating_add(noise)) }
+    };
+    let surpluses = hours.after.iter().map(surplus).collect::<Vec<_>>();
+    // A release that surges has more pods for a while too.
+    let Some(highest) = worst(&surpluses).filter(|_| recurring_level(&surpluses) > 0) else { return Evidence::Absent };
+    Evidence::Harm(Finding {
+        symptom: Symptom::MorePods,
+        at: highest.at,
+        before: totals.get(&highest.at).map(|total| decimal(scaling.usual_pods(*total))),
+        after: decimal(pods_in(&highest)),
+        times: surpluses.iter().filter(|hour| hour.value > 0).map(|hour| hour.at).collect(),
+    })
+}

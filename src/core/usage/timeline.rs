@@ -1,0 +1,112 @@
+//! Usage and its symptoms over time, for the follow-up check and its charts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::CPU_RATE_WINDOW;
+use super::query_kind::MILLICORES_PER_CORE;
+use crate::core::analysis::series::{Point, round_to_u64};
+use crate::core::time::elapsed;
+
+/// The step of a timeline.
+pub(crate) const HOUR: Duration = Duration::from_hours(1);
+
+/// A share of 1, or one pod, in a timeline.
+pub(crate) const WHOLE: u64 = 1_000_000;
+
+/// What a timeline has for a container in each hour.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Signal {
+    /// The mean number of pods, in millionths.
+    Pods,
+    /// The mean usage of a pod in millicores, without pods that have just started.
+    CpuMean,
+    /// The busiest pod's highest 5-minute average.
+    CpuPeak,
+    /// The mean working set of a pod.
+    MemoryMean,
+    MemoryPeak,
+    /// The share of time in which the worst pod waited for CPU in its worst quarter of an hour, in millionths. Pods that
+    /// have just started do not count.
+    CpuPressure,
+    /// The same for the time in which any pod stalled on memory.
+    MemoryPressure,
+    /// Like `CpuPressure`, for throttled CFS periods.
+    Throttling,
+}
+
+impl Signal {
+    #[expect(clippy::cast_precision_loss, reason = "a million is exact")]
+    const fn scale(self) -> f64 {
+        match self {
+            Self::CpuMean | Self::CpuPeak => MILLICORES_PER_CORE,
+            Self::MemoryMean | Self::MemoryPeak => 1.0,
+            Self::Pods | Self::CpuPressure | Self::MemoryPressure | Self::Throttling => WHOLE as f64,
+        }
+    }
+}
+
+/// Something that happens to one pod at one time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Incident {
+    OomKill,
+    /// The container kept running.
+    ChildOomKill,
+    /// For any reason. It belongs to no container.
+    Eviction,
+}
+
+/// Values by the end of the time that they cover.
+pub(crate) type Timeline = BTreeMap<Timestamp, u64>;
+
+/// The timelines of one container.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Timelines {
+    pub hourly: BTreeMap<Signal, Timeline>,
+    /// 5-minute averages for each minute of the last two hours.
+    pub recent: BTreeMap<Signal, Timeline>,
+    /// By pod, the steps of the query at which an incident was recent.
+    pub incidents: BTreeMap<Box<str>, BTreeSet<Timestamp>>,
+}
+
+static EMPTY: Timeline = Timeline::new();
+
+impl Timelines {
+    pub(crate) fn hourly(&self, signal: Signal) -> &Timeline {
+        self.hourly.get(&signal).unwrap_or(&EMPTY)
+    }
+
+    pub(crate) fn recent(&self, signal: Signal) -> &Timeline {
+        self.recent.get(&signal).unwrap_or(&EMPTY)
+    }
+
+    /// Each OOM kill of a container, or each eviction of the pods, with its pod. A query sees one at several steps.
+    pub(crate) fn distinct_incidents(&self) -> Vec<(&str, Timestamp)> {
+        let mut distinct = Vec::new();
+        for (pod, times) in &self.incidents {
+            let mut last = None;
+            for at in times {
+                if last.is_none_or(|last| elapsed(last, *at) > CPU_RATE_WINDOW) {
+                    distinct.push((&**pod, *at));
+                    last = Some(*at);
+                }
+            }
+        }
+        distinct
+    }
+}
+
+/// Adds one series. Several may cover the same time, and the highest counts.
+pub(super) fn add<'a>(
+    timelines: &mut BTreeMap<Signal, Timeline>,
+    signal: Signal,
+    points: impl Iterator<Item = &'a Point>,
+) {
+    let timeline = timelines.entry(signal).or_default();
+    for point in points {
+        let value = timeline.entry(point.at).or_default();
+        *value = (*value).max(round_to_u64(point.value * signal.scale()));
+    }
+}

@@ -1,0 +1,105 @@
+//! The verdicts of the follow-up check, as a section of `status` and as JSON.
+
+use serde_json::{Value, json};
+
+use super::connection_flags::ConnectionFlags;
+use super::rollout::change::key_label;
+use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
+use super::term::text;
+use crate::core::followup::{CheckedCut, Cut, CutVerdict, FollowUp, Held};
+use crate::core::model::workload::WorkloadRef;
+
+const COLUMNS: &[Column] = &[
+    Column::non_empty("CONTEXT"),
+    Column::non_empty("NAMESPACE"),
+    Column::new("WORKLOAD"),
+    Column::new("RUN"),
+    Column::new("LOWERED"),
+    Column::new("VERDICT"),
+];
+
+pub(crate) struct Row<'a> {
+    pub context: Option<&'a str>,
+    pub workload: &'a WorkloadRef,
+    pub follow_up: &'a FollowUp,
+}
+
+/// `cpu 1→250m`.
+pub(crate) fn change(cut: &Cut) -> String {
+    let key = cut.slot.key;
+    let old = cut.old.map_or("none".to_owned(), |old| key.display(old));
+    format!("{} {old}→{}", key_label(key), key.display(cut.new))
+}
+
+/// A row for each lowered value, with the regressed workloads last. A symptom, or what is missing, is below its row.
+pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &ConnectionFlags, columns: usize) -> String {
+    if rows.is_empty() {
+        return "no lowered value stands, so there is nothing to verify\n".to_owned();
+    }
+    rows.sort_by_key(|row| row.follow_up.held());
+    let mut table = Table::new(COLUMNS, false);
+    let mut details = Vec::new();
+    for Row { context, workload, follow_up } in rows {
+        let values = &follow_up.values;
+        let names_containers = values.iter().any(|value| value.cut.slot.container != values[0].cut.slot.container);
+        for (index, value) in values.iter().enumerate() {
+            let container = if names_containers { format!("{}: ", value.cut.slot.container) } else { String::new() };
+            table.row([
+                context.unwrap_or("-").to_owned(),
+                if all_namespaces { workload.namespace.clone() } else { "-".to_owned() },
+                workload.to_string(),
+                value.cut.run.to_string(),
+                container + &change(&value.cut),
+                value.held().name().to_owned(),
+            ]);
+            let next = values.get(index + 1);
+            let is_repeated = next.is_some_and(|next| next.message() == value.message());
+            let mut lines = Vec::new();
+            let is_plain = matches!(value.verdict, CutVerdict::Confirmed { doubt: None, .. });
+            if !is_plain && !is_repeated {
+                let message = value.message();
+                let message = text::sanitize(&message);
+                let room = columns.saturating_sub(DETAIL_INDENT.len());
+                lines.extend(text::wrap(&message, room, usize::MAX).into_iter().map(String::from));
+            }
+            if next.is_none() && follow_up.held() == Held::Regressed {
+                lines.push(match &follow_up.undo {
+                    Some(undo) => format!("to undo it: {}", flags.for_member(context).show(undo.clone())),
+                    None => "to undo it, deploy a manifest without the limit".to_owned(),
+                });
+            }
+            details.push(lines);
+        }
+    }
+    table.fit(columns, &[(2, TruncateAt::Middle), (1, TruncateAt::Middle), (0, TruncateAt::Middle)]);
+    table.with_details(details)
+}
+
+pub(crate) fn json(follow_up: &FollowUp) -> Value {
+    json!({
+        "verdict": follow_up.held(),
+        "values": follow_up.values.iter().map(value_json).collect::<Vec<_>>(),
+        "undo": follow_up.undo,
+    })
+}
+
+fn value_json(value: &CheckedCut) -> Value {
+    let cut = &value.cut;
+    let key = cut.slot.key;
+    let (finding, missing) = match &value.verdict {
+        CutVerdict::Confirmed { doubt, .. } => (doubt.as_ref(), &[][..]),
+        CutVerdict::Unconfirmed { missing, doubt } => (doubt.as_ref(), &missing[..]),
+        CutVerdict::Regressed(finding) => (Some(finding), &[][..]),
+    };
+    json!({
+        "container": cut.slot.container,
+        "key": key,
+        "from": cut.old.map(|old| key.exact(old)),
+        "to": key.exact(cut.new),
+        "run": cut.run,
+        "verdict": value.held(),
+        "message": value.message(),
+        "finding": finding,
+        "missing": missing,
+    })
+}
