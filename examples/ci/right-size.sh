@@ -3,6 +3,7 @@
 #
 #   right-size.sh propose [FLAGS of recommend]   on the deployed branch: opens or updates one pull request
 #   right-size.sh apply [FLAGS of rollout]       on the approved commit: runs the canary, and merges what has passed
+#   right-size.sh verify [FLAGS of status]       anywhere: fails if a value has regressed since its run
 #
 # NAMESPACE is required. HOLD_TIMEOUT is how long `apply` waits for the merge and the sync.
 # Names and messages from the cluster are only ever arguments or file contents, never shell code.
@@ -22,7 +23,7 @@ signal_code=
 # Marks the runs of `apply` in their records. Empty until it may have started any.
 reason=
 
-# ---- Both steps
+# ---- All steps
 
 say() { echo "right-size: $*" >&2; }
 
@@ -303,6 +304,18 @@ apply() {
   return "$status"
 }
 
+# ---- verify
+
+# If something needs attention, the page of the job shows the report.
+verify() {
+  local status=0
+  kapr status --verify --exit-code "$@" || status=$?
+  if [ -n "${GITHUB_STEP_SUMMARY:-}" ] && [ "$status" = 10 ]; then
+    kapr report --verify --output markdown "$@" >>"$GITHUB_STEP_SUMMARY" || say "no report was written"
+  fi
+  return "$status"
+}
+
 finish() {
   local code=$?
   # From here on, only another signal stops the work.
@@ -317,6 +330,6 @@ trap 'forward 130' INT
 trap 'forward 143' TERM HUP
 
 case ${1:-} in
-  propose | apply) "$@" ;;
-  *) stop 2 "usage: $0 propose|apply [FLAGS]" ;;
+  propose | apply | verify) "$@" ;;
+  *) stop 2 "usage: $0 propose|apply|verify [FLAGS]" ;;
 esac

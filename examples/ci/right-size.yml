@@ -4,7 +4,9 @@ name: right-size shop
 
 on:
   schedule:
+  # Weekly for propose, and daily for verify. Both jobs repeat the second line in their conditions.
   - cron: "0 6 * * 1"
+  - cron: "0 5 * * *"
   workflow_dispatch:
   pull_request_review:
     types: [submitted]
@@ -17,7 +19,7 @@ env:
   NAMESPACE: shop
   # How long the workloads are held for the merge queue and the sync. A later sync replaces their pods.
   HOLD_TIMEOUT: 10m
-  # Both jobs need Prometheus. Unless it is named here, kapr discovers it, which the role `view` does not permit.
+  # The jobs need Prometheus. Unless it is named here, kapr discovers it, which the role `view` does not permit.
   # KAPR_PROMETHEUS_URL: https://prometheus.example.com
   # What GITHUB_TOKEN pushes or merges starts no checks and no deploy by itself. If you need those, set the secret.
   GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
@@ -28,7 +30,7 @@ env:
 
 jobs:
   propose:
-    if: github.event_name != 'pull_request_review'
+    if: github.event_name != 'pull_request_review' && github.event.schedule != '0 5 * * *'
     runs-on: self-hosted
     environment: propose
     # A group spans the repository, and a new job cancels the one that waits in it. So each namespace has its own.
@@ -44,6 +46,22 @@ jobs:
         export KUBECONFIG=$RUNNER_TEMP/kubeconfig
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
         exec .github/right-size.sh propose
+
+  # Fails if a lowered value has regressed. It changes nothing.
+  verify:
+    if: github.event.schedule == '0 5 * * *' || github.event_name == 'workflow_dispatch'
+    runs-on: self-hosted
+    environment: propose
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@v5
+    - env:
+        CONFIG: ${{ secrets.KUBECONFIG }}
+      run: |
+        export KUBECONFIG=$RUNNER_TEMP/kubeconfig
+        (umask 077 && printenv CONFIG >"$KUBECONFIG")
+        exec .github/right-size.sh verify
 
   # The next job runs the branch's script with access to production, so the reviewer must have write access.
   # author_association cannot tell: a private member may appear as CONTRIBUTOR, and a MEMBER may have only read access.
