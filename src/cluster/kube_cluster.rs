@@ -296,6 +296,10 @@ fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
         ApiErrorClass::Denied if IneligibleReason::from_admission_message(&message).is_namespace_limit() => {
             ResizePatchResult::NamespaceLimit { message }
         }
+        // The pod stays in the API for about a minute after its node is deleted.
+        ApiErrorClass::Denied if message.contains(": node \"") && message.ends_with("\" not found") => {
+            ResizePatchResult::Gone
+        }
         ApiErrorClass::NotFound | ApiErrorClass::NamespaceTerminating => ResizePatchResult::Gone,
         // The pod was replaced by one with the same name.
         ApiErrorClass::Invalid if message.contains("metadata.uid") => ResizePatchResult::Gone,

@@ -158,6 +158,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
         unresizable: None,
         pod_level: Resources::default(),
         ready_since: Some(jiff::Timestamp::UNIX_EPOCH),
+        is_node_unready: false,
         resize_pending: None,
         resize_in_progress: None,
         resized_by: None,

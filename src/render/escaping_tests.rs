@@ -92,7 +92,7 @@ fn poison_cause(cause: &mut Cause, payload: &str) {
         Cause::Analysis { evaluator, message, query, .. } => {
             (*evaluator, *message, *query) = (payload.into(), payload.into(), payload.into());
         }
-        Cause::Inconclusive { evaluator, message } => (*evaluator, *message) = (payload.into(), payload.into()),
+        Cause::Inconclusive { evaluator, message, .. } => (*evaluator, *message) = (payload.into(), payload.into()),
         Cause::NoPodsLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
             *message = payload.into();
         }

@@ -22,6 +22,12 @@ use crate::core::run::effect::Resize;
 /// Labels that identify a pod's template revision.
 const HASH_LABELS: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
 
+/// The node controller only flips the status of `Ready`, while the kubelet always gives a reason.
+fn is_marked_unready(condition: &Condition) -> bool {
+    let has_no_reason = matches!(condition.reason.as_deref(), None | Some("" | "NodeNotReady"));
+    &*condition.kind == "Ready" && &*condition.status != "True" && has_no_reason
+}
+
 /// Converts a pod. `None` if it has no name, UID or spec, which an API server never returns.
 pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> {
     let meta = &pod.metadata;
@@ -50,6 +56,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         pod_level: spec.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
         // Without a transition time, the pod counts as always having been ready.
         ready_since: true_condition("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
+        is_node_unready: true_condition("ContainersReady").is_some() && conditions.iter().any(is_marked_unready),
         resize_pending: true_condition("PodResizePending").map(resize_condition),
         resize_in_progress: true_condition("PodResizeInProgress").map(resize_condition),
         resized_by: meta.resized_by().map(|manager| interner.intern(manager)),

@@ -17,6 +17,7 @@ use crate::commands::pipeline::{Preflight, Prepared, recheck};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
 use crate::core::exit::Exit;
+use crate::core::fleet::overlaps::Overlaps;
 use crate::core::fleet::promotion::WaveGate;
 use crate::core::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, WorkloadOutcome,
@@ -114,6 +115,7 @@ async fn schedule(
 ) {
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let mut last_ended = None;
+    let mut overlaps = Overlaps::default();
     let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
     loop {
         if let Some(reason) = shutdown.reason() {
@@ -131,6 +133,9 @@ async fn schedule(
             let fleet = workloads.iter().zip(&*outcomes);
             let fleet = fleet.map(|(other, ended)| (&other.member, ended.as_ref().map(|ended| &ended.outcome)));
             let blocker = gate.blocker(&workloads[member].member, &fleet);
+            if blocker.is_none() {
+                overlaps.start(member);
+            }
             running.push(async move {
                 let outcome = match blocker {
                     Some(outcome) => Ok(outcome),
@@ -139,7 +144,11 @@ async fn schedule(
                 (member, outcome.unwrap_or_else(|error| failed(&error)))
             });
         }
-        let Some((member, outcome)) = running.next().await else { break };
+        let Some((member, mut outcome)) = running.next().await else { break };
+        let has_run = |other: &usize| outcomes[*other].as_ref().is_none_or(|ended| ended.run.is_some());
+        let others = overlaps.end(member).into_iter().filter(has_run);
+        outcome
+            .name_other_changes(&others.map(|other| workloads[other].member.workload.to_string()).collect::<Vec<_>>());
         scheduler.ended(member, outcome.outcome.clone());
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         (outcomes[member], last_ended) = (Some(outcome), Some(member));

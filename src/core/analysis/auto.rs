@@ -59,6 +59,8 @@ pub(crate) enum Availability {
 pub(crate) struct Selection {
     /// Replaces the policy's evaluators.
     pub evaluators: Vec<EvaluatorSpec>,
+    /// The names of those that the policy did not have.
+    pub added: Vec<String>,
     /// Names the selected evaluators.
     pub summary: String,
     /// What cannot be checked, and why.
@@ -70,11 +72,13 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// Why there is no analysis, if no evaluator reads a metric.
+    /// Why there is no analysis, if no evaluator can tell more than pod status.
     pub(crate) fn gap_without_metrics(&self) -> Option<Gap> {
         let none_applies = || GapReason::Other("no metric applies to these pods".to_owned());
         let reason = self.not_checked.first().map_or_else(none_applies, |gap| gap.reason.clone());
-        self.has_no_metrics.then(|| Gap::whole(OptionalCheck::Metrics, reason))
+        // Even without a control group, starvation can stop a run.
+        let tells_more = judges_metrics(&self.evaluators, false);
+        (!tells_more).then(|| Gap::whole(OptionalCheck::Metrics, reason))
     }
 
     /// The message to refuse `--analyze auto` with, if it would check too little.
@@ -118,7 +122,7 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
 }
 
 /// Without a control group and without PSI, `cpu-starvation` has nothing to compare with.
-pub(crate) fn for_one_replica(results: &mut [(Candidate, Availability)]) {
+pub(crate) fn without_control_group(results: &mut [(Candidate, Availability)]) {
     let is = |name, (candidate, availability): &(Candidate, Availability)| {
         candidate.spec.name == name && *availability == Availability::Available
     };
@@ -130,17 +134,19 @@ pub(crate) fn for_one_replica(results: &mut [(Candidate, Availability)]) {
 }
 
 /// Whether an evaluator can find more than restarts and OOM kills.
-pub(crate) fn judges_metrics(evaluators: &[EvaluatorSpec], is_single: bool) -> bool {
-    evaluators.iter().any(|spec| finds_more_than_crashes(&spec.name, spec.threshold == Some(Decimal::ONE), is_single))
+pub(crate) fn judges_metrics(evaluators: &[EvaluatorSpec], lacks_control: bool) -> bool {
+    evaluators
+        .iter()
+        .any(|spec| finds_more_than_crashes(&spec.name, spec.threshold == Some(Decimal::ONE), lacks_control))
 }
 
 /// The one rule for plans and results. `is_kills_only` describes `memory-headroom`.
-pub(crate) fn finds_more_than_crashes(evaluator: &str, is_kills_only: bool, is_single: bool) -> bool {
+pub(crate) fn finds_more_than_crashes(evaluator: &str, is_kills_only: bool, lacks_control: bool) -> bool {
     match evaluator {
         restarts::NAME => false,
         memory_headroom::NAME => !is_kills_only,
         // With PSI, `cpu-pressure` is selected too.
-        cpu_starvation::NAME => !is_single,
+        cpu_starvation::NAME => !lacks_control,
         _ => true,
     }
 }
@@ -203,5 +209,6 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
         advisory_note.unwrap_or_default(),
         source_note.unwrap_or_default()
     );
-    Selection { evaluators, summary, not_checked, has_no_metrics, has_unchecked_limit }
+    let added = evaluators.iter().map(|spec| spec.name.clone()).filter(|name| !policy.selects(name)).collect();
+    Selection { evaluators, added, summary, not_checked, has_no_metrics, has_unchecked_limit }
 }

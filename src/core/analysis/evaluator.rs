@@ -157,6 +157,16 @@ pub trait Evaluator: Send + Sync {
     /// Sets values that depend on other pods or on the baseline, before any is judged.
     fn relate(&self, _expected: &ExpectedPods, _current: &mut [PodSample], _baseline: &[PodSample]) {}
 
+    /// Whether a pod with this baseline may do too little work in the next windows.
+    fn lacks_traffic(&self, baseline: &SampleState) -> bool {
+        baseline.lacks_work()
+    }
+
+    /// Whether a pod that has never had traffic may have no series.
+    fn creates_series_on_use(&self) -> bool {
+        false
+    }
+
     /// Whether a short window can show severe harm.
     fn has_early_check(&self) -> bool {
         self.rules().severe.is_some()

@@ -10,6 +10,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::blame;
 use super::gate::ServerTiming;
 use super::measurement::{Measurement, MeasurementOutcome};
 use super::policy::AnalysisPolicy;
@@ -31,6 +32,9 @@ pub struct EvaluatorState {
     /// The end of the one window that has passed since the last of either.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passed: Option<Timestamp>,
+    /// The end of the first window that cannot share a short outage with the last harmful one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_outage: Option<Timestamp>,
     /// Time of the last measurement, whatever its result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measured_at: Option<Timestamp>,
@@ -74,7 +78,11 @@ impl fmt::Display for UndecidedReason {
 }
 
 impl EvaluatorState {
-    pub(super) fn apply(&mut self, measurement: &Measurement, required_failures: u8) {
+    pub(super) fn apply(&mut self, policy: &AnalysisPolicy, measurement: &Measurement, required_failures: u8) {
+        if measurement.shows_harm() {
+            let outage = blame::tolerated_outage(policy, &measurement.evaluator);
+            self.after_outage = outage.map(|outage| after(measurement.at, outage.saturating_add(policy.lookback)));
+        }
         let is_new_window = self.last_window().is_none_or(|last| elapsed(last, measurement.at) >= measurement.lookback);
         (self.undecided, self.measured_at, self.lacks_load) = (None, Some(measurement.at), measurement.lacks_load());
         match &measurement.outcome {
@@ -125,6 +133,13 @@ impl EvaluatorState {
         }
     }
 
+    /// The ends of the windows that showed harm, in order.
+    pub(crate) fn harmful_windows(&self) -> Vec<Timestamp> {
+        let mut windows = [self.failed.as_slice(), &self.unattributed].concat();
+        windows.sort_unstable();
+        windows
+    }
+
     /// Whether any window showed harm.
     pub(super) fn has_harm(&self) -> bool {
         !self.failed.is_empty() || !self.unattributed.is_empty()
@@ -142,7 +157,12 @@ impl EvaluatorState {
 
     /// The end of the next window that can confirm or outweigh the harm.
     pub(super) fn deciding_window(&self, policy: &AnalysisPolicy) -> Option<Timestamp> {
-        self.last_window().filter(|_| !self.has_confirmed_harm(policy)).map(|last| after(last, policy.lookback))
+        if self.has_confirmed_harm(policy) { None } else { self.next_window(policy) }
+    }
+
+    /// The earliest end of a window that is independent of the last one that counted.
+    fn next_window(&self, policy: &AnalysisPolicy) -> Option<Timestamp> {
+        self.last_window().map(|last| after(last, policy.lookback)).max(self.after_outage)
     }
 
     /// Whether the deciding window has not been queried yet. No timeout ends the analysis before that.
@@ -163,6 +183,6 @@ impl EvaluatorState {
             }
         });
         let retry = self.measured_at.zip(interval).map(|(last, interval)| after(last, interval));
-        retry.max(self.last_window().map(|last| after(last, policy.lookback))).unwrap_or(Timestamp::MIN)
+        retry.max(self.next_window(policy)).unwrap_or(Timestamp::MIN)
     }
 }

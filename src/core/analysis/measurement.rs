@@ -6,10 +6,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::baseline::Baseline;
+use super::blame;
 use super::compare::{Comparison, ComparisonSamples, Fails, Harm};
 use super::decimal::Decimal;
 use super::early;
-use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, read_baseline, read_samples};
+use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, read_samples};
 use super::expected::{AnalysisGroup, ExpectedPods};
 use super::gate::ServerTiming;
 use super::oom::OomKills;
@@ -162,10 +164,12 @@ impl Measurement {
         let lookback = if query_set.is_early { early::lookback(policy, server) } else { policy.lookback };
         let window = Window { end: query_set.at, lookback, interval: server.interval, lag: policy.collection_lag };
         let mut current = read_samples(evaluator, expected, results.current, &window);
-        let baseline = results.baseline.map_or_else(Vec::new, |(end, result)| {
-            read_baseline(evaluator, expected, result, &Window { end, lookback: policy.lookback, ..window })
+        let baseline = results.baseline.map_or_else(Baseline::default, |(end, result)| {
+            Baseline::read(evaluator, expected, result, &Window { end, lookback: policy.lookback, ..window })
         });
-        evaluator.relate(expected, &mut current, &baseline);
+        evaluator.relate(expected, &mut current, &baseline.samples);
+        baseline.exclude_pods_without_traffic(&rules, &mut current);
+        let baseline = baseline.samples;
         let [compared_current, compared_baseline] = [&current, &baseline]
             .map(|samples| samples.iter().map(|sample| negate_sample_if_below(sample, &rules)).collect::<Vec<_>>());
         let comparison_rules = EvaluatorRules { threshold: negate_if_below(rules.threshold, &rules), ..rules };
@@ -179,7 +183,11 @@ impl Measurement {
         let mut remarks = remarks.into_iter().map(Remark::Other).collect::<Vec<_>>();
         let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
         let mut comparison = Comparison::for_harm(Harm::Severe, &comparison_rules, samples);
-        let severe = evaluator.has_early_check() && judge(rule, &comparison, samples, is_partial) == Verdict::Fail;
+        // A full window does not show whether the harm has ended, so the early check decides on it.
+        let may_have_ended = !query_set.is_early && blame::tolerated_outage(policy, &evaluator.name()).is_some();
+        let severe = evaluator.has_early_check()
+            && !may_have_ended
+            && judge(rule, &comparison, samples, is_partial) == Verdict::Fail;
         if !severe {
             comparison = Comparison::new(&comparison_rules, samples);
         }

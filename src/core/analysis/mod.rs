@@ -6,6 +6,8 @@
 //! verdicts into a decision. `engine` sends the queries through `metrics`.
 
 pub(crate) mod auto;
+mod baseline;
+pub(crate) mod blame;
 pub(crate) mod compare;
 pub mod decimal;
 pub(crate) mod early;

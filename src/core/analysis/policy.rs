@@ -144,6 +144,16 @@ pub struct ExplicitDefaults {
     pub on_inconclusive: bool,
 }
 
+/// What preflight chose, and the user did not. Explicit settings are applied as they are.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Chosen {
+    /// The names of the evaluators that `auto` added.
+    pub evaluators: Vec<String>,
+    /// The steps between the first and the last check only readiness.
+    pub skips_middle_steps: bool,
+}
+
 /// The resolved analysis settings.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -179,6 +189,9 @@ pub struct AnalysisPolicy {
     /// Stored beside the policy (`core/journal/settings.rs`).
     #[serde(skip)]
     pub explicit: ExplicitDefaults,
+    /// Stored beside the policy too.
+    #[serde(skip)]
+    pub chosen: Chosen,
 }
 
 impl Default for AnalysisPolicy {
@@ -199,6 +212,7 @@ impl Default for AnalysisPolicy {
             prometheus: PrometheusSource::default(),
             http_metrics: None,
             explicit: ExplicitDefaults::default(),
+            chosen: Chosen::default(),
         }
     }
 }
@@ -226,6 +240,10 @@ impl AnalysisPolicy {
 
     pub fn selects(&self, evaluator: &str) -> bool {
         self.evaluators.iter().any(|spec| spec.name == evaluator)
+    }
+
+    pub(crate) fn has_chosen(&self, evaluator: &str) -> bool {
+        self.chosen.evaluators.iter().any(|name| name == evaluator)
     }
 
     /// Whether any evaluator reads more than pod status.
@@ -338,6 +356,7 @@ impl AnalysisPatch {
             promql: self.promql.clone().unwrap_or(policy.promql),
             prometheus: self.prometheus.clone().unwrap_or(policy.prometheus),
             http_metrics: policy.http_metrics,
+            chosen: policy.chosen,
             explicit: ExplicitDefaults {
                 threshold: self.threshold.map_or(policy.explicit.threshold, |value| value == DEFAULT_THRESHOLD),
                 on_inconclusive: self

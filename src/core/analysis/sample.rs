@@ -125,6 +125,11 @@ impl SampleState {
         }
     }
 
+    /// Whether the container ran, but did too little work to be judged.
+    pub(crate) const fn lacks_work(&self) -> bool {
+        matches!(self, Self::Idle | Self::TooFewPeriods { .. } | Self::TooFewRequests { .. })
+    }
+
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Measured(_) => "Measured",

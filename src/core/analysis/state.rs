@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::blame;
 use super::evaluator::{BaselineAt, Evaluator, QuerySet};
 use super::evaluator_state::{EvaluatorResult, EvaluatorState, UndecidedReason};
 use super::gate::{ServerTiming, SettleGate, settle_time};
@@ -80,6 +81,8 @@ pub enum AnalysisDecision {
     Pass { skipped: Vec<String> },
     /// Enough windows failed: roll back and deny the revision.
     Fail { evaluator: String },
+    /// Harm has persisted, but nothing ties it to the values: roll back, and deny nothing.
+    UnknownCause { evaluator: String },
     /// No verdict. The revision is not denied.
     Inconclusive { evaluator: String, why: String, action: OnInconclusive },
 }
@@ -144,7 +147,11 @@ impl AnalysisState {
             self.first_measured_at = self.first_measured_at.or(Some(measurement.at));
             self.last_at = self.last_at.max(Some(measurement.at));
             let should_record = self.should_record(&measurement);
-            self.evaluators.entry(measurement.evaluator.clone()).or_default().apply(&measurement, required_failures);
+            self.evaluators.entry(measurement.evaluator.clone()).or_default().apply(
+                policy,
+                &measurement,
+                required_failures,
+            );
             if should_record {
                 self.measurements.push(measurement);
             }
@@ -175,12 +182,7 @@ impl AnalysisState {
         if policy.explicit_on_inconclusive().is_none()
             && let Some(name) = self.pending_with(&pending, |progress| progress.has_confirmed_harm(policy))
         {
-            return self.give_up(
-                policy,
-                &pending,
-                name,
-                "it measured harm, but no control group rules out another cause".to_owned(),
-            );
+            return self.conclude_from_harm(policy, name);
         }
         let worst = self.worst_undecided(&pending);
         if let Some((name, reason @ UndecidedReason::PermanentError(_))) = worst {
@@ -206,6 +208,19 @@ impl AnalysisState {
             return self.next_while_closed(policy, server, gate, &pending, now);
         }
         self.next_while_open(policy, server, &pending, now)
+    }
+
+    /// Ends the analysis for harm that has persisted without a control group.
+    fn conclude_from_harm(&self, policy: &AnalysisPolicy, evaluator: &str) -> AnalysisAction {
+        let evaluator = evaluator.to_owned();
+        let mut latest = BTreeMap::new();
+        latest.extend(self.measurements.iter().map(|measurement| (&measurement.evaluator, measurement)));
+        let is_tied = latest.values().any(|measurement| blame::shows_shortage(policy, measurement));
+        AnalysisAction::Conclude(if is_tied {
+            AnalysisDecision::Fail { evaluator }
+        } else {
+            AnalysisDecision::UnknownCause { evaluator }
+        })
     }
 
     /// The next action while the gate is closed: wait, or time out if the pods never settle. `pending` has the index

@@ -12,6 +12,9 @@ use super::expected::{ExpectedContainer, ExpectedPod};
 use super::sample::{PodSample, SampleState, SampleValue};
 use super::series::{QueryResult, Series, SeriesSummary};
 
+/// Stands for the UID of a pod that is known only by its name.
+pub(super) const ANY_UID: &str = "*";
+
 /// Minimum number of points in a window.
 const MIN_SAMPLES: u32 = 3;
 
@@ -126,7 +129,7 @@ impl<'a> SeriesIndex<'a> {
 
 /// Whether a cgroup path has this pod's UID (with dashes, or underscores under systemd) or no UID at all.
 fn cgroup_matches_pod(path: &str, uid: &str) -> bool {
-    pod_uid_in(path).is_none_or(|path_uid| path_uid == uid)
+    uid == ANY_UID || pod_uid_in(path).is_none_or(|path_uid| path_uid == uid)
 }
 
 /// The first pod UID after `pod` in a cgroup path, normalized to dashes.

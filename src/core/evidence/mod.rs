@@ -57,7 +57,7 @@ impl Checks {
         let mut checks = Self {
             resize_applied: passed_if(steps_passed),
             readiness: passed_if(steps_passed),
-            metrics: passed_if(steps_passed && metrics_passed(&run.steps)),
+            metrics: passed_if(steps_passed && metrics_passed(&analyzed_steps(run))),
             startup: passed_if(run.startup == Some(StartupCheck::Passed)),
         };
         match run.outcome.cause() {
@@ -95,6 +95,17 @@ impl Checks {
     pub(crate) fn rechecked(self, unhealthy: &[recheck::UnhealthyPod]) -> Self {
         if unhealthy.is_empty() { self } else { Self { readiness: CheckResult::Failed, ..self } }
     }
+}
+
+/// The steps without those that the run has planned to check only for readiness.
+fn analyzed_steps(run: &RunSummary) -> Vec<StepRecord> {
+    let mut steps = run.steps.clone();
+    if run.started.policy.analysis.chosen.skips_middle_steps
+        && let Some(last) = steps.iter().rfind(|step| !step.measurements.is_empty()).map(|step| step.step)
+    {
+        steps.retain(|step| step.step > last || !step.measurements.is_empty());
+    }
+    steps
 }
 
 /// Whether the analysis passed in every step. Steps that added no pods and have no measurements are ignored.

@@ -153,7 +153,10 @@ impl FleetMember {
             checks: PlannedChecks::of(&policy, not_checked),
             is_single,
             is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
-            is_judged_by_metrics: auto::judges_metrics(&policy.analysis.evaluators, is_single),
+            is_judged_by_metrics: auto::judges_metrics(
+                &policy.analysis.evaluators,
+                !preflight.plan.has_control_group(),
+            ),
             min_duration: preflight.plan.min_duration(&policy),
             notices: preflight.notices.clone(),
             notes: preflight.input_warnings.iter().cloned().chain(preflight.prompt_warnings(spec)).collect(),
@@ -311,6 +314,8 @@ pub(crate) struct WorkloadOutcome {
     pub run: Option<u32>,
     /// Only if a run ended.
     pub checks: Option<Box<(Checks, CheckScope)>>,
+    /// The run was rolled back for harm that nothing ties to its values.
+    pub is_cause_unknown: bool,
 }
 
 impl Serialize for WorkloadOutcome {
@@ -335,7 +340,22 @@ struct Fields<'a> {
 
 impl WorkloadOutcome {
     pub(crate) fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
-        Self { outcome, reason: reason.into(), next: None, owner: None, run: None, checks: None }
+        Self {
+            outcome,
+            reason: reason.into(),
+            next: None,
+            owner: None,
+            run: None,
+            checks: None,
+            is_cause_unknown: false,
+        }
+    }
+
+    /// Harm of unknown cause may come from another workload's new values.
+    pub(crate) fn name_other_changes(&mut self, others: &[String]) {
+        if self.is_cause_unknown && !others.is_empty() {
+            self.reason = format!("{}; also changed at that time: {}", self.reason, others.join(", "));
+        }
     }
 
     pub(crate) fn of(result: &RunResult) -> Self {
@@ -381,6 +401,10 @@ impl WorkloadOutcome {
             owner: result.owner.clone(),
             run: Some(result.run),
             checks,
+            is_cause_unknown: matches!(
+                result.conclusion.cause(),
+                Some(Cause::Inconclusive { cause_unknown: true, .. })
+            ),
         }
     }
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod approval;
 mod event;
+pub(crate) mod overlaps;
 pub(crate) mod promotion;
 mod waves;
 

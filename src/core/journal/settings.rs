@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::core::analysis::policy::ExplicitDefaults;
+use crate::core::analysis::policy::{Chosen, ExplicitDefaults};
 use crate::core::analysis::secrets::REDACTED;
 use crate::core::analysis::source::LabelNames;
 use crate::core::run::policy::{Policy, is_default};
@@ -30,6 +30,8 @@ struct Settings {
     needs_token_command: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     explicit: ExplicitDefaults,
+    #[serde(default, skip_serializing_if = "is_default")]
+    chosen: Chosen,
 }
 
 pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
@@ -43,6 +45,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let verify = std::mem::take(&mut policy.verify);
     let verify_startup = policy.verify_startup.take();
     let explicit = std::mem::take(&mut policy.analysis.explicit);
+    let chosen = std::mem::take(&mut policy.analysis.chosen);
     Settings {
         policy,
         header_files,
@@ -52,6 +55,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         verify_startup,
         needs_token_command,
         explicit,
+        chosen,
     }
     .serialize(serializer)
 }
@@ -66,9 +70,11 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         verify_startup,
         needs_token_command,
         explicit,
+        chosen,
     } = Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
     policy.analysis.explicit = explicit;
+    policy.analysis.chosen = chosen;
     (policy.verify, policy.verify_startup) = (verify, verify_startup);
     policy.analysis.prometheus.token_command = needs_token_command.then(|| REDACTED.to_owned());
     policy.analysis.prometheus.header_files.extend(header_files);

@@ -62,7 +62,7 @@ impl PreflightReport {
         if !requested.prometheus.is_configured() {
             requested.prometheus = recorded.prometheus.merged_for_resume(&requested.prometheus);
         }
-        AnalysisPolicy { http_metrics: recorded.http_metrics.clone(), ..requested }
+        AnalysisPolicy { http_metrics: recorded.http_metrics.clone(), chosen: recorded.chosen.clone(), ..requested }
     }
 
     /// The requests and limits that the run lowers on any pod, from its current values or from the last that were

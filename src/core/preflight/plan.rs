@@ -226,7 +226,12 @@ impl Plan {
     pub(crate) fn min_duration(&self, policy: &Policy) -> Duration {
         let pods_before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
         let nonempty_steps = self.steps.iter().zip(pods_before).filter(|(step, before)| step.pods > *before).count();
-        policy.min_step_duration().saturating_mul(u32::try_from(nonempty_steps).unwrap_or(u32::MAX))
+        policy.min_duration(u32::try_from(nonempty_steps).unwrap_or(u32::MAX))
+    }
+
+    /// Whether the first step that changes a pod leaves another one as it is.
+    pub(crate) fn has_control_group(&self) -> bool {
+        self.steps.iter().find(|step| step.pods > 0).is_some_and(|first| first.pods < self.eligible().count())
     }
 
     /// The distinct changes that cannot be rolled back in place.

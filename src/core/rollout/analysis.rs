@@ -7,7 +7,9 @@ use jiff::Timestamp;
 use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, Rollout};
+use crate::core::analysis::blame::UNKNOWN_CAUSE;
 use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet, evaluators};
+use crate::core::analysis::evaluator_state::EvaluatorState;
 use crate::core::analysis::expected::{CanaryPod, ExpectedPods};
 use crate::core::analysis::gate::{self, ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
@@ -15,6 +17,7 @@ use crate::core::analysis::message::{evidence, failure_message};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, OnInconclusive};
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::state::{self, AnalysisDecision, AnalysisState, AnalysisWait, build_queries};
+use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::{Entry, Run};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::run::cause::Cause;
@@ -194,6 +197,11 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
             AnalysisStep::Pass
         }
         AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure_cause(progress, evaluator)),
+        AnalysisDecision::UnknownCause { evaluator } => {
+            let why = format!("it measured harm, but {UNKNOWN_CAUSE}");
+            let message = std::iter::once(why).chain(evidence(&progress.state)).collect::<Vec<_>>().join("; ");
+            AnalysisStep::Fail(Cause::Inconclusive { evaluator, message, cause_unknown: true })
+        }
         AnalysisDecision::Inconclusive { evaluator, why, action } => {
             let message = std::iter::once(why).chain(evidence(&progress.state)).collect::<Vec<_>>().join("; ");
             match action {
@@ -201,7 +209,9 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
                     out.warn(format!("{evaluator} was inconclusive ({message}); --on-inconclusive=continue"));
                     AnalysisStep::Pass
                 }
-                OnInconclusive::Rollback => AnalysisStep::Fail(Cause::Inconclusive { evaluator, message }),
+                OnInconclusive::Rollback => {
+                    AnalysisStep::Fail(Cause::Inconclusive { evaluator, message, cause_unknown: false })
+                }
                 OnInconclusive::Hold => {
                     let lacks_load = progress.state.lacks_only_load();
                     AnalysisStep::Stop(StopReason::Inconclusive { evaluator, message, lacks_load })
@@ -213,8 +223,12 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
 
 fn failure_cause(progress: &AnalysisProgress, evaluator: String) -> Cause {
     let measurement = progress.state.measurements.iter().rev().find(|measurement| measurement.evaluator == evaluator);
-    let failed_at = progress.state.evaluators.get(&evaluator).map(|state| state.failed.clone()).unwrap_or_default();
-    let message = measurement.map(failure_message).unwrap_or_default();
+    let failed_at = progress.state.evaluators.get(&evaluator).map(EvaluatorState::harmful_windows).unwrap_or_default();
+    let message = match measurement {
+        Some(failed) if failed.verdict() == Some(&Verdict::Fail) => failure_message(failed),
+        // Without a control group, the shortage is the evidence.
+        Some(_) | None => evidence(&progress.state).collect::<Vec<_>>().join("; "),
+    };
     let query = measurement.map(|measurement| measurement.query.clone()).unwrap_or_default();
     let oom_containers = measurement.map(Measurement::oom_containers).unwrap_or_default();
     Cause::Analysis { evaluator, message, query, seen: failed_at, oom_containers }
@@ -235,12 +249,22 @@ fn next_action(
         Some((view.name.clone(), gate::settled_since(view, &targeted, at_target)))
     });
     let gate = SettleGate::new(pods, gate::settle_time(policy, &server));
-    state.next(policy, evaluators, &server, &gate, server.data_time(observation.now))
+    let now = server.data_time(observation.now);
+    let action = state.next(policy, evaluators, &server, &gate, now);
+    // Harm that has just begun is too short to fail the full window.
+    if let state::AnalysisAction::Conclude(AnalysisDecision::Pass { .. }) = action
+        && let Some(suspicion) = &rollout.suspicion
+        && now < suspicion.expires
+    {
+        let why = AnalysisWait::Confirmation { evaluator: suspicion.evaluator.clone() };
+        return state::AnalysisAction::Wait { until: Some(suspicion.expires), why };
+    }
+    action
 }
 
-/// The run's selected pods that still exist.
+/// The run's selected pods that still exist, and whose nodes are ready.
 pub(super) fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
-    rollout.pods.iter().filter(|(_, pod)| pod.is_selected_and_present())
+    rollout.pods.iter().filter(|(_, pod)| pod.is_selected_and_present() && !pod.observed.is_node_unready)
 }
 
 /// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.

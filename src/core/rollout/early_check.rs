@@ -10,6 +10,7 @@ use super::analysis::{
     at_target_since, baseline_at, expected_pods, measurements_from, selected_pods, server_timing, target_containers,
 };
 use super::reconciler::{PendingOutput, Rollout};
+use crate::core::analysis::blame::{self, UNKNOWN_CAUSE};
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::message::failure_message;
@@ -22,7 +23,40 @@ use crate::core::run::event::Event;
 use crate::core::run::observation::Observation;
 use crate::core::time::after;
 
+/// Severe errors or latency that may be a short outage of something else.
+#[derive(Clone, Debug)]
+pub(super) struct Suspicion {
+    pub evaluator: String,
+    /// The first check that ends at this time or later confirms or clears it.
+    decided_at: Timestamp,
+    /// The step may pass from this time, even if there was no such check.
+    pub expires: Timestamp,
+}
+
 impl Rollout {
+    /// Whether severe errors or latency have persisted. `suspect` is the measurement that shows them in this check.
+    fn has_persisted(&mut self, suspect: Option<&Measurement>, end: Timestamp, out: &mut PendingOutput) -> bool {
+        if let Some(suspicion) = self.suspicion.take_if(|suspicion| end >= suspicion.decided_at)
+            && end < suspicion.expires
+        {
+            return suspect.is_some();
+        }
+        let policy = &self.run.started.policy.analysis;
+        if self.suspicion.is_none()
+            && let Some(measurement) = suspect
+        {
+            let evaluator = measurement.evaluator.clone();
+            let period = early::period(policy, &server_timing(&self.run));
+            let outage = blame::tolerated_outage(policy, &evaluator).unwrap_or_default();
+            // A shared outage shows in the control group by the next check.
+            let has_control = measurement.control.mean.is_some();
+            let decided_at = after(end, if has_control { period / 2 } else { outage + measurement.lookback });
+            out.warn(format!("{evaluator}: {}; measuring whether it goes on", failure_message(measurement)));
+            self.suspicion = Some(Suspicion { evaluator, decided_at, expires: after(decided_at, policy.lookback) });
+        }
+        false
+    }
+
     /// The step whose pods are waiting for their analysis, if any.
     fn early_check_step(&self) -> Option<usize> {
         let (Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. }) = self.run.stage
@@ -107,10 +141,25 @@ impl Rollout {
         let expected = expected_pods(self, observation).with_settled_canaries(|uid| settled.contains(uid));
         let evaluators = evaluators(&self.run.started.policy.analysis);
         let measurements = measurements_from(&self.run, &round.collect::<Vec<_>>(), &evaluators, &expected);
-        let measurement = measurements.into_iter().find(|measurement| measurement.severe)?;
+        let policy = self.run.started.policy.analysis.clone();
+        let has_shortage = measurements.iter().any(|measurement| blame::shows_shortage(&policy, measurement));
+        let severe = measurements.into_iter().filter(|measurement| measurement.severe);
+        let (suspects, certain) = severe
+            .partition::<Vec<_>, _>(|measurement| blame::tolerated_outage(&policy, &measurement.evaluator).is_some());
+        // A shortage in the same window is the cause, and does not end by itself.
+        let is_certain = !certain.is_empty() || has_shortage;
+        if !is_certain && !self.has_persisted(suspects.first(), end, out) {
+            return None;
+        }
+        let measurement = certain.into_iter().chain(suspects).next()?;
         let Measurement { evaluator, query, .. } = measurement.clone();
-        let (message, oom_containers) = (failure_message(&measurement), measurement.oom_containers());
-        let cause = Cause::Analysis { evaluator, message, query, seen: vec![end], oom_containers };
+        let message = failure_message(&measurement);
+        let cause = if is_certain || measurement.control.mean.is_some() {
+            Cause::Analysis { evaluator, message, query, seen: vec![end], oom_containers: measurement.oom_containers() }
+        } else {
+            let message = format!("it measured harm, but {UNKNOWN_CAUSE}; {message}");
+            Cause::Inconclusive { evaluator, message, cause_unknown: true }
+        };
         self.record(out, Entry::Measured { step, measurements: vec![measurement.for_record()] });
         out.events.push(Event::Measured { step, measurement: Box::new(measurement) });
         Some(cause)

@@ -5,6 +5,7 @@
 
 mod adopt;
 mod analysis;
+mod analyzed_steps;
 mod current_wait;
 mod early_check;
 pub(crate) mod health;

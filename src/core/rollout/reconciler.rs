@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use super::adopt::AdoptionProgress;
 use super::analysis::AnalysisProgress;
 use super::current_wait::current_wait;
+use super::early_check::Suspicion;
 use super::persist::{RemovedPolicy, RestoreState};
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
@@ -58,6 +59,7 @@ pub struct Rollout {
     pub(super) early_checked_at: Option<ConnectedInstant>,
     /// The queries of an early check have not returned yet.
     pub(super) is_checking_early: bool,
+    pub(super) suspicion: Option<Suspicion>,
     pub(super) adopting: AdoptionProgress,
     pub(super) startup: StartupState,
     /// The earlier runs, for the health recheck.
@@ -197,6 +199,7 @@ impl Rollout {
             analysis: None,
             early_checked_at: None,
             is_checking_early: false,
+            suspicion: None,
             adopting: AdoptionProgress::default(),
             startup: StartupState::default(),
             history: Vec::new(),

@@ -6,7 +6,7 @@ use super::adopt::block_values;
 use super::next::next_commands;
 use super::persist::RestoreState;
 use super::pods::selection;
-use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
+use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
 use crate::core::adopt::AdoptionState;
 use crate::core::control::ControlAction;
@@ -49,18 +49,8 @@ pub(crate) fn stopped_result(
 }
 
 pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<'_>) -> RunResult {
-    let mut pods =
-        rollout.run.pods.iter().map(|(uid, recorded)| pod_result(rollout, uid, recorded)).collect::<Vec<_>>();
     let validated = conclusion.is_validated();
-    if validated && selection::covers_all_pods(&rollout.run, &rollout.counts) {
-        pods.extend(unresized_pods(rollout, observation).chain(replacements(rollout, observation)));
-    }
-    // An adoption can end before it has patched the new pods that it selected.
-    if validated && rollout.run.adoption.is_some() {
-        for pod in pods.iter_mut().filter(|pod| pod.state == PodState::Chosen) {
-            (pod.state, pod.message) = (PodState::Skipped, "was not resized".to_owned());
-        }
-    }
+    let pods = pod_results(rollout, validated, observation);
     let (old_values, template_values) = restored_and_template_values(rollout, conclusion, &pods, observation);
     let restored_policy = rollout.removed_policy.as_ref().filter(|policy| policy.state == RestoreState::Restored);
     let policy_sets_values = restored_policy.is_some_and(|policy| policy.request.mode == Persist::Pods);
@@ -109,6 +99,28 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         is_rolling_back: ControlAction::Resume.restores(&rollout.run),
         holds_workload: matches!(conclusion, Conclusion::Stopped(_)) && rollout.run.may_hold_workload(),
     }
+}
+
+fn pod_results(rollout: &Rollout, is_validated: bool, observation: &Observation<'_>) -> Vec<PodResult> {
+    let mut pods =
+        rollout.run.pods.iter().map(|(uid, recorded)| pod_result(rollout, uid, recorded)).collect::<Vec<_>>();
+    if !is_validated {
+        return pods;
+    }
+    for (uid, pod) in rollout.run.pods.keys().zip(&mut pods) {
+        let is_unreachable = rollout.pods.get(uid).is_some_and(|tracked| tracked.observed.is_node_unready);
+        let is_unapplied = matches!(pod.state, PodState::Chosen | PodState::Pending | PodState::InProgress);
+        // An adoption can end before it has patched the new pods that it selected.
+        let is_unpatched = pod.state == PodState::Chosen && rollout.run.adoption.is_some();
+        if is_unpatched || (is_unreachable && is_unapplied) {
+            pod.state = PodState::Skipped;
+            pod.message = if is_unreachable { NODE_NOT_READY } else { "was not resized" }.to_owned();
+        }
+    }
+    if selection::covers_all_pods(&rollout.run, &rollout.counts) {
+        pods.extend(unresized_pods(rollout, observation).chain(replacements(rollout, observation)));
+    }
+    pods
 }
 
 fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Outcome {

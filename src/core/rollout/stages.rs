@@ -1,5 +1,7 @@
 //! Stage transitions of a running rollout: between steps, into a rollback, and to the end.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use super::analysis;
@@ -21,6 +23,9 @@ use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::run::policy::Pause;
 use crate::core::startup::StartupCheck;
+
+/// By default, Kubernetes evicts a pod from a node that has not been ready for this long.
+const UNREADY_NODE_TOLERATION: Duration = Duration::from_mins(5);
 
 impl Rollout {
     /// Makes every stage transition that the observation allows.
@@ -93,7 +98,8 @@ impl Rollout {
             return progress;
         }
         let Some(slots) = self.select_pods(step, observation, out) else { return Progress::Changed };
-        if self.counts.eligible() == 0 {
+        let has_only_unreachable_pods = self.counts.selected == 0 && self.counts.unreachable > 0;
+        if self.counts.eligible() == 0 || has_only_unreachable_pods {
             return self.wait_for_pods(observation, out);
         }
         self.no_pods_since = None;
@@ -167,8 +173,7 @@ impl Rollout {
         let pause_start = self.stage_since(since, observation);
         let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
         let has_elapsed = out.deadlines.has_elapsed(pause_start, self.run.started.policy.pause.duration());
-        let has_pods = self.run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Selected { step });
-        let skips_pause = has_passed || !has_pods;
+        let skips_pause = has_passed || !(self.has_added_pods(step) || self.owes_analysis(step));
         let is_over = skips_pause || has_elapsed;
         if !is_over || self.counts.ready < self.counts.selected {
             return Progress::Waiting;
@@ -177,7 +182,7 @@ impl Rollout {
             self.stop(StopReason::AwaitingApproval { step }, observation);
         } else if skips_pause {
             self.pass_step(step, out);
-        } else if !self.run.started.policy.analysis.is_enabled() {
+        } else if !self.is_analyzed(step) {
             self.pass_if_approved(step, observation, out);
         } else {
             self.record(out, Entry::Analyzing { step });
@@ -191,11 +196,9 @@ impl Rollout {
     /// and metrics are checked again however long the approval took.
     fn pass_if_approved(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) {
         let policy = &self.run.started.policy;
-        let (total, touched) = (self.counts.eligible() + self.counts.temporarily_ineligible, self.counts.touched());
-        let later_step_adds_pods = policy.steps.shares().iter().skip(step + 1).any(|share| share.of(total) > touched);
         let is_approved =
             |record: &StepRecord| record.step == step && matches!(record.approval, Some(Approval::Granted { .. }));
-        if policy.pause == Pause::Manual && later_step_adds_pods && !self.run.steps.iter().any(is_approved) {
+        if policy.pause == Pause::Manual && self.later_step_adds_pods(step) && !self.run.steps.iter().any(is_approved) {
             self.stop(StopReason::AwaitingApproval { step }, observation);
         } else {
             self.pass_step(step, out);
@@ -260,9 +263,13 @@ impl Rollout {
     /// Waits for an eligible pod, as during a Recreate rollout. Fails the run after `--resize-timeout`.
     fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let since = *self.no_pods_since.get_or_insert(observation.connected_now);
-        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
+        let is_unreachable = self.counts.unreachable > 0;
+        let until_eviction = if is_unreachable { UNREADY_NODE_TOLERATION } else { Duration::ZERO };
+        let timeout = self.run.started.policy.resize_timeout.saturating_add(until_eviction);
+        let timed_out = out.deadlines.has_elapsed(since, timeout);
         if timed_out {
-            self.roll_back(Cause::NoPodsLeft { message: String::new() }, observation, out);
+            let message = if is_unreachable { "the node of every canary pod is not ready" } else { "" };
+            self.roll_back(Cause::NoPodsLeft { message: message.to_owned() }, observation, out);
         }
         Progress::changed_if(timed_out)
     }
@@ -297,6 +304,7 @@ impl Rollout {
     }
 
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let cause = self.shared_failure(&cause, observation).unwrap_or(cause);
         let pods = resized_pods(&self.run);
         self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false });
         // Deny the revision now, regardless of how the rollback ends.
@@ -351,6 +359,7 @@ impl Rollout {
         if !is_abort && !self.finish_replacement_wait(observation, out) {
             return Progress::Waiting;
         }
+        let Some(cause) = self.final_cause(cause, observation, out) else { return Progress::Waiting };
         let failed_pods = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
         let not_restored = failed_pods.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
         let (ending, not_restored) = if let Cause::Requested { by } = &cause

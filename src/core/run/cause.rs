@@ -7,9 +7,13 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::event::PodState;
 use crate::core::model::duration_text;
 use crate::core::model::resize_errors::{explain_resize_error, lacks_statistics, shorten_capacity_error};
 use crate::core::startup::StartupFailure;
+
+/// Stands for an evaluator where pod status was inconclusive.
+pub(crate) const HEALTH_CHECK: &str = "health-check";
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
@@ -79,7 +83,13 @@ pub enum Cause {
         oom_containers: BTreeSet<Box<str>>,
     },
     /// The analysis was inconclusive, but it measured harm or the policy requires a rollback.
-    Inconclusive { evaluator: String, message: String },
+    Inconclusive {
+        evaluator: String,
+        message: String,
+        /// There was harm, and nothing ties it to the values.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        cause_unknown: bool,
+    },
     /// A new pod did not start with the values.
     StartupFailed(StartupFailure),
     /// The startup check did not pass, for a reason unrelated to the values.
@@ -101,6 +111,12 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// A failure of pod status that may have another cause than the values. `doubt` says why.
+    pub(crate) fn of_doubtful_health(failure: &Self, doubt: &str) -> Self {
+        let message = format!("{failure}; {doubt}, so the cause is unknown");
+        Self::Inconclusive { evaluator: HEALTH_CHECK.to_owned(), message, cause_unknown: true }
+    }
+
     /// Whether the pod has exclusive CPUs or memory (static CPU or memory manager policy), which rules out in-place
     /// resize.
     pub(crate) fn is_static_policy(&self) -> bool {
@@ -111,6 +127,10 @@ impl Cause {
     pub fn denies_revision(&self) -> bool {
         if let Self::ResizeFailed { message, .. } = self {
             return !lacks_statistics(message);
+        }
+        // A kubelet that never saw the values says nothing about them.
+        if let Self::ResizeTimeout { state, .. } = self {
+            return *state != format!("{:?}", PodState::Pending);
         }
         !matches!(
             self,
@@ -211,7 +231,7 @@ impl fmt::Display for Cause {
                 };
                 write!(f, "{evaluator}: {message}{times}")
             }
-            Self::Inconclusive { evaluator, message } => write!(f, "{evaluator} was inconclusive: {message}"),
+            Self::Inconclusive { evaluator, message, .. } => write!(f, "{evaluator} was inconclusive: {message}"),
             Self::StartupFailed(failure) => write!(f, "startup check failed: {failure}"),
             Self::StartupInconclusive { message } => write!(f, "startup check inconclusive: {message}"),
             Self::NoPodsLeft { message } if message.is_empty() => write!(f, "no eligible pod is left to resize"),

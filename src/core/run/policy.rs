@@ -173,12 +173,23 @@ impl Policy {
         self.on_deferred == OnDeferred::Evict || self.on_infeasible == OnInfeasible::Evict
     }
 
-    /// The minimum duration of a step: `min_ready`, then the longer of the pause and the analysis window.
+    /// The minimum duration of any step.
     pub(crate) fn min_step_duration(&self) -> Duration {
-        let (analysis, pause) = (&self.analysis, self.pause.duration());
-        let window = analysis.lookback.saturating_add(analysis.collection_lag);
-        let wait = if analysis.is_enabled() { pause.max(window) } else { pause };
-        self.min_ready + wait
+        self.step_duration(self.analysis.is_enabled() && !self.analysis.chosen.skips_middle_steps)
+    }
+
+    /// The minimum duration of this many steps.
+    pub(crate) fn min_duration(&self, steps: u32) -> Duration {
+        let first_and_last = steps.min(2);
+        let outer = self.step_duration(self.analysis.is_enabled()).saturating_mul(first_and_last);
+        outer.saturating_add(self.min_step_duration().saturating_mul(steps - first_and_last))
+    }
+
+    /// `min_ready`, then the longer of the pause and the analysis window.
+    fn step_duration(&self, is_analyzed: bool) -> Duration {
+        let pause = self.pause.duration();
+        let window = self.analysis.lookback.saturating_add(self.analysis.collection_lag);
+        self.min_ready + if is_analyzed { pause.max(window) } else { pause }
     }
 
     /// The recorded form: without passwords, tokens or preflight-only settings.

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use super::PreflightRunner;
 use crate::core::analysis::auto::{self, Availability};
 use crate::core::analysis::evaluator::evaluators;
+use crate::core::analysis::evaluators::IDLE_PODS;
 use crate::core::analysis::expected::ExpectedPods;
 use crate::core::analysis::gate::ServerTiming;
 use crate::core::analysis::http::HttpSource;
@@ -35,7 +36,7 @@ impl Strictness {
     fn availability(self, checked: Result<MetricsPreflight, GapReason>) -> Availability {
         match checked {
             Ok(checked) if checked.lacks_load && self == Self::BestEffort => {
-                Availability::Unavailable(GapReason::Other("the pods are idle".to_owned()))
+                Availability::Unavailable(GapReason::Other(IDLE_PODS.to_owned()))
             }
             Ok(checked) => checked.availability,
             Err(reason) => Availability::Unavailable(reason),
@@ -144,8 +145,8 @@ impl PreflightRunner<'_> {
                     results.push((candidate.clone(), strictness.availability(checked)));
                 }
             }
-            if report.plan.eligible().count() == 1 {
-                auto::for_one_replica(&mut results);
+            if !report.plan.has_control_group() {
+                auto::without_control_group(&mut results);
             }
             let selection = auto::select(&policy, results);
             if strictness == Strictness::Required {
@@ -155,6 +156,7 @@ impl PreflightRunner<'_> {
                 return Ok(None);
             }
             policy.evaluators = selection.evaluators;
+            policy.chosen.evaluators = selection.added;
             report.notices.push(selection.summary);
             report.not_checked.extend(selection.not_checked);
         }

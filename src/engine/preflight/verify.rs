@@ -9,6 +9,7 @@ use crate::core::analysis::policy::EvaluatorSpec;
 use crate::core::evidence::caveat::GapReason;
 use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::pod::PodView;
+use crate::core::model::steps::Steps;
 use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -26,6 +27,11 @@ impl PreflightRunner<'_> {
         let lowered = report.lowered_values(spec);
         if !spec.policy.analysis.is_enabled() && !lowered.is_empty() {
             self.choose_analysis(report, spec, pods).await;
+            // A request has no effect until its node is full, so more windows would show nothing new.
+            let lowers_only_requests = lowered.iter().all(|key| !key.is_limit());
+            if let Some(analysis) = &mut report.resolved_analysis {
+                analysis.chosen.skips_middle_steps = lowers_only_requests && spec.policy.steps == Steps::default();
+            }
         }
         // The warning also covers a limit that is only below the one with which the pods started.
         let lowers_limit = lowered.iter().any(|key| key.is_limit()) || report.safety.startup_warning.is_some();

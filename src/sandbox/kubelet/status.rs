@@ -156,6 +156,8 @@ fn conditions(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
         } else if matches!(kind, "Ready" | "ContainersReady") && !containers_ready {
             entry["reason"] = "ContainersNotReady".into();
             entry["message"] = format!("containers with unready status: [{}]", unready.join(" ")).into();
+        } else if kind == "Ready" && !gates_pass {
+            entry["reason"] = "ReadinessGatesNotReady".into();
         }
         list.push(entry);
     }

@@ -18,9 +18,9 @@ struct Namespace {
 }
 
 impl Namespace {
-    async fn start(workloads: usize, replicas: usize) -> Self {
+    async fn start(workloads: usize, replicas: usize, values: &str) -> Self {
         let names = (0..workloads).map(|index| format!("app{index:02}")).collect::<Vec<_>>();
-        let recommendations = names.iter().map(|name| recommendation("Deployment", name, &["app=limits.cpu=300m"]));
+        let recommendations = names.iter().map(|name| recommendation("Deployment", name, &[values]));
         Self { recommendations: recommendations.collect(), cluster: Cluster::start(&names, replicas).await }
     }
 
@@ -30,15 +30,17 @@ impl Namespace {
 }
 
 #[tokio::test(start_paused = true)]
-async fn fifty_workloads_of_five_pods_take_at_most_eighty_minutes() {
-    let namespace = Namespace::start(50, 5).await;
+async fn request_cuts_on_fifty_workloads_of_five_pods_take_at_most_45_minutes() {
+    let namespace = Namespace::start(50, 5, "app=requests.cpu=5m").await;
     let plan = namespace.run("plan -f - --verify").await.1.stdout;
-    assert!(plan.contains("The rollout takes at least 1h 8m."), "{plan}");
+    assert!(plan.contains("The rollout takes at least 41m."), "{plan}");
     let started = Instant::now();
     let (exit_code, output) = namespace.run("rollout -f - --verify --yes").await;
     println!("50 workloads took {:?}", started.elapsed());
-    assert_eq!((exit_code, namespace.cluster.cpu_limits()), (0, vec!["300m".to_owned(); 250]), "{output:?}");
-    assert!(started.elapsed() <= Duration::from_mins(80), "{:?}", started.elapsed());
+    let view = namespace.cluster.sandbox.view();
+    let is_cut = |pod: &&&serde_json::Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "5m";
+    assert_eq!((exit_code, view.list("pods", NAMESPACE).iter().filter(is_cut).count()), (0, 250), "{output:?}");
+    assert!(started.elapsed() <= Duration::from_mins(45), "{:?}", started.elapsed());
 }
 
 /// The first of two workloads is held.
@@ -53,7 +55,7 @@ async fn only_an_idle_workload_lets_the_others_start(
     #[case] expected: u8,
     #[case] second_limit: &str,
 ) {
-    let namespace = Namespace::start(2, 1).await;
+    let namespace = Namespace::start(2, 1, "app=limits.cpu=300m").await;
     let sandbox = &namespace.cluster.sandbox;
     let fault = async {
         sleep(Duration::from_secs(20)).await;

@@ -1,5 +1,6 @@
 //! Whole commands with the default waits, on pods that a lower CPU limit throttles.
 
+mod blame;
 mod fleet;
 
 use std::sync::Arc;
@@ -117,14 +118,14 @@ async fn one_quiet_window_does_not_clear_a_failure() {
 #[case::a_single_replica(1)]
 #[case::a_last_step(3)]
 #[tokio::test(start_paused = true)]
-async fn harm_without_a_control_group_is_rolled_back_but_not_denied(#[case] replicas: usize) {
+async fn throttling_is_denied_even_without_a_control_group(#[case] replicas: usize) {
     let cluster = Cluster::web(replicas).await;
     let started = Instant::now();
     let (exit_code, output) = cluster.run(&format!("{HARMFUL} --steps 100%")).await;
     assert_eq!((exit_code, cluster.cpu_limits()), (3, vec!["400m".to_owned(); replicas]), "{output:?}");
     assert!(started.elapsed() < Duration::from_mins(12), "{:?}", started.elapsed());
     assert!(output.stdout.contains("0.40 (cutoff 0.04)"), "{}", output.stdout);
-    assert_eq!(items(&cluster.status().await["denied"]).len(), 0);
+    assert_eq!(items(&cluster.status().await["denied"]).len(), 1);
 }
 
 #[rstest]

@@ -5,9 +5,10 @@
 //! every monitoring stack keeps.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::USAGE;
 use super::psi::{self, CPU_WAITING, MIN_CONTENTION};
+use super::{IDLE_PODS, USAGE};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
@@ -15,7 +16,7 @@ use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{SeriesIndex, Window};
-use crate::core::evidence::caveat::Remark;
+use crate::core::evidence::caveat::{GapReason, Remark};
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "cpu-starvation";
@@ -26,7 +27,7 @@ const THRESHOLD: Decimal = Decimal::percent(20);
 const THRESHOLD_WITHOUT_PSI: Decimal = Decimal::percent(35);
 const SEVERE: Decimal = Decimal::percent(60);
 
-/// With a lower expectation, a shortfall is noise.
+/// With a lower expectation, a shortfall is noise, and its absence proves nothing.
 const MIN_MILLICORES: u64 = 10;
 
 struct CpuStarvation {
@@ -59,6 +60,11 @@ fn waiting(value: &SampleValue) -> Option<Decimal> {
     Decimal::ratio(value.part, value.whole)
 }
 
+fn total_usage(pod: &ExpectedPod, index: &SeriesIndex<'_>) -> Option<u64> {
+    let usage = |name: &str| index.of_container(pod, name).metric(USAGE)?.summary.thousandths_per_second();
+    pod.containers.keys().map(|name| usage(name)).sum()
+}
+
 fn mean_control_usage(samples: &[PodSample]) -> Option<u64> {
     let control = samples.iter().filter(|sample| sample.group == AnalysisGroup::Control);
     let usage = control.filter_map(|sample| sample.state.measured()?.usage).collect::<Vec<_>>();
@@ -77,7 +83,7 @@ fn shortfall(
     let expectations = [usage_before, control.map(|control| control.now), with_drift];
     let expected = expectations.into_iter().flatten().min().ok_or(SampleState::NotApplicable)?;
     if expected < MIN_MILLICORES {
-        return Err(SampleState::Idle);
+        return Err(SampleState::NotApplicable);
     }
     // A container that lacks CPU waits more than it did, and the kernel still gives it about its request.
     let does_not_wait = |share| share < MIN_CONTENTION || Some(share) <= before.and_then(waiting);
@@ -122,8 +128,8 @@ impl Evaluator for CpuStarvation {
         });
         sample.at_least = None;
         if let SampleState::Measured(value) = &mut sample.state {
-            let usage = |name: &str| index.of_container(pod, name).metric(USAGE)?.summary.thousandths_per_second();
-            (value.value, value.usage) = (Decimal::ZERO, pod.containers.keys().map(|name| usage(name)).sum());
+            value.value = Decimal::ZERO;
+            value.usage = total_usage(pod, index);
         }
         sample
     }
@@ -148,6 +154,16 @@ impl Evaluator for CpuStarvation {
                 Err(state) => sample.state = state,
             }
         }
+    }
+
+    fn check_series(
+        &self,
+        expected: &ExpectedPods,
+        index: &SeriesIndex<'_>,
+        _lookback: Duration,
+    ) -> Result<Option<String>, GapReason> {
+        let has_load = expected.pods.iter().any(|pod| total_usage(pod, index) >= Some(MIN_MILLICORES));
+        Ok((!has_load).then(|| IDLE_PODS.to_owned()))
     }
 
     fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<Remark> {

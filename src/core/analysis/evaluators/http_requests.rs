@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
-use crate::core::analysis::expected::{ExpectedPod, ExpectedPods};
+use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use crate::core::analysis::histogram::Histogram;
 use crate::core::analysis::http::{HttpSource, MIN_REQUESTS, Z_SCORE, to_float};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
@@ -22,7 +22,7 @@ pub(crate) const ERRORS: &str = "errors";
 
 const QUANTILE: f64 = 0.95;
 
-/// The requests per window that preflight requires of the median pod, so that most windows reach `MIN_REQUESTS`.
+/// The requests per window that preflight requires of the busiest pod, so that most windows reach `MIN_REQUESTS`.
 const MIN_TYPICAL_REQUESTS: u64 = MIN_REQUESTS * 5 / 4;
 
 /// The smallest increase of the p95 that can fail: half of a CFS period.
@@ -47,6 +47,8 @@ struct RequestEvaluator {
     /// `None` until preflight has found the workload's metrics.
     source: Option<HttpSource>,
     rules: EvaluatorRules,
+    /// `auto` has selected it.
+    is_chosen: bool,
 }
 
 /// A value and its lower confidence bound.
@@ -69,7 +71,7 @@ pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn
         ..EvaluatorRules::absolute(spec.threshold.unwrap_or(margin), policy)
     };
     let source = policy.http_metrics.as_ref().and_then(HttpSource::from_stored);
-    vec![Box::new(RequestEvaluator { signal, source, rules })]
+    vec![Box::new(RequestEvaluator { signal, source, rules, is_chosen: policy.has_chosen(&spec.name) })]
 }
 
 impl RequestEvaluator {
@@ -191,13 +193,31 @@ impl Evaluator for RequestEvaluator {
             let requests = source.unchecked_requests(pod, index)?;
             (u128::from(requests.total) * lookback.as_millis()).checked_div(u128::from(requests.longest.span_ms()))
         });
-        let mut per_window = per_window.collect::<Vec<_>>();
-        per_window.sort_unstable();
-        let median = per_window.get(per_window.len() / 2).copied().unwrap_or(0);
-        Ok((median < u128::from(MIN_TYPICAL_REQUESTS)).then(|| {
+        let busiest = per_window.max().unwrap_or(0);
+        Ok((busiest < u128::from(MIN_TYPICAL_REQUESTS)).then(|| {
             let lookback = humantime::format_duration(lookback);
-            format!("a pod serves about {median} requests in {lookback}, fewer than {MIN_TYPICAL_REQUESTS}; send more traffic or raise --lookback")
+            format!("a pod serves about {busiest} requests in {lookback}, fewer than {MIN_TYPICAL_REQUESTS}; send more traffic or raise --lookback")
         }))
+    }
+
+    fn lacks_traffic(&self, baseline: &SampleState) -> bool {
+        baseline.lacks_work() || baseline.measured().is_some_and(|value| value.whole < MIN_TYPICAL_REQUESTS)
+    }
+
+    /// An explicit evaluator waits for the series instead, since the pod may not be scraped.
+    fn creates_series_on_use(&self) -> bool {
+        self.is_chosen
+    }
+
+    /// No latency is too high by itself, so `auto` judges it only against other samples.
+    fn relate(&self, _expected: &ExpectedPods, current: &mut [PodSample], baseline: &[PodSample]) {
+        let control = current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
+        let has_reference = control.chain(baseline).any(|sample| sample.state.measured().is_some());
+        if self.is_chosen && self.signal == Signal::Latency && !has_reference {
+            for sample in current.iter_mut().filter(|sample| sample.state.measured().is_some()) {
+                sample.state = SampleState::NotApplicable;
+            }
+        }
     }
 
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {

@@ -14,3 +14,6 @@ const USAGE: &str = "container_cpu_usage_seconds_total";
 
 /// Up to this usage, a container is idle. Above it, CPU counters that do not advance are broken.
 const MAX_IDLE_MILLICORES: u64 = 5;
+
+/// Why an evaluator could never pass.
+pub(crate) const IDLE_PODS: &str = "the pods are idle";

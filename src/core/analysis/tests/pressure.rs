@@ -65,7 +65,7 @@ fn the_margin_of_cpu_pressure_stays_reachable(#[case] control: f64, #[case] cana
 #[case::uneven_load_without_psi((0.2, None), (0.15, None), Some((0.2, None)), "pass")]
 #[case::alone_without_psi((0.2, None), (0.15, None), None, "skipped")]
 #[case::alone_and_nearly_stopped((0.2, None), (0.02, None), None, "inconclusive")]
-#[case::alone_and_idle((0.001, Some(0.001)), (0.001, Some(0.001)), None, "pass")]
+#[case::alone_and_idle((0.001, Some(0.001)), (0.001, Some(0.001)), None, "skipped")]
 fn starvation_is_told_from_lower_load(
     #[case] before: Load,
     #[case] canary: Load,

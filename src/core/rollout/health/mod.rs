@@ -4,4 +4,5 @@ pub(crate) mod readiness;
 pub(crate) mod recheck;
 pub(crate) mod recovery;
 pub(crate) mod reverts;
+mod shared_failure;
 pub(crate) mod stability;

@@ -7,7 +7,7 @@ use crate::core::journal::{RecordedPod, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod_health::{Unhealthy, was_last_oom_killed};
 use crate::core::model::resize;
-use crate::core::run::cause::Cause;
+use crate::core::run::cause::{Cause, HEALTH_CHECK};
 
 /// Status lags behind the runtime: an OOM kill reported this soon after the kubelet accepted the resize may have
 /// happened at the old limit. Shorter than the first crash-loop backoff (10 s), so a continuing loop is still detected.
@@ -43,7 +43,7 @@ pub(crate) fn cause(
     {
         let message =
             format!("pod {}, container {container} was OOM-killed again; {}", view.name, resize::POD_LIMIT_ADVICE);
-        return Cause::Inconclusive { evaluator: "health-check".to_owned(), message };
+        return Cause::Inconclusive { evaluator: HEALTH_CHECK.to_owned(), message, cause_unknown: false };
     }
     Cause::Unhealthy { pod: view.name.clone(), container, message, oom_killed }
 }

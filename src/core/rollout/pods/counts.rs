@@ -20,9 +20,11 @@ pub(crate) struct PodCounts {
     pub surplus: usize,
     /// Selected pods that are at target and ready for `--min-ready`.
     pub ready: usize,
-    /// Existing touched pods that no longer count toward validation: foreign, being evicted, or skipped and not
-    /// restored yet.
+    /// Existing touched pods that no longer count toward validation: foreign, being evicted, skipped and not
+    /// restored yet, or unreachable.
     pub excluded: usize,
+    /// Selected pods whose node is not ready.
+    pub unreachable: usize,
     /// Eligible and not selected, plus the surplus.
     pub selectable: usize,
     pub temporarily_ineligible: usize,
@@ -127,6 +129,10 @@ impl PodCounts {
         }
         let exists = !pod.is_gone();
         match pod.disposition {
+            Some(PodDisposition::Selected { .. }) if exists && pod.observed.is_node_unready => {
+                self.excluded += 1;
+                self.unreachable += 1;
+            }
             Some(PodDisposition::Selected { .. }) if exists => {
                 self.selected += 1;
                 self.unpatched += usize::from(pod.is_unpatched());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::counts::PodCounts;
 use super::desired::{changes, desired_resources};
 use super::restart_limits::RestartLimits;
-use super::state::{PodProgress, TrackedRunPod};
+use super::state::{PodGoal, PodProgress, TrackedRunPod};
 use crate::core::journal::{Run, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize;
@@ -88,7 +88,9 @@ pub(crate) fn next_patches(
             break;
         }
         let is_resend = pod.observed.resize_outstanding;
-        if pod.is_unpatched() && first_patches_left == 0 {
+        // Its kubelet would apply the values when nobody watches any more.
+        let is_unreachable = pod.goal == PodGoal::Target && pod.observed.is_node_unready;
+        if is_unreachable || (pod.is_unpatched() && first_patches_left == 0) {
             continue;
         }
         resends_left -= usize::from(is_resend);

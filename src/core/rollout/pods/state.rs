@@ -45,6 +45,10 @@ pub(crate) struct TrackedRunPod {
     pub observed: PodFacts,
     /// The pod's observed transitions from ready to not ready.
     pub losses: ReadinessLosses,
+    /// When a pod that the run has not changed last restarted after it was ready.
+    pub restarted_at: Option<ConnectedInstant>,
+    /// Its node was not ready at some time since its selection.
+    pub had_unready_node: bool,
     /// When this process saw the kubelet accept the resize.
     pub accepted_at: Option<ConnectedInstant>,
     /// Set only for selected pods.
@@ -63,6 +67,9 @@ pub(crate) struct RequestedEviction {
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(crate) struct PodFacts {
     pub ready: bool,
+    pub is_node_unready: bool,
+    /// Of all its containers.
+    pub restarts: u32,
     /// The last spec change is unacknowledged, in progress or pending.
     pub resize_outstanding: bool,
     /// An outstanding resize will restart a container when the kubelet applies it.
@@ -175,6 +182,8 @@ impl TrackedRunPod {
             mutated: false,
             observed: PodFacts::default(),
             losses: ReadinessLosses::default(),
+            restarted_at: None,
+            had_unready_node: false,
             accepted_at: None,
             node: None,
         }
@@ -217,7 +226,8 @@ impl TrackedRunPod {
     pub(crate) const fn is_in_flight(&self) -> bool {
         let is_deferred_restore = self.progress.is_deferred() && matches!(self.goal, PodGoal::Baseline);
         let needs_resend = matches!(self.progress, PodProgress::NeedsPatch { .. }) && self.observed.resize_outstanding;
-        let is_resizing = matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_));
+        let awaits_kubelet = matches!(self.progress, PodProgress::Resizing(_)) && !self.observed.is_node_unready;
+        let is_resizing = awaits_kubelet || matches!(self.progress, PodProgress::PatchSent { .. });
         (is_resizing && !is_deferred_restore) || needs_resend
     }
 
@@ -229,6 +239,15 @@ impl TrackedRunPod {
         );
         let is_kept_in_place = matches!((&self.progress, &self.goal), (PodProgress::AtTarget { .. }, PodGoal::Current));
         (is_final || is_kept_in_place) && self.lost_patch_until.is_none()
+    }
+
+    /// The time in which its node was not ready counts toward no timeout.
+    pub(crate) fn restart_timeouts(&mut self, now: ConnectedInstant) {
+        self.since = now;
+        self.attempt_started = self.attempt_started.and(Some(now));
+        if let PodProgress::AtTarget { awaiting_ready_since, .. } = &mut self.progress {
+            *awaiting_ready_since = Some(now);
+        }
     }
 
     /// After an abort, makes the pod's current values its goal. A pod with no patch in flight has reached that goal.
@@ -282,6 +301,9 @@ impl TrackedRunPod {
             _ if self.is_aborted_off_target() => "left at its current values, with no resize pending".to_owned(),
             (PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. }, PodGoal::RestoreAbandoned(reason))
             | (PodProgress::NotRestored(reason) | PodProgress::Foreign(reason), _) => reason.to_string(),
+            (PodProgress::Resizing(_) | PodProgress::AtTarget { .. }, _) if self.observed.is_node_unready => {
+                NODE_NOT_READY.to_owned()
+            }
             (PodProgress::Resizing(state), _) => kubelet_message(state).to_owned(),
             (PodProgress::Failed(_, cause) | PodProgress::DoesNotFit { cause, .. }, _) => cause.message(),
             (PodProgress::Gone(reason), _) => (*reason).to_owned(),
@@ -331,6 +353,8 @@ impl TrackedRunPod {
         };
     }
 }
+
+pub(crate) const NODE_NOT_READY: &str = "its node is not ready";
 
 pub(crate) const fn to_pod_state(state: &ResizeState) -> PodState {
     match state {

@@ -46,6 +46,7 @@ pub(crate) fn reconcile_pod(
         return Some(reconciler.reconcile_unselected(uid, view, previous));
     };
     let mut pod = reconciler.with_current_goal(recorded, previous);
+    let was_node_unready = pod.observed.is_node_unready;
     if let Some(view) = view {
         pod.needs_restart = causes_restart(reconciler.run, recorded, view);
         pod.observed = reconciler.observe(Some(recorded), view);
@@ -72,6 +73,10 @@ pub(crate) fn reconcile_pod(
         pod.losses.at_target = pod.losses.at_target.saturating_add(1);
     }
     pod.progress = progress;
+    if pod.goal == PodGoal::Target && (was_node_unready || pod.observed.is_node_unready) {
+        pod.restart_timeouts(reconciler.now);
+        pod.had_unready_node = true;
+    }
     if let Some(view) = view
         && pod.goal == PodGoal::Target
         && reconciler.restart_predates_resize(recorded, view, &pod)
@@ -162,6 +167,8 @@ impl PodReconciler<'_> {
             && view.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Infeasible");
         PodFacts {
             ready: view.is_ready(),
+            is_node_unready: view.is_node_unready,
+            restarts: view.containers.values().map(|container| container.restart_count).sum(),
             resize_outstanding,
             restart_pending: resize_outstanding && !is_infeasible && has_unapplied_restart(view),
             old_template,
@@ -221,6 +228,9 @@ impl PodReconciler<'_> {
         if let Some(previous) = previous.filter(|_| is_untouched) {
             let lost_readiness = previous.observed.ready && !observed.ready;
             pod.losses.before_resize = previous.losses.before_resize.saturating_add(lost_readiness.into());
+            let was_ever_ready = previous.observed.ready || previous.losses.before_resize > 0;
+            let has_restarted = was_ever_ready && observed.restarts > previous.observed.restarts;
+            pod.restarted_at = if has_restarted { Some(self.now) } else { previous.restarted_at };
         }
         self.with_availability(TrackedRunPod { since, starting_ready_since, needs_restart, observed, ..pod }, deadlines)
     }
@@ -311,7 +321,8 @@ impl PodReconciler<'_> {
 
     /// Sets `unavailable` and the pod's next deadline.
     fn with_availability(&self, mut pod: TrackedRunPod, mut deadlines: Deadlines) -> TrackedRunPod {
-        pod.unavailable = pod.needs_restart && self.is_unavailable(&pod, &mut deadlines);
+        pod.unavailable =
+            pod.needs_restart && !pod.observed.is_node_unready && self.is_unavailable(&pod, &mut deadlines);
         pod.deadline = deadlines.next();
         pod
     }

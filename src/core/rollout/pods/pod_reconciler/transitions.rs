@@ -10,7 +10,9 @@ use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resize_errors::lacks_statistics;
 use crate::core::rollout::health::recovery;
 use crate::core::rollout::pods::desired::{expected_restarts, kept_values};
-use crate::core::rollout::pods::state::{PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state};
+use crate::core::rollout::pods::state::{
+    NODE_NOT_READY, PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state,
+};
 use crate::core::run::cause::Cause;
 use crate::core::run::event::PodState;
 use crate::core::run::policy::{OnDeferred, OnInfeasible};
@@ -51,6 +53,7 @@ impl PodReconciler<'_> {
         if let Some(view) = view {
             let transition = match &pod.goal {
                 PodGoal::Unchanged => PodTransition::Unchanged,
+                PodGoal::Target if view.is_node_unready => PodTransition::Unchanged,
                 PodGoal::Target => self.evaluate_rollout(recorded, view, &mut pod, &mut deadlines),
                 PodGoal::Baseline => self.evaluate_restore(recorded, view, &mut pod, &mut deadlines),
                 PodGoal::Current => self.evaluate_cancellation(CANCEL_FAILED, &pod, &mut deadlines),
@@ -103,6 +106,13 @@ impl PodReconciler<'_> {
                 pod_health::check_pod(view, &recorded.restarts, &expected_restarts(self.run, recorded, view))
         {
             let cause = recovery::cause(self.run, recorded, view, unhealthy, self.server_minor);
+            // A node that reboots restarts every container.
+            if pod.had_unready_node && matches!(cause, Cause::Unhealthy { oom_killed: false, .. }) {
+                return PodTransition::failed(
+                    PodState::Unhealthy,
+                    Cause::of_doubtful_health(&cause, "its node was not ready"),
+                );
+            }
             return PodTransition::failed(PodState::Unhealthy, cause);
         }
         let attempt_started = pod.attempt_started.unwrap_or(self.now);
@@ -219,6 +229,10 @@ impl PodReconciler<'_> {
             && deadlines.has_elapsed(attempt_started, policy.resize_timeout)
         {
             return PodTransition::AbandonRestore("the patch could not be applied".into());
+        }
+        // The patch stays in place for the kubelet's return.
+        if matches!(pod.progress, PodProgress::Resizing(_)) && view.is_node_unready {
+            return PodTransition::To(PodProgress::NotRestored(NODE_NOT_READY.into()));
         }
         if let PodProgress::Resizing(state) = &pod.progress {
             let (since, timeout) = if pod.progress.is_deferred() {
