@@ -36,7 +36,11 @@ pub fn sandbox_config(seed: u64, minor: u32, nodes: Vec<NodeConfig>) -> SandboxC
 
 /// A sandbox with one node, the Service of its Prometheus, and an empty `NAMESPACE`.
 pub async fn monitored_sandbox(cpu: &str, memory: &str) -> Sandbox {
-    let sandbox = Sandbox::start(sandbox_config(1, 37, vec![NodeConfig::new("node-1", cpu, memory)])).await;
+    monitored_nodes(vec![NodeConfig::new("node-1", cpu, memory)]).await
+}
+
+pub async fn monitored_nodes(nodes: Vec<NodeConfig>) -> Sandbox {
+    let sandbox = Sandbox::start(sandbox_config(1, 37, nodes)).await;
     sandbox.apply_yaml(PROMETHEUS_SERVICE).await.unwrap();
     sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
     sandbox

@@ -1,6 +1,9 @@
 //! The detection benchmark: real rollouts with the default waits, against series and pod status that were recorded on a
 //! real node. See docs/internals/detection.md.
 
+mod disturbances;
+mod disturbed;
+mod playback;
 mod recording;
 mod replay;
 mod truth;
@@ -80,12 +83,11 @@ fn cases<'a>(recording: &'a Recording, harm_to_new_pods: &Value) -> Vec<Case<'a>
 }
 
 /// Replays the cases on all cores, and returns their results in order.
-fn replay_all(cases: &[Case<'_>]) -> Vec<Replayed> {
+fn on_all_cores<Case: Sync, Output: Send>(cases: &[Case], replay: impl Fn(&Case) -> Output + Sync) -> Vec<Output> {
     let next = AtomicUsize::new(0);
     let work = || {
         let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        let replay = |index: usize| Some((index, paused_runtime().block_on(Box::pin(cases.get(index)?.replay.run()))));
-        indexes.map_while(replay).collect::<Vec<_>>()
+        indexes.map_while(|index| Some((index, replay(cases.get(index)?)))).collect::<Vec<_>>()
     };
     let results = std::thread::scope(|scope| {
         let threads = (0..std::thread::available_parallelism().map_or(1, usize::from)).map(|_| scope.spawn(work));
@@ -118,7 +120,7 @@ fn the_recorded_changes_end_as_expected() {
     let recordings = Recording::load_all();
     let harm_to_new_pods = serde_json::from_slice(&std::fs::read(benchmark_path("new-pods.json")).unwrap()).unwrap();
     let cases = recordings.iter().flat_map(|recording| cases(recording, &harm_to_new_pods)).collect::<Vec<_>>();
-    let results = replay_all(&cases);
+    let results = on_all_cores(&cases, |case| paused_runtime().block_on(Box::pin(case.replay.run())));
     print_counts(&cases, &results);
 
     let is_listed =

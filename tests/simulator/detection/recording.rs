@@ -70,15 +70,20 @@ pub fn benchmark_path(name: &str) -> PathBuf {
 }
 
 impl Recording {
+    fn read(path: &Path) -> Self {
+        let mut text = String::new();
+        GzDecoder::new(File::open(path).unwrap()).read_to_string(&mut text).unwrap();
+        serde_json::from_str(&text).unwrap()
+    }
+
+    pub fn load(workload: &str) -> Self {
+        Self::read(&benchmark_path(&format!("recordings/{workload}.json.gz")))
+    }
+
     /// Every recording, by workload.
     pub fn load_all() -> Vec<Self> {
-        let load = |path: PathBuf| {
-            let mut text = String::new();
-            GzDecoder::new(File::open(path).unwrap()).read_to_string(&mut text).unwrap();
-            serde_json::from_str::<Self>(&text).unwrap()
-        };
         let files = benchmark_path("recordings").read_dir().expect("the recordings are only in the repository");
-        let mut recordings = files.map(|file| load(file.unwrap().path())).collect::<Vec<_>>();
+        let mut recordings = files.map(|file| Self::read(&file.unwrap().path())).collect::<Vec<_>>();
         recordings.sort_by(|left, right| left.workload.cmp(&right.workload));
         recordings
     }
