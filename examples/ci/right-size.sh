@@ -6,11 +6,14 @@
 #   right-size.sh verify [FLAGS of status]       anywhere: fails if a value has regressed since its run
 #
 # NAMESPACE is required. HOLD_TIMEOUT is how long `apply` waits for the merge and the sync.
+# SUBJECT_PREFIX starts the commit subjects and the pull request's title. SIGNOFF=true signs off each commit.
 # Names and messages from the cluster are only ever arguments or file contents, never shell code.
 set -euo pipefail
 
 : "${NAMESPACE:?set NAMESPACE}"
 : "${HOLD_TIMEOUT:=10m}"
+: "${SUBJECT_PREFIX:=}"
+: "${SIGNOFF:=false}"
 branch=right-size/$NAMESPACE
 # The last commit that this script pushed to a branch without other people's work. Authors and messages survive an amend.
 own_ref=refs/kapr/proposed/$NAMESPACE
@@ -51,6 +54,12 @@ kapr() {
   child=
   [ -z "$signal_code" ] || exit "$signal_code"
   return "$code"
+}
+
+commit() { # FLAGS of commit
+  local habits=(--subject-prefix="$SUBJECT_PREFIX")
+  [ "$SIGNOFF" = false ] || habits+=(--signoff)
+  kapr commit "$@" "${habits[@]}" --strict --yes
 }
 
 # kapr does not fetch. It needs the default branch, the merge base, and the history that shows reverts.
@@ -124,8 +133,8 @@ propose() {
   git switch --quiet --force-create "$branch"
   kapr recommend "$@" -o yaml >"$scratch/values"
   if [ -s "$scratch/values" ]; then
-    # Exit code 8 means that some workloads were skipped, and are listed.
-    kapr commit -f - --strict --yes <"$scratch/values" || [ $? = 8 ]
+    # Exit code 8 means that some workloads were skipped, and are listed. If all are, it is 7, and the job fails.
+    commit -f - <"$scratch/values" || [ $? = 8 ]
   fi
   if [ "$(git rev-parse HEAD)" = "$base" ]; then
     say "nothing to propose"
@@ -136,13 +145,16 @@ propose() {
   git push --atomic --force-with-lease="refs/heads/$branch:$tip" origin "HEAD:refs/heads/$branch" "+HEAD:$own_ref"
   local action=(create --head "$branch" --base "$base_branch")
   [ -z "$number" ] || action=(edit "$number")
+  # A squash merge makes the title a subject, and Conventional Commits start that in lower case.
+  local title="${SUBJECT_PREFIX}Right-size $NAMESPACE"
+  [[ $SUBJECT_PREFIX != [a-z]*': ' ]] || title="${SUBJECT_PREFIX}right-size $NAMESPACE"
   # shellcheck disable=SC2016 # The backquotes are Markdown.
   {
     git log --reverse --format='### %s%n```%n%b```' "$base..HEAD"
     echo
     echo 'To pin a value, annotate the workload in its manifest on the deployed branch, such as with'
     echo '`kapr.dev/min: requests.cpu=500m,requests.memory=1Gi`. To exclude it, use `kapr.dev/ignore: "true"`.'
-  } | gh pr "${action[@]}" --title "Right-size $NAMESPACE" --body-file -
+  } | gh pr "${action[@]}" --title "$title" --body-file -
 }
 
 # ---- apply
@@ -212,17 +224,19 @@ read_runs() {
 
 # Commits the old values where the branch has rolled-back ones that kapr now refuses, or that have failed in this job.
 take_out_failed() {
-  local failed
+  local failed code=0
   read_runs
   # Without names, `commit` would also add the values of other people's runs.
-  kapr commit --dry-run -o json >"$scratch/edits" || [ $? = 8 ]
+  # It lists the edits even if it refuses some or all workloads.
+  kapr commit --dry-run -o json >"$scratch/edits" || code=$?
+  [ -s "$scratch/edits" ] || return "$code"
   failed=$(jq -r --arg reason "$reason" --slurpfile plan "$scratch/plan" --slurpfile edits "$scratch/edits" "$name"'
     def is_refused: name | IN($plan[0][] | select(.exitCode == 7) | name);
     def has_failed_here: .reason == $reason and .ending.cause.reason != "Asked";
     def has_edit: name | IN($edits[0].items[] | select(.files != []) | name);
     .[] | select(.state == "RolledBack" and (is_refused or has_failed_here) and has_edit) | name' "$scratch/runs")
   # shellcheck disable=SC2086 # One word for each workload.
-  [ -z "$failed" ] || kapr commit $failed --strict --yes
+  [ -z "$failed" ] || commit $failed
 }
 
 # Values that git will not get must not stay on the pods. They have not failed, so the next approval may try them again.
@@ -329,6 +343,7 @@ trap finish EXIT
 trap 'forward 130' INT
 trap 'forward 143' TERM HUP
 
+[[ $SIGNOFF = true || $SIGNOFF = false ]] || stop 2 "SIGNOFF must be true or false"
 case ${1:-} in
   propose | apply | verify) "$@" ;;
   *) stop 2 "usage: $0 propose|apply|verify [FLAGS]" ;;

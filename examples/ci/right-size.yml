@@ -19,6 +19,9 @@ env:
   NAMESPACE: shop
   # How long the workloads are held for the merge queue and the sync. A later sync replaces their pods.
   HOLD_TIMEOUT: 10m
+  # For repositories with rules for commit messages.
+  # SUBJECT_PREFIX: "chore: "
+  # SIGNOFF: true
   # The jobs need Prometheus. Unless it is named here, kapr discovers it, which the role `view` does not permit.
   # KAPR_PROMETHEUS_URL: https://prometheus.example.com
   # What GITHUB_TOKEN pushes or merges starts no checks and no deploy by itself. If you need those, set the secret.

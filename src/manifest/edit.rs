@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 
+use super::layout::Layout;
 use super::tree::{Document, Entry, Node, Quotes, Value};
 use super::workloads::field;
 use crate::core::model::quantity::{Bytes, Millicores};
@@ -35,9 +36,6 @@ const SECTIONS: [(&str, [ResourceKey; 2]); 2] = [
     ("requests", [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]),
     ("limits", [ResourceKey::LimitsCpu, ResourceKey::LimitsMemory]),
 ];
-
-/// The indentation of each new nesting level.
-const INDENT: usize = 2;
 
 /// The container's resources. An invalid quantity is read as absent, so that an edit overwrites it.
 pub(crate) fn read(container: &Node) -> Result<Resources, InputError> {
@@ -86,7 +84,7 @@ impl Writer<'_> {
         self.reject_referenced_anchor(container)?;
         match container.entry("resources") {
             None => Ok(vec![self.insert_resources(container, changes)?]),
-            Some(resources) => self.edit_resources(resources, changes, uses_json_style(container)),
+            Some(resources) => self.edit_resources(container, resources, changes),
         }
     }
 
@@ -96,25 +94,28 @@ impl Writer<'_> {
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
         let json = uses_json_style(map);
         let nested = in_flow_maps(rest, flow_style_resources(changes, json), json);
+        let block = block_style_resources(path, changes, key_indent(map), self.layout());
         match map.entry(first) {
-            Some(entry) if rest.is_empty() => self.edit_resources(entry, changes, json),
+            Some(entry) if rest.is_empty() => self.edit_resources(map, entry, changes),
             Some(entry) if !entry.value.entries().is_empty() => self.edits_below(&entry.value, rest, changes),
-            Some(entry) if entry.value.is_empty() => Ok(vec![self.replace_empty(entry, &nested)]),
+            Some(entry) if entry.value.is_empty() => Ok(vec![self.fill(map, entry, &nested, &block)]),
             Some(entry) => Err(InputError::at(entry.value.span, format!("{first} is not a map"))),
             None if map.is_flow_map() => Ok(vec![self.append(map, &flow_entry(first, &nested, json))]),
-            None => Ok(vec![self.append(map, &block_style_resources(path, changes, key_indent(map), self.newline()))]),
+            None => Ok(vec![self.append(map, &block)]),
         }
     }
 
-    /// Updates an existing `resources` field. Throughout this file, `json` selects JSON syntax for new text.
-    fn edit_resources(&self, resources: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
+    /// Updates the existing `resources` field of a map. Throughout this file, `json` selects JSON syntax for new text.
+    fn edit_resources(&self, map: &Node, resources: &Entry, changes: &Resources) -> Result<Vec<Edit>, InputError> {
+        let json = uses_json_style(map);
         self.reject_referenced_anchor(&resources.value)?;
         reject_alias(&resources.value)?;
         if resources.value.entries().is_empty() {
             if resources.value.text().is_some() || !resources.value.items().is_empty() {
                 return Err(InputError::at(resources.value.span, format!("{} is not a map", resources.name())));
             }
-            return Ok(vec![self.replace_empty(resources, &flow_style_resources(changes, json))]);
+            let block = block_style_resources(&[resources.name()], changes, key_indent(map), self.layout());
+            return Ok(vec![self.fill(map, resources, &flow_style_resources(changes, json), &block)]);
         }
         let (mut edits, mut additions) = (Vec::new(), Vec::new());
         for (section, values) in changed_sections(changes) {
@@ -122,7 +123,7 @@ impl Writer<'_> {
                 None => additions.push(self.insert_section(&resources.value, section, &values, json)),
                 Some(entry) => {
                     self.reject_referenced_anchor(&entry.value)?;
-                    edits.extend(self.edit_quantities(entry, &values, json)?);
+                    edits.extend(self.edit_quantities(&resources.value, entry, &values, json)?);
                 }
             }
         }
@@ -144,13 +145,15 @@ impl Writer<'_> {
     /// Updates and adds quantities in an existing `requests` or `limits`.
     fn edit_quantities(
         &self,
+        resources: &Node,
         section: &Entry,
         values: &[(ResourceKey, u64)],
         json: bool,
     ) -> Result<Vec<Edit>, InputError> {
         reject_alias(&section.value)?;
         if section.value.entries().is_empty() {
-            return Ok(vec![self.replace_empty(section, &flow_quantities(values, json))]);
+            let block = block_style_section(section.name(), values, key_indent(resources), self.layout());
+            return Ok(vec![self.fill(resources, section, &flow_quantities(values, json), &block)]);
         }
         // Additions go last: filling an empty value and appending an entry after it insert at the same offset.
         let (mut edits, mut additions) = (Vec::new(), Vec::new());
@@ -181,23 +184,46 @@ impl Writer<'_> {
         Ok(edits)
     }
 
-    /// Replaces an empty value, `null` or `{}`.
-    pub(super) fn replace_empty(&self, entry: &Entry, value: &str) -> Edit {
+    /// Replaces an empty value, `null`, `{}` or `[]` in the style of its map: yamllint and prettier disagree about the
+    /// spaces in flow style. `flow` is the value, and `block` is the whole entry.
+    pub(super) fn fill(&self, map: &Node, entry: &Entry, flow: &str, block: &str) -> Edit {
+        let Some(nested) = block.find(self.layout().newline).filter(|_| !map.is_flow_map()) else {
+            return self.replace_empty(entry, flow);
+        };
+        let start = self.after_colon(entry);
+        let value = if entry.value.end().is_some() { entry.value.bytes.clone() } else { start..start };
+        let end = self.line_end(value.end);
+        // Comments stay on the line of the key.
+        let before = self.text.get(start..value.start).unwrap_or_default().trim_end();
+        Edit { bytes: start..end, text: [before, &self.text[value.end..end], &block[nested..]].concat() }
+    }
+
+    /// Replaces an empty value, `null` or `{}` within its line.
+    fn replace_empty(&self, entry: &Entry, value: &str) -> Edit {
         if entry.value.bytes.is_empty() || entry.value.end().is_none() {
             // An empty value has no reliable position, so insert after the colon.
-            let colon = self.text[entry.key.bytes.end..].find(':').map_or(0, |at| at + 1);
-            let at = entry.key.bytes.end + colon;
+            let at = self.after_colon(entry);
             return Edit { bytes: at..at, text: format!(" {value}") };
         }
         Edit { bytes: entry.value.bytes.clone(), text: value.to_owned() }
+    }
+
+    fn after_colon(&self, entry: &Entry) -> usize {
+        entry.key.bytes.end + self.text[entry.key.bytes.end..].find(':').map_or(0, |at| at + 1)
+    }
+
+    /// The offset of the line break after `byte`.
+    fn line_end(&self, byte: usize) -> usize {
+        let rest = &self.text[byte..];
+        let line = rest.find('\n').map_or(rest, |end| &rest[..end]);
+        byte + line.strip_suffix('\r').unwrap_or(line).len()
     }
 
     fn insert_section(&self, resources: &Node, section: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
         if resources.is_flow_map() {
             return self.append(resources, &flow_entry(section, &flow_quantities(values, json), json));
         }
-        let indent = key_indent(resources) + INDENT;
-        self.append(resources, &block_style_section(section, values, indent, self.newline()))
+        self.append(resources, &block_style_section(section, values, key_indent(resources), self.layout()))
     }
 
     /// Inserts `resources` after `image`, or else after `name`.
@@ -214,7 +240,7 @@ impl Writer<'_> {
         let preceding =
             preceding.ok_or_else(|| InputError::at(container.span, "this container has no single-line name"))?;
         let indent = key_indent(container);
-        let text = block_style_resources(&["resources"], changes, indent, self.newline());
+        let text = block_style_resources(&["resources"], changes, indent, self.layout());
         Ok(self.insert_line_after(preceding.bytes.end, indent, &text))
     }
 
@@ -226,21 +252,33 @@ impl Writer<'_> {
         if map.is_flow_map() {
             return Edit { bytes: end..end, text: format!(", {entry}") };
         }
+        if let Some(last) = map.entries().last().filter(|last| self.ends_in_open_scalar(&last.value)) {
+            let at = last.key.bytes.start;
+            return Edit { bytes: at..at, text: format!("{entry}{}", self.layout().line(key_indent(map))) };
+        }
         self.insert_line_after(end, key_indent(map), entry)
+    }
+
+    /// Whether the node ends in a block scalar whose value a following line would change: one that is empty, keeps its
+    /// blank lines, or ends the file without a line break.
+    fn ends_in_open_scalar(&self, node: &Node) -> bool {
+        if let Value::Scalar { style: Quotes::Block, text } = &node.value {
+            let is_unterminated = node.bytes.end >= self.text.len() && !self.text.ends_with('\n');
+            return text.trim().is_empty() || text.ends_with("\n\n") || is_unterminated;
+        }
+        let last = node.entries().last().map(|entry| &entry.value).or(node.items().last());
+        last.is_some_and(|last| self.ends_in_open_scalar(last))
     }
 
     /// Inserts a line after the one that contains `byte`, so that a trailing comment stays in place.
     pub(super) fn insert_line_after(&self, byte: usize, indent: usize, text: &str) -> Edit {
-        // A block scalar ends after its last line break.
-        let byte = self.text[..byte].trim_end_matches(['\r', '\n']).len();
-        let rest = &self.text[byte..];
-        let line = rest.find('\n').map_or(rest, |end| &rest[..end]);
-        let at = byte + line.strip_suffix('\r').unwrap_or(line).len();
-        Edit { bytes: at..at, text: format!("{}{}{text}", self.newline(), " ".repeat(indent)) }
+        // A block scalar ends after its last line break and the indentation that follows.
+        let at = self.line_end(self.text[..byte].trim_end().len());
+        Edit { bytes: at..at, text: format!("{}{text}", self.layout().line(indent)) }
     }
 
-    pub(super) fn newline(&self) -> &'static str {
-        newline(self.text)
+    pub(super) fn layout(&self) -> Layout {
+        Layout::default().within(self.text, &self.document.root)
     }
 }
 
@@ -289,30 +327,28 @@ fn flow_quantities(values: &[(ResourceKey, u64)], json: bool) -> String {
 }
 
 /// Keys in block style, each nested in the one before, at `indent`. The caller indents the first line.
-pub(super) fn nested_keys(keys: &[&str], indent: usize, newline: &str) -> String {
+pub(super) fn nested_keys(keys: &[&str], indent: usize, layout: Layout) -> String {
     let line = |(depth, key): (usize, &&str)| match depth {
         0 => format!("{key}:"),
-        _ => format!("{newline}{}{key}:", " ".repeat(indent + depth * INDENT)),
+        _ => format!("{}{key}:", layout.line(indent + depth * layout.map_indent)),
     };
     keys.iter().enumerate().map(line).collect()
 }
 
 /// `requests` and `limits` nested under the keys of `path`, at `indent`. The caller indents the first line.
-pub(crate) fn block_style_resources(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
-    let mut text = nested_keys(path, indent, newline);
-    let indent = indent + path.len() * INDENT;
+pub(super) fn block_style_resources(path: &[&str], changes: &Resources, indent: usize, layout: Layout) -> String {
+    let mut text = nested_keys(path, indent, layout);
+    let indent = indent + path.len() * layout.map_indent;
     for (section, values) in changed_sections(changes) {
-        let inner = block_style_section(section, &values, indent + INDENT, newline);
-        let _ = write!(text, "{newline}{}{inner}", " ".repeat(indent));
+        let _ = write!(text, "{}{}", layout.line(indent), block_style_section(section, &values, indent, layout));
     }
     text
 }
 
-/// `requests:` or `limits:` with its quantities. The caller indents the first line.
-fn block_style_section(section: &str, values: &[(ResourceKey, u64)], indent: usize, newline: &str) -> String {
-    let indent = " ".repeat(indent);
-    let lines =
-        values.iter().map(|&(key, value)| format!("{newline}{indent}{}: {}", resource_name(key), key.exact(value)));
+/// `requests:` or `limits:` at `indent`, with its quantities. The caller indents the first line.
+fn block_style_section(section: &str, values: &[(ResourceKey, u64)], indent: usize, layout: Layout) -> String {
+    let start = layout.line(indent + layout.map_indent);
+    let lines = values.iter().map(|&(key, value)| format!("{start}{}: {}", resource_name(key), key.exact(value)));
     format!("{section}:{}", lines.collect::<String>())
 }
 

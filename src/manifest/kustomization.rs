@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use super::layout::Layout;
 use super::path::{Segment, append};
 use super::tree::{Entry, Node, parse};
 use crate::source::diagnostic::InputError;
@@ -103,10 +104,15 @@ fn read_patch(node: &Node) -> Option<PatchEntry> {
 }
 
 /// Appends a file to `patches`, with the kind and name of its target if it is a JSON patch.
-pub(crate) fn with_patch(text: &str, file: &str, target: Option<(&str, &str)>) -> Result<String, InputError> {
+pub(crate) fn with_patch(
+    text: &str,
+    file: &str,
+    target: Option<(&str, &str)>,
+    layout: Layout,
+) -> Result<String, InputError> {
     let mut entry = json!({"path": file});
     if let Some((kind, name)) = target {
         entry["target"] = json!({"kind": kind, "name": name});
     }
-    append(text, &[Segment::Document(0), Segment::Key("patches".to_owned())], &[entry])
+    append(text, &[Segment::Document(0), Segment::Key("patches".to_owned())], &[entry], layout)
 }

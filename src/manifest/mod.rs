@@ -10,6 +10,7 @@ pub(crate) mod gotmpl;
 pub(crate) mod inject;
 pub(crate) mod job;
 pub(crate) mod kustomization;
+pub(crate) mod layout;
 pub(crate) mod path;
 pub(crate) mod tree;
 pub(crate) mod workloads;

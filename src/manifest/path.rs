@@ -14,6 +14,7 @@ use super::edit::{
     reject_alias, uses_json_style,
 };
 use super::embedded::EmbeddedYaml;
+use super::layout::Layout;
 use super::tree::{Document, Node, Quotes, Value, parse};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::source::diagnostic::{InputError, quote};
@@ -63,6 +64,17 @@ pub(crate) fn dotted(path: &[Segment]) -> String {
 /// Each document as JSON, indexed like [`Segment::Document`], with aliases resolved. An invalid document is `null`.
 pub(crate) fn json_documents(text: &str) -> Vec<Json> {
     documents(text).iter().map(|document| parse_document(document.text).unwrap_or_default()).collect()
+}
+
+/// The node at a path that starts with a [`Segment::Document`], or `null`.
+pub(crate) fn value_at(text: &str, path: &[Segment]) -> Json {
+    path.iter().fold(Json::from(text), |node, segment| match segment {
+        Segment::Document(index) => {
+            json_documents(node.as_str().unwrap_or_default()).into_iter().nth(*index).unwrap_or_default()
+        }
+        Segment::Key(key) => node[key].clone(),
+        Segment::Index(index) => node[index].clone(),
+    })
 }
 
 /// Whether every document parses.
@@ -172,9 +184,10 @@ fn insert_first_entry(
     values: &Resources,
 ) -> Edit {
     let newline = newline(text);
+    let layout = Layout { newline, ..Layout::default() };
     let entry = match shape {
-        Shape::Quantity(key) => format!("{} {}", nested_keys(keys, 0, newline), quantity_text(key, values)),
-        Shape::Container | Shape::Resources => block_style_resources(keys, values, 0, newline),
+        Shape::Quantity(key) => format!("{} {}", nested_keys(keys, 0, layout), quantity_text(key, values)),
+        Shape::Container | Shape::Resources => block_style_resources(keys, values, 0, layout),
     };
     if let Some(bytes) = empty_map {
         return Edit { bytes, text: entry };
@@ -193,16 +206,14 @@ fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> R
     let leaf = if json { format!("\"{unquoted}\"") } else { value.to_owned() };
     // The value of `first` in flow style. It is `leaf` itself if `first` is the last key.
     let flow_value = in_flow_maps(rest, leaf, json);
+    let block = format!("{} {value}", nested_keys(keys, key_indent(map), writer.layout()));
     let Some(entry) = map.entry(first) else {
-        let text = match map.value {
-            Value::Map { flow: true, .. } => flow_entry(first, &flow_value, json),
-            _ => format!("{} {value}", nested_keys(keys, key_indent(map), writer.newline())),
-        };
+        let text = if map.is_flow_map() { flow_entry(first, &flow_value, json) } else { block };
         return Ok(writer.append(map, &text));
     };
     writer.reject_referenced_anchor(&entry.value)?;
     let text = match &entry.value.value {
-        _ if entry.value.is_empty() => return Ok(writer.replace_empty(entry, &flow_value)),
+        _ if entry.value.is_empty() => return Ok(writer.fill(map, entry, &flow_value, &block)),
         _ if !rest.is_empty() => return scalar_edit(writer, &entry.value, rest, value),
         Value::Scalar { style: Quotes::Single, .. } => format!("'{unquoted}'"),
         Value::Scalar { style: Quotes::Double, .. } => format!("\"{unquoted}\""),

@@ -27,6 +27,62 @@ pub(crate) fn undo_marker(run: &RunStarted) -> String {
     format!("Undoes {}", run_marker(run))
 }
 
+/// Says that a merge does not deploy the edit of an Application's own file.
+pub(crate) fn unsynced_text(file: &str) -> String {
+    format!("nothing in this repository syncs {file}, so it must be applied after the merge")
+}
+
+/// A subject after the user's prefix. After a type of Conventional Commits, such as `chore: `, it starts in lower case,
+/// as commitlint demands.
+pub(crate) fn prefixed(prefix: &str, subject: &str) -> String {
+    let is_type = prefix.starts_with(char::is_lowercase) && prefix.ends_with(": ");
+    match subject.split_at_checked(1) {
+        Some((first, rest)) if is_type => format!("{prefix}{}{rest}", first.to_lowercase()),
+        _ => format!("{prefix}{subject}"),
+    }
+}
+
+/// Breaks a line at spaces. Unlike text for a terminal, it also breaks commands and quotations.
+fn wrap(line: &str) -> String {
+    let mut lines = Vec::<String>::new();
+    for word in line.split(' ') {
+        match lines.last_mut() {
+            Some(last) if text::width(last) + 1 + text::width(word) <= COLUMNS => last.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines.join("\n")
+}
+
+/// What an edit of the manifests does.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EditSummary {
+    /// One line per container.
+    pub changes: Vec<String>,
+    /// Why the edit was not verified by rendering.
+    pub unverified: Option<String>,
+    /// The other workloads and environments that change.
+    pub shared_with: Vec<String>,
+    /// The edited files that a merge does not deploy.
+    pub unsynced: Vec<String>,
+}
+
+impl EditSummary {
+    fn lines(&self) -> Vec<String> {
+        let mut lines = self.changes.clone();
+        lines.push(self.unverified.as_ref().map_or_else(
+            || "The edit was verified by rendering.".to_owned(),
+            |reason| format!("The edit was not verified: {reason}"),
+        ));
+        lines.extend(self.unsynced.iter().map(|file| format!("Note: {}.", unsynced_text(file))));
+        if !self.shared_with.is_empty() {
+            lines.extend([String::new(), "This also changes:".to_owned()]);
+            lines.extend(self.shared_with.iter().map(|other| format!("- {other}")));
+        }
+        lines.iter().map(|line| text::sanitize(line).into_owned()).collect()
+    }
+}
+
 /// The evidence for new values of a workload.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitEvidence {
@@ -89,23 +145,17 @@ impl CommitEvidence {
         }
     }
 
-    pub(crate) fn subject(&self) -> String {
+    pub(crate) fn subject(&self, prefix: &str) -> String {
         let takes_out = self.review.as_ref().is_some_and(|review| !review.is_proposal && !review.taken_out.is_empty());
         let verb = if self.undone.is_some() || takes_out { "Restore" } else { "Set" };
-        let short = format!("{verb} resources of {}", self.workload);
+        let short = prefixed(prefix, &format!("{verb} resources of {}", self.workload));
         let with_namespace = format!("{short} in {}", self.workload.namespace);
         let subject = if text::width(&with_namespace) <= COLUMNS { with_namespace } else { short };
         text::truncate_middle(&subject, COLUMNS).into_owned()
     }
 
-    /// The whole message. `changes` has one line per container, and `unverified` is the reason why the edit was not
-    /// verified by rendering.
-    pub(crate) fn message(&self, changes: &[String], context: Option<&str>, unverified: Option<&str>) -> String {
-        let mut lines = changes.to_vec();
-        lines.push(unverified.map_or_else(
-            || "The edit was verified by rendering.".to_owned(),
-            |reason| format!("The edit was not verified: {}", text::sanitize(reason)),
-        ));
+    pub(crate) fn message(&self, subject_prefix: &str, edit: &EditSummary, context: Option<&str>) -> String {
+        let mut lines = edit.lines();
         if let Some(run) = &self.undone {
             let cause = run.outcome.cause().map_or_else(String::new, |cause| format!(": {cause}"));
             lines.extend([
@@ -122,9 +172,9 @@ impl CommitEvidence {
             lines.extend(self.validation_lines(run, context));
             lines.extend(earlier.iter().map(|run| format!("Includes the values of {}.", run_marker(&run.started))));
         }
-        let lines = lines.iter().map(|line| text::wrap_hanging(line, COLUMNS)).collect::<Vec<_>>();
+        let lines = lines.iter().map(|line| wrap(line)).collect::<Vec<_>>();
         let trailers = self.review.as_ref().map_or_else(String::new, |review| format!("\n{}", review.trailers));
-        format!("{}\n\n{}\n{trailers}", self.subject(), lines.join("\n"))
+        format!("{}\n\n{}\n{trailers}", self.subject(subject_prefix), lines.join("\n"))
     }
 
     fn validation_lines(&self, run: &RunSummary, context: Option<&str>) -> Vec<String> {
@@ -170,7 +220,8 @@ mod tests {
         }
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let evidence = evidence(record_fixtures::reference(), &builder);
-        insta::assert_snapshot!(evidence.message(&["app: requests.cpu 20m -> 25m".to_owned()], Some("prod"), None), @"
+        let edit = EditSummary { changes: vec!["app: requests.cpu 20m -> 25m".to_owned()], ..EditSummary::default() };
+        insta::assert_snapshot!(evidence.message("", &edit, Some("prod")), @"
         Set resources of deployment/payments in shop
 
         app: requests.cpu 20m -> 25m
@@ -185,6 +236,33 @@ mod tests {
     }
 
     #[test]
+    fn a_message_names_all_that_changes_within_72_columns() {
+        let edit = EditSummary {
+            changes: vec!["app: requests.cpu 20m -> 25m".to_owned()],
+            unverified: Some(
+                "kubectl kustomize failed: invalid YAML; run it in the work tree to see the error".to_owned(),
+            ),
+            shared_with: vec!["Deployment mail".to_owned(), "Deployment pdf".to_owned()],
+            unsynced: vec!["argocd/web.yaml".to_owned()],
+        };
+        let evidence = evidence(record_fixtures::reference(), &RecordBuilder::new());
+        insta::assert_snapshot!(evidence.message("chore(shop): ", &edit, None), @"
+        chore(shop): set resources of deployment/payments in shop
+
+        app: requests.cpu 20m -> 25m
+        The edit was not verified: kubectl kustomize failed: invalid YAML; run
+        it in the work tree to see the error
+        Note: nothing in this repository syncs argocd/web.yaml, so it must be
+        applied after the merge.
+
+        This also changes:
+        - Deployment mail
+        - Deployment pdf
+        ");
+        assert_eq!(prefixed("[OPS-1] ", "Set it"), "[OPS-1] Set it");
+    }
+
+    #[test]
     fn a_subject_fits_in_72_columns() {
         let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(1));
         builder.start(REVISION_DIGIT, record_fixtures::CPU_AND_MEMORY_TARGET, pods.len(), None);
@@ -192,7 +270,7 @@ mod tests {
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {
             let workload = WorkloadRef { name: name.to_owned(), ..record_fixtures::reference() };
-            evidence(workload, &builder).subject()
+            evidence(workload, &builder).subject("")
         };
         assert_eq!(subject("web"), "Set resources of deployment/web in shop");
         assert_eq!(subject(&"w".repeat(43)), format!("Set resources of deployment/{}", "w".repeat(43)));

@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::live::LiveSource;
 use crate::core::model::workload::WorkloadRef;
+use crate::manifest::layout::Layout;
 use crate::source::diagnostic::InputError;
 use crate::source::text::{Document, documents};
 
 pub(crate) const CONFIG_FILE: &str = ".kapr.yaml";
 
-const HEADER: &str = "# The Helm values that `kubectl kapr commit` edits, by workload and environment.\n";
+const HEADER: &str = "# The Helm values that `kubectl kapr commit` edits in each environment.\n";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -54,14 +55,16 @@ impl RepositoryConfig {
 
     /// The text of the file with this entry added or replaced. It also replaces an entry without an environment that
     /// has the same values file.
-    pub(crate) fn into_text_with_entry(mut self, chart: ChartEntry) -> String {
+    pub(crate) fn into_text_with_entry(mut self, chart: ChartEntry, layout: Layout) -> String {
         let is_superseded =
             |known: &ChartEntry| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
         self.charts.retain(|known| known.id() != chart.id() && !is_superseded(known));
         self.charts.push(chart);
         self.charts.sort_by(|left, right| left.id().cmp(&right.id()));
         let text = serde_saphyr::to_string(&self).expect("lists and maps of strings always serialize");
-        format!("{HEADER}{text}")
+        // Every line but the first belongs to the list.
+        let indented = text.trim_end().replace('\n', &format!("\n{}", " ".repeat(layout.list_indent)));
+        format!("{HEADER}{indented}\n").replace('\n', layout.newline)
     }
 }
 

@@ -34,6 +34,20 @@ pub enum DeployMethod {
 }
 
 impl DeployMethod {
+    /// For an edit of an Application that nothing syncs.
+    pub(super) fn of_owner(selected: &CandidateSource) -> Self {
+        match &selected.resolved.parents[..] {
+            // Otherwise, only the user knows the namespace of Argo CD.
+            [stage] if json::namespace(&stage.owner).is_some() => {
+                let entry = stage.build.label();
+                let is_kustomization = is_kustomization(&entry);
+                let path = if is_kustomization { folder(&entry) } else { &entry }.to_owned();
+                Self::KubectlApply { path, is_kustomization, needs_namespace: false }
+            }
+            _ => Self::Unknown,
+        }
+    }
+
     /// `leaf` is the last build of `selected`, narrowed to the entries that define the workload.
     pub(super) fn of(lookup: &Lookup<'_>, selected: &CandidateSource, leaf: &Build) -> Self {
         let live = lookup.live;

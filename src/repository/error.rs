@@ -73,6 +73,12 @@ impl PlacementError {
         matches!(self, Self::Shared { .. } | Self::Consumed { .. } | Self::SideEffect { .. } | Self::Generated { .. })
     }
 
+    /// Whether a script or tool is known to write the file.
+    pub(super) fn is_overwritten(&self) -> bool {
+        matches!(self, Self::Generated { generator: Some(_), .. })
+            || matches!(self, Self::Consumed { consumer, .. } if consumer.usage == Usage::Writes)
+    }
+
     /// Of several rejected edits, the one with the highest rank is reported.
     pub(super) const fn rank(&self) -> u8 {
         match self {
@@ -87,7 +93,7 @@ impl PlacementError {
 
 pub(super) fn describe_usage(file: &str, usage: Usage) -> String {
     match usage {
-        Usage::Writes | Usage::Downloads => format!("overwrite {file}"),
+        Usage::Writes | Usage::Downloads | Usage::MayWrite => format!("overwrite {file}"),
         Usage::DeploysElsewhere => format!("deploy {file} to another environment"),
         Usage::MayDeploy | Usage::Reads => format!("read {file}"),
     }

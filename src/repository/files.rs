@@ -37,6 +37,8 @@ pub struct Files {
     deleted: BTreeMap<String, String>,
     /// For the files of a commit, those that are read from git, because the work tree has other contents or none.
     blobs: BTreeMap<String, Blob>,
+    /// The directories of the submodules. Their files are rendered, but neither searched nor edited.
+    submodules: BTreeSet<String>,
     /// The documents of those `texts` that have been searched for values.
     parsed: RefCell<BTreeMap<String, Arc<[Value]>>>,
 }
@@ -53,7 +55,7 @@ impl Files {
 
     /// The files of a commit. Those that the work tree at `root` has unchanged are read from there.
     pub(crate) fn of_commit(root: &Path, tree: Tree) -> std::io::Result<Self> {
-        let mut files = Self::empty(root);
+        let mut files = Self::empty(root).with_submodules(tree.submodules);
         for (name, blob) in tree.blobs {
             // A sparse checkout lacks files without differing.
             if !tree.differing.contains(&name) && root.join(&name).symlink_metadata().is_ok() {
@@ -75,7 +77,28 @@ impl Files {
 
     fn empty(root: &Path) -> Self {
         let (names, texts, links, aliases, deleted, blobs, parsed) = Default::default();
-        Self { root: root.to_owned(), names, texts, links, aliases, deleted, blobs, parsed }
+        Self {
+            root: root.to_owned(),
+            names,
+            texts,
+            links,
+            aliases,
+            deleted,
+            blobs,
+            submodules: BTreeSet::new(),
+            parsed,
+        }
+    }
+
+    /// Marks the files below these directories as those of submodules.
+    #[must_use]
+    pub(crate) fn with_submodules(self, submodules: BTreeSet<String>) -> Self {
+        Self { submodules, ..self }
+    }
+
+    /// The outermost submodule that contains a file, or the target of a link.
+    pub(crate) fn submodule_of(&self, file: &str) -> Option<&str> {
+        ancestors(self.resolve(file)).filter_map(|directory| self.submodules.get(directory)).last().map(String::as_str)
     }
 
     fn add_from_work_tree(&mut self, name: String) {
@@ -189,9 +212,10 @@ impl Files {
         names.range(prefix.clone()..).map(String::as_str).take_while(move |name| name.starts_with(&prefix))
     }
 
-    /// The YAML and JSON files with their contents before any edit.
+    /// The YAML and JSON files with their contents before any edit, except those of submodules.
     pub fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.texts.iter().map(|(name, text)| (name.as_str(), text.as_str()))
+        let own = self.texts.iter().filter(|(name, _)| self.submodules.is_empty() || self.submodule_of(name).is_none());
+        own.map(|(name, text)| (name.as_str(), text.as_str()))
     }
 
     pub fn text(&self, name: &str) -> Option<&str> {

@@ -14,14 +14,12 @@ pub(crate) struct Git {
     pub root: PathBuf,
 }
 
-/// A file that a commit modifies or creates.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Write<'a> {
-    pub file: &'a str,
-    /// The expected current contents; `None` for a new file.
-    pub before: Option<&'a str>,
-    /// The contents to commit.
-    pub after: &'a str,
+/// The tracked files of a work tree and its checked-out submodules, relative to the root.
+#[derive(Debug, Default)]
+pub(crate) struct Tracked {
+    pub files: BTreeSet<String>,
+    /// The directories of the submodules.
+    pub submodules: BTreeSet<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -45,9 +43,26 @@ impl Git {
         Ok(Self { root: root.trim_end_matches(['\r', '\n']).into() })
     }
 
-    /// The tracked files, relative to the root.
-    pub(crate) async fn files(&self) -> Result<BTreeSet<String>, GitError> {
-        Ok(split_nul(&self.query("ls-files", &["-z"]).await?).map(str::to_owned).collect())
+    pub(crate) async fn files(&self) -> Result<Tracked, GitError> {
+        let mut tracked = Tracked::default();
+        // Each entry is `MODE ID STAGE`, a tab and the path.
+        let listed = self.query("ls-files", &["-z", "--stage"]).await?;
+        for (fields, path) in split_nul(&listed).filter_map(|entry| entry.split_once('\t')) {
+            if !fields.starts_with("160000 ") {
+                tracked.files.insert(path.to_owned());
+            } else if let Some(submodule) = self.submodule(path) {
+                let inner = Box::pin(submodule.files()).await?;
+                tracked.files.extend(inner.files.iter().map(|file| format!("{path}/{file}")));
+                tracked.submodules.insert(path.to_owned());
+            }
+        }
+        Ok(tracked)
+    }
+
+    /// The work tree of a submodule; `None` if it is not checked out.
+    pub(super) fn submodule(&self, path: &str) -> Option<Self> {
+        let root = self.root.join(path);
+        root.join(".git").exists().then_some(Self { root })
     }
 
     /// The files of `HEAD` that were deleted from the work tree or the index, with their committed contents.
@@ -95,7 +110,7 @@ impl Git {
 
     /// The files that are modified or untracked.
     pub(crate) async fn dirty(&self) -> Result<Vec<String>, GitError> {
-        let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all"];
+        let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all", "--ignore-submodules=untracked"];
         // Each entry is a two-letter status, a space and the name.
         let changed = self.query("status", &options).await?;
         Ok(split_nul(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
@@ -134,71 +149,6 @@ impl Git {
         let path = self.root.join(file);
         let is_file = std::fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_file());
         is_file.then(|| std::fs::read_to_string(&path).ok()).flatten()
-    }
-
-    /// Commits only these files and returns the commit ID. Restores them on failure.
-    pub(crate) async fn commit(&self, writes: &[Write<'_>], message: &str) -> Result<String, GitError> {
-        let (parent, mut written) = (self.head().await?, 0);
-        if let Err(error) = self.try_commit(writes, message, &mut written).await {
-            // An interrupt can kill git after it has made the commit, and even before it has updated the index.
-            let files = writes.iter().map(|write| write.file);
-            let is_committed = self.head().await.is_ok_and(|head| head != parent)
-                && self.run("diff", &["--quiet", "HEAD"], files.clone(), "").await.is_ok();
-            if !is_committed {
-                self.restore(&writes[..written]).await;
-                return Err(error);
-            }
-            // Best effort: update the index to match the commit.
-            let _ = self.run("reset", &["--quiet"], files, "").await;
-        }
-        self.head().await
-    }
-
-    async fn head(&self) -> Result<String, GitError> {
-        Ok(self.query("rev-parse", &["HEAD"]).await?.trim().to_owned())
-    }
-
-    /// `written` counts the files that were opened for writing.
-    async fn try_commit(&self, writes: &[Write<'_>], message: &str, written: &mut usize) -> Result<(), GitError> {
-        for write in writes {
-            let failed = |error| GitError::File { file: write.file.to_owned(), error };
-            if write.before.is_some() && self.read(write.file).as_deref() != write.before {
-                return Err(GitError::Changed { file: write.file.to_owned() });
-            }
-            let path = self.root.join(write.file);
-            let mut options = std::fs::OpenOptions::new();
-            // Never overwrite an untracked file.
-            match write.before {
-                Some(_) => options.write(true).truncate(true),
-                None => options.write(true).create_new(true),
-            };
-            let mut opened = options.open(path).map_err(failed)?;
-            *written += 1;
-            io::Write::write_all(&mut opened, write.after.as_bytes()).map_err(failed)?;
-        }
-        let new = new_files(writes);
-        if !new.is_empty() {
-            self.run("add", &["--intent-to-add"], new.into_iter(), "").await?;
-        }
-        let files = writes.iter().map(|write| write.file);
-        self.run("commit", &["--quiet", "--only", "--file=-"], files, message).await?;
-        Ok(())
-    }
-
-    /// Undoes `writes`. Failures are ignored, so that the error of the commit is the one reported.
-    async fn restore(&self, writes: &[Write<'_>]) {
-        let new = new_files(writes);
-        if !new.is_empty() {
-            let options = ["--cached", "--force", "--quiet", "--ignore-unmatch"];
-            let _ = self.run("rm", &options, new.into_iter(), "").await;
-        }
-        for write in writes {
-            let path = self.root.join(write.file);
-            let _ = match write.before {
-                Some(before) => std::fs::write(path, before),
-                None => std::fs::remove_file(path),
-            };
-        }
     }
 
     pub(super) async fn query(&self, subcommand: &'static str, options: &[&str]) -> Result<String, GitError> {
@@ -244,10 +194,6 @@ impl Git {
         let output = text(&output.stdout) + &text(&output.stderr);
         Err(GitError::Failed { subcommand, output })
     }
-}
-
-fn new_files<'a>(writes: &[Write<'a>]) -> Vec<&'a str> {
-    writes.iter().filter(|write| write.before.is_none()).map(|write| write.file).collect()
 }
 
 pub(super) fn split_nul(listed: &str) -> impl Iterator<Item = &str> {

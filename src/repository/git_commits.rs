@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
+use super::files::child;
 use super::git::{Git, GitError, split_nul};
 
 /// Matches a line that may set a request or limit, as a pattern for `git diff -G`.
@@ -14,6 +15,8 @@ const RESOURCE_LINE: &str = "-G[cC][pP][uU]|[mM]emory";
 pub(crate) struct Blob {
     id: String,
     pub is_link: bool,
+    /// The directory of the submodule that has it; empty for the repository itself.
+    submodule: String,
 }
 
 /// The files of a commit.
@@ -22,6 +25,8 @@ pub(crate) struct Tree {
     pub blobs: BTreeMap<String, Blob>,
     /// The paths at which the work tree has something else.
     pub differing: BTreeSet<String>,
+    /// The directories of the submodules whose files are included.
+    pub submodules: BTreeSet<String>,
 }
 
 /// A remote-tracking branch.
@@ -39,15 +44,27 @@ impl RemoteBranch {
     }
 }
 
+impl Tree {
+    fn add_submodule(&mut self, directory: &str, inner: Self) {
+        for (path, blob) in inner.blobs {
+            let submodule = child(directory, &blob.submodule).trim_end_matches('/').to_owned();
+            self.blobs.insert(child(directory, &path), Blob { submodule, ..blob });
+        }
+        self.differing.extend(inner.differing.iter().map(|path| child(directory, path)));
+        self.submodules.insert(directory.to_owned());
+    }
+}
+
 impl Blob {
     /// The contents as a checkout would have them, which decrypts a file of git-crypt. Blocks.
     pub(crate) fn read(&self, root: &Path, path: &str) -> io::Result<Vec<u8>> {
         let mut command = std::process::Command::new("git");
-        command.arg("-C").arg(root).arg("cat-file");
+        command.arg("-C").arg(root.join(&self.submodule)).arg("cat-file");
+        let inner_path = path.strip_prefix(&child(&self.submodule, "")).unwrap_or(path);
         if self.is_link {
             command.arg("blob");
         } else {
-            command.arg("--filters").arg(format!("--path={path}"));
+            command.arg("--filters").arg(format!("--path={inner_path}"));
         }
         let output = command.arg(&self.id).stdin(std::process::Stdio::null()).output()?;
         if output.status.success() {
@@ -95,26 +112,36 @@ impl Git {
         Ok(fields.chunks_exact(2).filter(is_submodule).map(|change| change[1].to_owned()).collect())
     }
 
-    async fn diff_names(&self, arguments: &[&str]) -> Result<BTreeSet<String>, GitError> {
+    pub(super) async fn diff_names(&self, arguments: &[&str]) -> Result<BTreeSet<String>, GitError> {
         let options = [&["--name-only", "-z", "--no-renames", "--no-ext-diff"], arguments, &["--"]].concat();
         Ok(split_nul(&self.query("diff", &options).await?).map(str::to_owned).collect())
     }
 
-    /// The files of a commit or tree, without submodules.
+    /// The files of a commit or tree, with those of the submodules that are checked out and have the recorded commit.
     pub(crate) async fn tree(&self, id: &str) -> Result<Tree, GitError> {
         let listed = self.query("ls-tree", &["-r", "-z", "--full-tree", id]).await?;
         // Each entry is `MODE TYPE ID`, a tab and the path.
         let blob = |entry: &str| {
             let (fields, path) = entry.split_once('\t')?;
             let [mode, "blob", id] = fields.split(' ').collect::<Vec<_>>()[..] else { return None };
-            Some((path.to_owned(), Blob { id: id.to_owned(), is_link: mode == "120000" }))
+            Some((path.to_owned(), Blob { id: id.to_owned(), is_link: mode == "120000", submodule: String::new() }))
         };
         let mut differing = self.diff_names(&[id]).await?;
         // `git diff` skips files that are marked assume-unchanged or skip-worktree. Only the others have the tag `H`.
         let tagged = self.query("ls-files", &["-v", "-z"]).await?;
         let unwatched = split_nul(&tagged).filter(|entry| !entry.starts_with("H "));
         differing.extend(unwatched.filter_map(|entry| entry.get(2..)).map(str::to_owned));
-        Ok(Tree { blobs: split_nul(&listed).filter_map(blob).collect(), differing })
+        let mut tree =
+            Tree { blobs: split_nul(&listed).filter_map(blob).collect(), differing, submodules: BTreeSet::new() };
+        for entry in split_nul(&listed) {
+            if let Some((commit, path)) = entry.strip_prefix("160000 commit ").and_then(|rest| rest.split_once('\t'))
+                && let Some(submodule) = self.submodule(path)
+                && submodule.commit_of(commit).await?.is_some()
+            {
+                tree.add_submodule(path, Box::pin(submodule.tree(commit)).await?);
+            }
+        }
+        Ok(tree)
     }
 
     /// `origin`, or else the only remote.

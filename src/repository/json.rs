@@ -144,6 +144,11 @@ pub(crate) fn key_path(key: ResourceKey) -> JsonPath {
     key.path().split('.').map(self::key).collect()
 }
 
+/// The request or limit that a path ends in.
+pub(crate) fn resource_key(path: &[Segment]) -> Option<ResourceKey> {
+    ResourceKey::ALL.into_iter().find(|key| path.ends_with(&key_path(*key)))
+}
+
 /// Reads a map of `requests` and `limits`.
 pub(crate) fn resources(block: &Value) -> Resources {
     let mut resources = Resources::default();

@@ -1,8 +1,8 @@
 //! Resource changes in a git work tree: `discovery/` finds the source of a workload, `edit/` finds and verifies the edit,
-//! `render/` runs kustomize and Helm on a scratch copy, `consumers/` reads what cannot be rendered, and `git.rs` commits.
+//! `render/` runs kustomize and Helm on a scratch copy, `consumers/` reads what cannot be rendered, and `git_change.rs` commits.
 //! `committed/` reads the values that a commit renders.
 //!
-//! Only `git.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
+//! Only `git_change.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,7 @@ mod edit;
 pub(crate) mod error;
 pub mod files;
 pub(crate) mod git;
+pub(crate) mod git_change;
 pub(crate) mod git_commits;
 mod git_history;
 mod json;
@@ -61,6 +62,14 @@ pub struct PlacementOptions {
     pub strict: bool,
     /// Only find out what the source has.
     pub only_reads: bool,
+}
+
+impl Placement {
+    /// The files that mention an edited file, and are no reason to doubt the edit.
+    pub(crate) fn mentioned_in(&self) -> impl Iterator<Item = &str> {
+        let harmless = self.unknown_consumers.iter().filter(|consumer| consumer.usage == Usage::Reads);
+        harmless.map(|consumer| consumer.file.as_str())
+    }
 }
 
 impl PlacementOptions {
@@ -123,7 +132,8 @@ impl Repository {
                     placement
                         .original_files
                         .extend(config_text.map(|text| (CONFIG_FILE.to_owned(), text.into_owned())));
-                    placement.files.insert(CONFIG_FILE.to_owned(), config.into_text_with_entry(entry));
+                    let layout = self.catalog.layout_near(file);
+                    placement.files.insert(CONFIG_FILE.to_owned(), config.into_text_with_entry(entry, layout));
                 }
                 placement
             }
@@ -160,6 +170,28 @@ impl Repository {
             .or_else(|error| if options.allow_shared { search(options) } else { Err(error) })
     }
 
+    /// Checks the `actual` contents of files after a git hook against the `planned` ones, which must include the same
+    /// files. The error says what the hook changes.
+    pub(crate) fn verify_hook(
+        &self,
+        workload: &WorkloadRef,
+        live: &LiveSource,
+        placement: &Placement,
+        planned: Edits,
+        actual: &Edits,
+    ) -> Result<(), String> {
+        let Some(source) = &placement.source else { return Ok(()) };
+        let mut edits = self.edits.clone();
+        edits.extend(planned);
+        let options = PlacementOptions::default();
+        let snapshot = Snapshot { files: &self.catalog.files, edits: &edits };
+        edit::hooks::verify(
+            Lookup { snapshot, ..self.lookup(workload, live, &placement.current, &options) },
+            source,
+            actual,
+        )
+    }
+
     /// Makes later placements build on these file contents.
     pub fn apply(&mut self, edits: Edits) {
         self.edits.extend(edits);
@@ -176,17 +208,16 @@ impl Repository {
     }
 }
 
-/// Adds the consumers that were not rendered to why the edit is not verified. The error is the reason, if `--strict`
-/// refuses the edit: it accepts only consumers that cannot deploy the file.
+/// Adds the consumers that may write or deploy the edited file to why the edit is not verified. With `--strict`, that
+/// reason is the error.
 fn with_unknown_consumers(mut placement: Placement, is_strict: bool) -> Result<Placement, String> {
-    let consumers = &placement.unknown_consumers;
-    let is_risky = placement.unverified.is_some() || consumers.iter().any(|consumer| consumer.usage > Usage::Reads);
-    let names = consumers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let reason = (!names.is_empty()).then(|| format!("kapr cannot render what else uses the edited file: {names}"));
+    let risky = placement.unknown_consumers.iter().filter(|consumer| consumer.usage > Usage::Reads);
+    let names = risky.map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let reason = (!names.is_empty()).then(|| format!("the edited file may be overwritten or deployed by {names}"));
     placement.unverified =
         placement.unverified.into_iter().chain(reason).reduce(|first, second| format!("{first}; {second}"));
     match placement.unverified {
-        Some(reason) if is_strict && is_risky => Err(reason),
+        Some(reason) if is_strict => Err(reason),
         _ => Ok(placement),
     }
 }

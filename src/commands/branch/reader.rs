@@ -129,7 +129,7 @@ impl<'a> BranchReader<'a> {
                 Reading::Absent
             });
         }
-        // A footprint has no files of a submodule, so only a render shows whether the source needs one.
+        // The changed files do not include those of a submodule, so only a render shows what its update does.
         let is_touched = at_head.differs_from(&at_base, &deployed.changed) || !deployed.submodules.is_empty();
         if !is_touched && !is_changed_by_merge {
             return Ok(Reading::Untouched(deployed));

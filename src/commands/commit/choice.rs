@@ -123,6 +123,7 @@ impl Chooser<'_> {
             owner: live.and_then(WorkloadView::owner),
             placement: Placement::default(),
             commit: None,
+            is_staged: false,
         };
         Ok(match self.planner.place(self.session, &item.recommendation, self.signals).await? {
             Ok(placement) => Choice::Placed(Box::new(CommitItem { placement, ..item })),

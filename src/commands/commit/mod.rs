@@ -12,6 +12,7 @@ mod review;
 mod selection;
 mod stale_clone;
 mod take_out;
+mod write;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,9 +22,9 @@ use clap::{Args, ValueHint};
 use self::choice::Chooser;
 use self::next_steps::{Checkout, Committed};
 use self::output::CommitItem;
-use self::planner::{Planner, interrupted};
+use self::planner::Planner;
 use self::review::Proposed;
-use self::selection::{plan_edits, select, select_proposed, workload_label};
+use self::selection::{plan_edits, select, select_proposed};
 use super::args::formats;
 use super::args::workload::parse_all;
 use super::branch::BranchReader;
@@ -32,12 +33,12 @@ use super::session::{Session, write_stderr};
 use super::status::none_recorded;
 use super::ui::confirm::confirm_interruptibly;
 use super::ui::progress;
-use super::ui::signals::{self, Signals};
+use super::ui::signals;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
-use crate::repository::git::{Git, GitError, Write};
-use crate::repository::{Placement, PlacementOptions, Repository, Tools};
+use crate::repository::git::Git;
+use crate::repository::{PlacementOptions, Tools};
 
 /// Commit values to a git repository, one commit per workload
 ///
@@ -89,6 +90,15 @@ pub struct CommitArgs {
     /// Print the changes as a diff without committing
     #[arg(long)]
     pub dry_run: bool,
+    /// Stage the verified edits, and leave the commit to you
+    #[arg(long, hide_short_help = true)]
+    pub no_commit: bool,
+    /// Start the subject of each commit with this text, such as 'chore: '
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true, hide_short_help = true, value_parser = parse_subject_prefix)]
+    pub subject_prefix: String,
+    /// Add a Signed-off-by trailer to each commit
+    #[arg(long, hide_short_help = true)]
+    pub signoff: bool,
     /// Commit the values even if pods have been OOM-killed or are crash-looping with these values
     #[arg(long)]
     pub allow_unhealthy: bool,
@@ -138,11 +148,12 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     if selected.is_empty() {
         write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
     }
-    let writes_run = |item: &CommitItem| item.evidence.run().is_some() && !item.placement.changes.is_empty();
-    if args.workloads.is_empty() && items.iter().any(writes_run) && git.is_shallow().await {
-        let warning =
-            "a shallow clone may hide that these values were reverted; to check, run `git fetch --unshallow` first";
-        session.warn(&[warning.to_owned()]);
+    warn_if_shallow(&chooser, &items).await;
+    output::note_scripts(&items);
+    if items.is_empty() && some_not_planned {
+        output::print(session, &git, &items, String::new)?;
+        write_stderr("nothing was committed: every workload with values to commit was refused\n");
+        return Ok(Exit::Refused);
     }
     let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
@@ -154,6 +165,15 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         return Ok(Exit::Done);
     }
     Ok(exit)
+}
+
+async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
+    let writes_run = |item: &CommitItem| item.evidence.run().is_some() && !item.placement.changes.is_empty();
+    if args.workloads.is_empty() && items.iter().any(writes_run) && git.is_shallow().await {
+        let warning =
+            "a shallow clone may hide that these values were reverted; to check, run `git fetch --unshallow` first";
+        session.warn(&[warning.to_owned()]);
+    }
 }
 
 /// After the rollout, the earlier commits of `commit -f` or of a review branch still have to be deployed.
@@ -169,7 +189,7 @@ async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items:
 
 /// Returns whether the user has agreed.
 async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> CommandResult<bool> {
-    let Chooser { args, session, git, planner, signals, .. } = *chooser;
+    let Chooser { args, session, git, .. } = *chooser;
     let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
     let mut unvalidated = changed.iter().filter(|item| item.evidence.is_proposal());
@@ -183,15 +203,26 @@ async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> 
         super::session::write_stderr_verbatim(&output::preview(git, items));
         let branch =
             checkout.branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |name| format!("branch {name}"));
-        let question = format!("This makes {} on {branch} of {}.", plural(changed.len(), "commit"), git.root.display());
+        let action = if args.no_commit {
+            format!("stages the edits of {}", plural(changed.len(), "workload"))
+        } else {
+            format!("makes {}", plural(changed.len(), "commit"))
+        };
+        let question = format!("This {action} on {branch} of {}.", git.root.display());
         if !confirm_interruptibly(question.as_str()).await? {
             return Ok(false);
         }
     }
-    let commit_result = commit_all(session, git, planner, items, signals).await;
-    // The commits that were made are listed even if a later one failed.
-    output::print(session, git, items, || output::oneline_log(items))?;
-    commit_result?;
+    if args.no_commit {
+        let command = chooser.stage_all(items).await?;
+        output::print(session, git, items, String::new)?;
+        super::session::write_stderr_verbatim(&format!("the edits are staged; commit them first:\n  {command}\n"));
+    } else {
+        let commit_result = Box::pin(chooser.commit_all(items)).await;
+        // The commits that were made are listed even if a later one failed.
+        output::print(session, git, items, || output::oneline_log(items, &args.subject_prefix))?;
+        commit_result?;
+    }
     write_stderr(&checkout.next_steps(&items.iter().filter_map(Committed::of).collect::<Vec<_>>()));
     Ok(true)
 }
@@ -223,68 +254,9 @@ fn to_slash_path(path: &Path) -> String {
     path.iter().map(|component| component.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
-/// Commits each workload in turn, and stops at the first failure.
-async fn commit_all(
-    session: &Session,
-    git: &Git,
-    planner: &Planner,
-    items: &mut [CommitItem],
-    signals: &Signals,
-) -> CommandResult<()> {
-    // Planning applied every edit in memory. From here on, only committed edits are applied.
-    planner.update(Repository::reset);
-    let mut commits = 0;
-    for item in items.iter_mut().filter(|item| !item.placement.changes.is_empty()) {
-        let name = workload_label(&item.recommendation.workload);
-        let failed = move |error: CommandError| {
-            let kind = if commits == 0 { error.kind } else { ErrorKind::PartiallyDone };
-            CommandError { kind, ..error }.hint(format!("the files of {name} are unchanged"))
-        };
-        // Plan again if a file differs from what the edit expects: a git hook may have reformatted it in an earlier
-        // commit.
-        if commits > 0 && item.placement.original_files.iter().any(|(file, text)| git.read(file).as_ref() != Some(text))
-        {
-            let placement = planner.place(session, &item.recommendation, signals).await?;
-            item.placement = placement.map_err(|refusal| failed(refusal.error.into()))?;
-        }
-        let placement = &item.placement;
-        if placement.files.is_empty() {
-            continue;
-        }
-        let changes = placement.changes.iter().map(|change| format!("{}: {}", change.container, change.describe()));
-        let context = session.connection.context.as_deref();
-        let message = item.evidence.message(&changes.collect::<Vec<_>>(), context, placement.unverified.as_deref());
-        let (result, signal) = commit_placement(git, placement, &message, signals).await;
-        commits += usize::from(result.is_ok());
-        if let Some(signal) = signal {
-            item.commit = result.ok();
-            return Err(interrupted(signal, format!("stopped after {}", plural(commits, "commit"))));
-        }
-        item.commit = Some(result.map_err(|error| failed(error.into()))?);
-        let written = placement.files.keys().map(|file| (file.clone(), git.read(file).unwrap_or_default()));
-        planner.update(|repository| repository.apply(written.collect()));
+fn parse_subject_prefix(text: &str) -> Result<String, String> {
+    if text.contains(char::is_control) {
+        return Err("it must be one line, without control characters".to_owned());
     }
-    Ok(())
-}
-
-/// Runs one commit to completion, and returns any signal that arrived meanwhile.
-async fn commit_placement(
-    git: &Git,
-    placement: &Placement,
-    message: &str,
-    signals: &Signals,
-) -> (Result<String, GitError>, Option<i32>) {
-    let before = |file: &String| placement.original_files.get(file).map(String::as_str);
-    let writes =
-        placement.files.iter().map(|(file, after)| Write { file, before: before(file), after }).collect::<Vec<_>>();
-    let mut work = Box::pin(git.commit(&writes, message));
-    tokio::select! {
-        // If the signal also killed git, report the signal.
-        biased;
-        signal = signals.first() => {
-            write_stderr("stopping after this commit\n");
-            (work.await, Some(signal))
-        }
-        result = &mut work => (result, None),
-    }
+    Ok(text.to_owned())
 }

@@ -48,7 +48,7 @@ impl<'a> Committed<'a> {
     /// `None` if nothing was committed for the workload.
     pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
         // The values of an earlier `commit -f` are deployed with this one.
-        (item.commit.is_some() || item.evidence.review.is_some()).then(|| Self::in_git(item))
+        (item.commit.is_some() || item.is_staged || item.evidence.review.is_some()).then(|| Self::in_git(item))
     }
 
     /// A workload whose values git has, from this command or an earlier commit.

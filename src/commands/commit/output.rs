@@ -1,15 +1,16 @@
 //! The output of `commit`: the preview, the diff and the commits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 use similar::TextDiff;
 
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, print as print_text, stderr_columns};
+use crate::commands::session::{Session, print as print_text, stderr_columns, write_stderr};
 use crate::commands::ui::printer::document;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::name_list::name_list;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{sanitize, wrap_hanging};
@@ -30,6 +31,8 @@ pub(crate) struct CommitItem {
     pub placement: Placement,
     /// The commit ID, once committed.
     pub commit: Option<String>,
+    /// `--no-commit` has staged the edit.
+    pub is_staged: bool,
 }
 
 impl CommitItem {
@@ -55,7 +58,10 @@ impl CommitItem {
             "verified": self.placement.unverified.is_none(),
             "notVerifiedReason": self.placement.unverified,
             "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
+            "alsoChanges": self.placement.shared_with,
+            "unsyncedFiles": self.placement.unsynced,
             "commit": self.commit,
+            "staged": self.is_staged,
         })
     }
 }
@@ -76,9 +82,23 @@ pub(crate) fn print(
 }
 
 /// One line per commit, like `git log --oneline`.
-pub(crate) fn oneline_log(items: &[CommitItem]) -> String {
-    let line = |item: &CommitItem| Some(format!("{} {}\n", item.short_commit()?, item.evidence.subject()));
+pub(crate) fn oneline_log(items: &[CommitItem], subject_prefix: &str) -> String {
+    let line =
+        |item: &CommitItem| Some(format!("{} {}\n", item.short_commit()?, item.evidence.subject(subject_prefix)));
     items.iter().filter_map(line).collect()
+}
+
+/// Names, once for all workloads, the scripts that mention an edited file without making the edit unverified.
+pub(super) fn note_scripts(items: &[CommitItem]) {
+    const MAX_NAMES: usize = 4;
+    let files = items.iter().flat_map(|item| item.placement.mentioned_in()).map(str::to_owned).collect::<BTreeSet<_>>();
+    if !files.is_empty() {
+        let names = name_list(&Vec::from_iter(files), MAX_NAMES);
+        write_stderr(&format!(
+            "note: the edited files are also mentioned in {}, which kapr does not run\n",
+            sanitize(&names)
+        ));
+    }
 }
 
 /// The diff and each workload's changes, shown before the prompt.
@@ -90,9 +110,6 @@ pub(crate) fn preview(git: &Git, items: &[CommitItem]) -> String {
             let line = format!("{}: {}", change.container, change.describe());
             let _ =
                 writeln!(text, "  {}", wrap_hanging(&line, stderr_columns().saturating_sub(2)).replace('\n', "\n  "));
-        }
-        for consumer in &placement.unknown_consumers {
-            let _ = writeln!(text, "  also used by {}", sanitize(&consumer.to_string()));
         }
     }
     text

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::output::CommitItem;
 use super::proposal::Proposal;
 use crate::cluster::gitops;
 use crate::commands::session::{Session, write_stderr};
@@ -17,7 +18,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
 use crate::repository::error::PlacementError;
-use crate::repository::files::Files;
+use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::{Advice, Placement, PlacementOptions, Renderer, Repository, Tools};
@@ -71,11 +72,14 @@ impl Planner {
         tools: Tools,
         signals: &Signals,
     ) -> CommandResult<Self> {
-        let paths = signals.interruptible("interrupted", git.files()).await??;
+        let tracked = signals.interruptible("interrupted", git.files()).await??;
         let (root, remotes) = (git.root.clone(), git.remotes().await);
         let renderer = Renderer::new(tools.clone())?;
         let deleted = git.deleted().await;
-        let build_index = move || Repository::new(Files::read(&root, paths).with_deleted(deleted), renderer, &remotes);
+        let build_index = move || {
+            let files = Files::read(&root, tracked.files).with_submodules(tracked.submodules).with_deleted(deleted);
+            Repository::new(files, renderer, &remotes)
+        };
         let repository = blocking(&tools, signals, build_index).await?;
         let cluster_id = gitops::cluster_id(&session.connection).await;
         let dirty = signals.interruptible("interrupted", git.dirty()).await??;
@@ -140,6 +144,27 @@ impl Planner {
             })
         };
         self.reporting(&recommendation.workload, blocking(&self.tools, signals, work)).await
+    }
+
+    /// See [`Repository::verify_hook`]. The outer error ends the command.
+    pub(super) async fn verify_hook(
+        &self,
+        session: &Session,
+        item: &CommitItem,
+        planned: Edits,
+        actual: Edits,
+        signals: &Signals,
+    ) -> CommandResult<Result<(), String>> {
+        let workload = item.recommendation.workload.clone();
+        let reading = live_source(session, self.cluster_id.as_deref(), &workload);
+        let live = signals.interruptible("interrupted", reading).await??;
+        let repository = self.repository.clone();
+        let placement = item.placement.clone();
+        let work = move || {
+            let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
+            repository.verify_hook(&workload, &live, &placement, planned, &actual)
+        };
+        blocking(&self.tools, signals, work).await
     }
 
     /// Says now and then that a long search goes on.

@@ -7,7 +7,7 @@ mod syntax;
 
 use std::ops::Range;
 
-use super::edit::apply;
+use super::edit::{Edit, apply};
 use super::path::{self, Segment, Shape};
 use crate::core::model::resources::Resources;
 use crate::source::diagnostic::InputError;
@@ -15,10 +15,21 @@ use crate::source::diagnostic::InputError;
 /// Identifies a masked value. An inline action becomes at least this many `z`, because `{{}}` is four bytes long.
 pub(crate) const PLACEHOLDER: &str = "zzzz";
 
-/// The text with its template actions masked, and the byte ranges that depend on them. An action alone on its line
-/// becomes spaces. An inline action becomes a run of `z`, which is valid in a plain scalar.
-fn mask(text: &str) -> (String, Vec<Range<usize>>) {
-    let (mut masked, mut templated, mut open_blocks) = (String::with_capacity(text.len()), Vec::new(), Vec::new());
+/// A text with its template actions masked. An action alone on its line becomes spaces. An inline action becomes a run
+/// of `z`, which is valid in a plain scalar.
+struct Masked {
+    text: String,
+    /// The byte ranges of the actions.
+    actions: Vec<Range<usize>>,
+    /// The byte ranges of the conditionals and loops.
+    blocks: Vec<Range<usize>>,
+}
+
+fn mask(text: &str) -> Masked {
+    let mut masked = String::with_capacity(text.len());
+    let mut actions = Vec::new();
+    let mut blocks = Vec::new();
+    let mut open_blocks = Vec::new();
     // Masking keeps the length, so `masked.len()` is also the current offset in `text`.
     while let Some(start) = text[masked.len()..].find("{{").map(|at| at + masked.len()) {
         let end = text[start..].find("}}").map_or(text.len(), |at| start + at + 2);
@@ -29,16 +40,17 @@ fn mask(text: &str) -> (String, Vec<Range<usize>>) {
         masked.push_str(&filler.repeat(end - start));
         match text[start..end].trim_matches(['{', '}', '-', ' ']).split_whitespace().next() {
             Some("if" | "range" | "with" | "define" | "block") => open_blocks.push(start),
-            Some("end") => templated.extend(open_blocks.pop().map(|open| open..end)),
-            _ => templated.push(start..end),
+            Some("end") => blocks.extend(open_blocks.pop().map(|open| open..end)),
+            _ => {}
         }
+        actions.push(start..end);
     }
     masked.push_str(&text[masked.len()..]);
-    (masked, templated)
+    Masked { text: masked, actions, blocks }
 }
 
 pub(crate) fn masked(text: &str) -> String {
-    mask(text).0
+    mask(text).text
 }
 
 /// Like [`masked`], without the text in conditionals and loops.
@@ -49,8 +61,28 @@ pub(crate) fn unconditional(text: &str) -> String {
 
 /// Like [`path::set`], but fails if the edit touches an action or lies in a conditional or a loop.
 pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
-    let (masked, templated) = mask(text);
-    let edits = path::edits(&masked, path, shape, values)?;
+    let masked = mask(text);
+    let edits = path::edits(&masked.text, path, shape, values)?;
+    apply_outside(text, path, edits, &[masked.actions, masked.blocks].concat())
+}
+
+/// Like [`set`], also in a conditional or a loop. Only a render of the template shows what such an edit does.
+pub(crate) fn set_literal(
+    text: &str,
+    path: &[Segment],
+    shape: Shape,
+    values: &Resources,
+) -> Result<String, InputError> {
+    let masked = mask(text);
+    apply_outside(text, path, path::edits(&masked.text, path, shape, values)?, &masked.actions)
+}
+
+fn apply_outside(
+    text: &str,
+    path: &[Segment],
+    edits: Vec<Edit>,
+    templated: &[Range<usize>],
+) -> Result<String, InputError> {
     let overlaps =
         |bytes: &Range<usize>| templated.iter().any(|range| range.start < bytes.end && bytes.start < range.end);
     if edits.iter().any(|edit| overlaps(&edit.bytes)) {

@@ -87,16 +87,28 @@ fn missing_fields_are_inserted() {
     image: x
     ");
     assert_snapshot!(injected_fields("resources: {}\nimage: x", values), @r"
-    resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
+    resources:
+      requests:
+        cpu: 250m
+        memory: 96Mi
+      limits:
+        memory: 256Mi
     image: x
     ");
     assert_snapshot!(injected_fields("resources:\nimage: x", values), @r"
-    resources: {requests: {cpu: 250m, memory: 96Mi}, limits: {memory: 256Mi}}
+    resources:
+      requests:
+        cpu: 250m
+        memory: 96Mi
+      limits:
+        memory: 256Mi
     image: x
     ");
     assert_snapshot!(injected_fields("resources:\n  requests:\n  limits:\n    memory:\n    cpu: ~", values), @r"
     resources:
-      requests: {cpu: 250m, memory: 96Mi}
+      requests:
+        cpu: 250m
+        memory: 96Mi
       limits:
         memory: 256Mi
         cpu: ~

@@ -3,50 +3,54 @@
 use serde_json::{Value as Json, json};
 
 use super::{Segment, document_at, dotted};
-use crate::manifest::edit::{Edit, Writer, apply, key_indent, newline, reject_alias, uses_json_style};
+use crate::manifest::edit::{Edit, Writer, apply, key_indent, reject_alias, uses_json_style};
 use crate::manifest::embedded::EmbeddedYaml;
 use crate::manifest::export::yaml;
+use crate::manifest::layout::{Layout, dash_indent};
 use crate::manifest::tree::{Node, Value, parse};
 use crate::source::diagnostic::InputError;
 
 /// The text with `items` at the end of the list at `path`. The list and the maps that lead to it are created.
-pub(crate) fn append(text: &str, path: &[Segment], items: &[Json]) -> Result<String, InputError> {
-    Ok(apply(text, vec![edit(text, path, items)?]))
+/// `layout` applies where the document has no example.
+pub(crate) fn append(text: &str, path: &[Segment], items: &[Json], layout: Layout) -> Result<String, InputError> {
+    Ok(apply(text, vec![edit(text, path, items, layout)?]))
 }
 
-fn edit(text: &str, path: &[Segment], items: &[Json]) -> Result<Edit, InputError> {
+fn edit(text: &str, path: &[Segment], items: &[Json], layout: Layout) -> Result<Edit, InputError> {
     let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
     let nested = |keys: &[Segment]| {
         keys.iter().rev().fold(json!(items), |inner, key| json!({dotted(std::slice::from_ref(key)): inner}))
     };
     let parsed = parse(text)?;
-    if parsed.is_empty() {
-        return Ok(Edit { bytes: text.len()..text.len(), text: yaml(&nested(path)).replace('\n', newline(text)) });
+    if parsed.iter().all(|document| document.root.value == Value::Null) {
+        return Ok(Edit { bytes: text.len()..text.len(), text: layout.block(&nested(path), 0) + layout.newline });
     }
     let document = document_at(text, &parsed, *index).ok_or_else(missing)?;
     let (writer, mut node) = (Writer { text, document }, &document.root);
+    let layout = layout.within(text, node);
     for (at, segment) in path.iter().enumerate() {
         writer.reject_referenced_anchor(node)?;
         node = match segment {
             Segment::Index(index) => node.items().get(*index).ok_or_else(missing)?,
             Segment::Document(_) => {
                 let inner = EmbeddedYaml::of(text, node).ok_or_else(missing)?;
-                let edit =
-                    edit(&inner.text, &path[at..], items).map_err(|error| InputError::at(node.span, error.text))?;
+                let edit = edit(&inner.text, &path[at..], items, layout)
+                    .map_err(|error| InputError::at(node.span, error.text))?;
                 return Ok(inner.to_outer(&edit));
             }
             Segment::Key(_) if node.entries().is_empty() => return Err(InputError::at(node.span, "expected a map")),
             Segment::Key(key) => match node.entry(key) {
                 Some(entry) if entry.value.is_empty() || is_empty_list(&entry.value) => {
-                    return Ok(writer.replace_empty(entry, &flow(&nested(&path[at + 1..]), uses_json_style(node))));
+                    let value = flow(&nested(&path[at + 1..]), uses_json_style(node));
+                    return Ok(writer.fill(node, entry, &value, &layout.block(&nested(&path[at..]), key_indent(node))));
                 }
                 Some(entry) => &entry.value,
                 None if node.is_flow_map() => {
                     let map = flow(&nested(&path[at..]), uses_json_style(node));
                     return Ok(writer.append(node, &map[1..map.len() - 1]));
                 }
-                None => return Ok(writer.append(node, &block(&writer, &nested(&path[at..]), key_indent(node)))),
+                None => return Ok(writer.append(node, &layout.block(&nested(&path[at..]), key_indent(node)))),
             },
         };
     }
@@ -58,14 +62,10 @@ fn edit(text: &str, path: &[Segment], items: &[Json]) -> Result<Edit, InputError
             let end = last.end().unwrap_or(last.bytes.end);
             Ok(Edit { bytes: end..end, text: format!(", {}", &list[1..list.len() - 1]) })
         }
-        ([first, ..], _) => {
-            let line = text[..first.bytes.start].rsplit('\n').next().unwrap_or_default();
-            let indent = line.len() - line.trim_start().len();
-            Ok(writer.insert_line_after(
-                node.end().unwrap_or(node.bytes.end),
-                indent,
-                &block(&writer, &json!(items), indent),
-            ))
+        ([_, ..], _) => {
+            let indent = dash_indent(text, node);
+            let end = node.end().unwrap_or(node.bytes.end);
+            Ok(writer.insert_line_after(end, indent, &layout.block(&json!(items), indent)))
         }
         ([], _) => Err(InputError::at(node.span, "expected a list")),
     }
@@ -73,11 +73,6 @@ fn edit(text: &str, path: &[Segment], items: &[Json]) -> Result<Edit, InputError
 
 fn is_empty_list(node: &Node) -> bool {
     matches!(node.value, Value::List { .. }) && node.items().is_empty()
-}
-
-/// Block style at `indent`. The caller indents the first line.
-fn block(writer: &Writer<'_>, value: &Json, indent: usize) -> String {
-    yaml(value).trim_end().replace('\n', &[writer.newline(), &" ".repeat(indent)].concat())
 }
 
 fn flow(value: &Json, is_json: bool) -> String {

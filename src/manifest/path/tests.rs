@@ -21,8 +21,21 @@ fn in_document(document: usize, path: &str) -> Vec<Segment> {
 #[case::empty_map("{}\n", "web:\n  resources:\n    requests:\n      cpu: 250m\n")]
 #[case::no_parent("a: 1\n# end\n", "a: 1\nweb:\n  resources:\n    requests:\n      cpu: 250m\n# end\n")]
 #[case::parent("web:\n  image: x\nb: 1\n", "web:\n  image: x\n  resources:\n    requests:\n      cpu: 250m\nb: 1\n")]
-#[case::empty_parent("web: {}\n", "web: {resources: {requests: {cpu: 250m}}}\n")]
-#[case::crlf("web:\r\n  resources: {} # small\r\n", "web:\r\n  resources: {requests: {cpu: 250m}} # small\r\n")]
+#[case::empty_parent("web: {}\n", "web:\n  resources:\n    requests:\n      cpu: 250m\n")]
+#[case::wide("web:\n    a: 1\n", "web:\n    a: 1\n    resources:\n        requests:\n            cpu: 250m\n")]
+#[case::block_scalar(
+    "web:\n  a: |\n    x\n  b:\n    c: >\n      y\n\n  # end\nd: 1\n",
+    "web:\n  a: |\n    x\n  b:\n    c: >\n      y\n  resources:\n    requests:\n      cpu: 250m\n\n  # end\nd: 1\n"
+)]
+#[case::kept_blank_lines(
+    "web:\n  a: |+\n    x\n\nb: 1\n",
+    "web:\n  resources:\n    requests:\n      cpu: 250m\n  a: |+\n    x\n\nb: 1\n"
+)]
+#[case::unterminated("web:\n  a: |\n    x", "web:\n  resources:\n    requests:\n      cpu: 250m\n  a: |\n    x")]
+#[case::crlf(
+    "web:\r\n  resources: {} # small\r\n",
+    "web:\r\n  resources: # small\r\n    requests:\r\n      cpu: 250m\r\n"
+)]
 #[case::json("{\"web\": {\"a\": 1}}", "{\"web\": {\"a\": 1, \"resources\": {\"requests\": {\"cpu\": \"250m\"}}}}")]
 fn missing_resources_are_created(#[case] text: &str, #[case] want: &str) {
     assert_eq!(set(text, &in_document(0, "web.resources"), Shape::Resources, &cpu_250m()).unwrap(), want);
@@ -33,6 +46,11 @@ fn missing_resources_are_created(#[case] text: &str, #[case] want: &str) {
 #[case::quoted("a: {cpu: '1'}\n", "a.cpu", "a: {cpu: '250m'}\n")]
 #[case::missing("b: 1\n", "a.cpu", "b: 1\na:\n  cpu: 250m\n")]
 #[case::tagged_key("a:\n  !!merge <<: {b: 1}\n  c: 2\n", "a.cpu", "a:\n  !!merge <<: {b: 1}\n  c: 2\n  cpu: 250m\n")]
+#[case::after_a_nested_block_scalar(
+    "a:\n  b:\n    c: |\n      x\n  d: 1\n",
+    "a.b.cpu",
+    "a:\n  b:\n    c: |\n      x\n    cpu: 250m\n  d: 1\n"
+)]
 #[case::list("a:\n- cpu: 1\n- cpu: 2\n", "a[1].cpu", "a:\n- cpu: 1\n- cpu: 250m\n")]
 fn a_single_quantity_is_set(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
     assert_eq!(set(text, &in_document(0, path), CPU_QUANTITY, &cpu_250m()).unwrap(), want);
@@ -70,8 +88,9 @@ fn only_plain_lines_of_a_template_are_edited(#[case] text: &str, #[case] is_edit
 
 #[rstest]
 #[case::none("resources: [a]", "resources: [a]\npatches:\n- path: new.yaml")]
-#[case::empty_list("patches: []\nresources: [a]\n", "patches: [{path: new.yaml}]\nresources: [a]\n")]
-#[case::null("patches:\nresources: [a]\n", "patches: [{path: new.yaml}]\nresources: [a]\n")]
+#[case::empty_list("patches: []\nresources: [a]\n", "patches:\n- path: new.yaml\nresources: [a]\n")]
+#[case::null("patches:\nresources: [a]\n", "patches:\n- path: new.yaml\nresources: [a]\n")]
+#[case::indented("resources:\n  - a\n", "resources:\n  - a\npatches:\n  - path: new.yaml\n")]
 #[case::flow("patches: [{path: a}] # end\n", "patches: [{path: a}, {path: new.yaml}] # end\n")]
 #[case::json("{\"resources\": [\"a\"]}", "{\"resources\": [\"a\"], \"patches\": [{\"path\": \"new.yaml\"}]}")]
 #[case::crlf("patches:\r\n  - path: a\r\n\r\n# b\r\n", "patches:\r\n  - path: a\r\n  - path: new.yaml\r\n\r\n# b\r\n")]
@@ -80,7 +99,7 @@ fn only_plain_lines_of_a_template_are_edited(#[case] text: &str, #[case] is_edit
     "patches:\n- patch: |-\n    a: 1\n- path: new.yaml\n\nb: 1\n"
 )]
 fn a_patch_is_appended_to_a_kustomization(#[case] text: &str, #[case] want: &str) {
-    assert_eq!(kustomization::with_patch(text, "new.yaml", None).unwrap(), want);
+    assert_eq!(kustomization::with_patch(text, "new.yaml", None, Layout::default()).unwrap(), want);
 }
 
 #[test]

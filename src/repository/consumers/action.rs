@@ -15,6 +15,8 @@ pub(super) enum Action {
     Deploys,
     Downloads,
     Writes,
+    /// It creates a file whose name has a variable, as a script that sets up a new application does.
+    Scaffolds,
 }
 
 /// Tools and flags that neither write nor deploy a file, wherever they are in a command.
@@ -182,19 +184,21 @@ fn write(text: &Text, line: usize, words: &[&str], index: usize) -> Option<Actio
         words.iter().any(|word| word.ends_with("open")) && words[index..].iter().any(|word| is_in("w wb w+", word));
     let is_call_target =
         |call: &&str| previous.contains(call) || words.get(index + 1).is_some_and(|next| next.contains(call));
-    let is_output = is_in("> -o -O --output --output-dir --output-file --out dest: output:", previous)
+    let is_output = is_in("> -o -O --out dest: output:", previous)
+        || previous.starts_with("--output")
         || previous == "filename" && text.kind == Kind::DeployTool
         || runs("tee sponge")
         || WRITING_CALLS.iter().any(is_call_target);
     if !is_output && !is_copy && !opens_to_write && !is_rule {
         return None;
     }
-    // A script that creates a file under a name of the caller's choice is scaffolding, and runs once.
     let is_scaffolding = words[index].contains([VARIABLE, PARAMETER]) && (is_copy || has("cat"));
     let is_into_directory =
         is_copy && !runs("--delete") && !words[index].contains(".y") && !words[index].contains(".json");
-    Some(if is_scaffolding || is_into_directory {
+    Some(if is_into_directory {
         Action::Amends
+    } else if is_scaffolding {
+        Action::Scaffolds
     } else if has("curl wget") {
         Action::Downloads
     } else {

@@ -55,7 +55,11 @@ impl Destination {
         }
         let is_helm = matches!(selected.resolved.leaf, Build::Helm(_));
         // A flag does not change the namespace of a manifest that has one.
-        let is_pinned = !is_helm && selected.rendered.as_ref().and_then(json::namespace).is_some();
+        let has_namespace = !is_helm && selected.rendered.as_ref().and_then(json::namespace).is_some();
+        // The manifest of an owner is not applied in the workload's namespace.
+        let declares_owner =
+            selected.resolved.parents.iter().any(|stage| lookup.catalog.inputs(&stage.build).files.contains(file));
+        let is_pinned = has_namespace || declares_owner;
         Self {
             namespace: (!is_pinned).then(|| live.release_namespace().unwrap_or(namespace).to_owned()),
             cluster: live.context.clone(),

@@ -61,7 +61,7 @@ pub(super) fn read(catalog: &Catalog, file: &str) -> Option<(Kind, String)> {
     let is_script = has_extension(SCRIPT_EXTENSIONS) || has_name(SCRIPT_NAMES) || file.contains("/workflows/");
     let is_rendered = files.is_chart_template(file) || files.is_default_values(file);
     let is_data = has_extension(INERT_EXTENSIONS) && !is_script || is_in(&["node_modules"]);
-    if is_data || is_rendered || files.link_target(file).is_some() {
+    if is_data || is_rendered || files.link_target(file).is_some() || files.submodule_of(file).is_some() {
         return None;
     }
     let text = files.text(file).map(str::to_owned).or_else(|| String::from_utf8(files.contents(file).ok()?).ok())?;

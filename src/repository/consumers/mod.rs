@@ -18,7 +18,7 @@ use self::action::{Action, action, helm_values};
 use self::destination::Destination;
 use self::kind::Kind;
 use self::paths::{Match, Reference};
-use self::statement::{Statement, Text};
+use self::statement::{PARAMETER, Statement, Text, VARIABLE};
 use super::discovery::catalog::Catalog;
 use super::discovery::distance::contradictions;
 use super::discovery::helmfile::DEFAULT_ENVIRONMENT;
@@ -34,6 +34,8 @@ pub enum Usage {
     Reads,
     /// It may be what deploys this workload, or it may deploy the file elsewhere.
     MayDeploy,
+    /// It writes a path with a variable, which may stand for the file.
+    MayWrite,
     DeploysElsewhere,
     /// It replaces the file with a download. Unlike generated output, that has no source here.
     Downloads,
@@ -189,36 +191,67 @@ impl<'a> EditedFile<'a> {
 
     /// The most serious use of the file in a statement, and where it deploys the file.
     fn usage(&self, text: &Text, statement: &Statement) -> Option<(Usage, Option<Destination>)> {
+        let is_owned = self.selected.is_named_by_owner;
         let mut uses = Vec::new();
         for index in 0..statement.words.len() {
             let Some(reference) = Reference::at(text, statement, index) else { continue };
             for (path, route) in &self.routes {
                 let Some(certainty) = reference.matches(path, *route == Route::File) else { continue };
-                let usage = match action(text, statement, index, *route == Route::Ancestor) {
+                let action = action(text, statement, index, *route == Route::Ancestor);
+                let is_literal = is_literal(statement, &reference);
+                let usage = match action {
                     Action::Checks => continue,
                     Action::Deploys => {
                         let is_in_checkout = reference.is_in_checkout(path, self.lookup.snapshot.files);
                         let certainty = if is_in_checkout { Match::Certain } else { certainty };
-                        uses.extend(self.deployment(text, statement, &reference, route, certainty));
+                        let deployment = self.deployment(text, statement, &reference, route, certainty);
+                        uses.extend(deployment.map(|deployment| self.weigh_deployment(text, deployment, is_literal)));
                         continue;
                     }
                     _ if *route == Route::Ancestor || certainty == Match::Possible && *route != Route::File => continue,
+                    Action::Writes | Action::Downloads | Action::Scaffolds if is_owned && !is_literal => {
+                        if certainty == Match::Possible && is_temporary(text, statement) {
+                            Usage::Reads
+                        } else {
+                            Usage::MayWrite
+                        }
+                    }
                     Action::Writes if certainty == Match::Certain => Usage::Writes,
+                    Action::Scaffolds if is_owned && certainty == Match::Certain => Usage::Writes,
                     Action::Amends if certainty == Match::Certain && self.is_copied_into(statement, index, path) => {
-                        Usage::Writes
+                        if is_owned && !is_literal {
+                            Usage::MayWrite
+                        } else {
+                            Usage::Writes
+                        }
                     }
                     Action::Downloads if certainty == Match::Certain => Usage::Downloads,
                     // A script that renders another overlay is accounted for if the overlay does not change.
                     _ if matches!(route, Route::Kustomization(file) if self.other_overlay(file) == Reach::Unchanged) => {
                         continue;
                     }
-                    Action::Reads if text.mentions_deploying => Usage::MayDeploy,
+                    Action::Reads if text.mentions_deploying && !is_owned => Usage::MayDeploy,
                     _ => Usage::Reads,
                 };
                 uses.push((usage, None));
             }
         }
         uses.into_iter().max_by_key(|(usage, _)| *usage)
+    }
+
+    /// If the live owner names the source, a deployment counts only if it takes a literal path to another environment.
+    fn weigh_deployment(
+        &self,
+        text: &Text,
+        (usage, destination): (Usage, Option<Destination>),
+        is_literal: bool,
+    ) -> (Usage, Option<Destination>) {
+        // An ApplicationSet that cannot be expanded is no script: it declares environments that were not rendered.
+        let declares_owners = text.kind == Kind::DeployTool && text.text.contains("kind: ApplicationSet");
+        if !self.selected.is_named_by_owner || is_literal && (usage == Usage::DeploysElsewhere || declares_owners) {
+            return (usage, destination);
+        }
+        (Usage::Reads, if is_literal { destination } else { None })
     }
 
     /// Whether a file with the edited one's name is copied into its `directory`, which is the word at `index`.
@@ -352,6 +385,18 @@ impl<'a> EditedFile<'a> {
             Reach::Unknown
         }
     }
+}
+
+/// Whether a path stands for the same files in every run. A variable may only stand for the root, as in `$ROOT/k8s/web.yaml`.
+fn is_literal(statement: &Statement, reference: &Reference) -> bool {
+    let word = &statement.words[reference.index];
+    reference.is_fixed && (!word.contains([VARIABLE, PARAMETER]) || word.matches('/').count() > 1)
+}
+
+/// Whether the unknown directory of a path appears to be a temporary one.
+fn is_temporary(text: &Text, statement: &Statement) -> bool {
+    let line = text.lines().get(statement.line).map(|line| line.to_lowercase()).unwrap_or_default();
+    line.contains("tmp") || line.contains("_temp") || ["mktemp", "tempfile"].iter().any(|call| text.text.contains(call))
 }
 
 /// The most combinations of values files that are compared for one command.

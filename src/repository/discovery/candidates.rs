@@ -104,6 +104,7 @@ impl Lookup<'_> {
                     resolved,
                     rendered,
                     unverified_reason: None,
+                    is_named_by_owner: false,
                     twins: Vec::new(),
                 });
             }

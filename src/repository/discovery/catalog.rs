@@ -10,9 +10,10 @@ use super::helmfile::Helmfiles;
 use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
 use super::release::is_manifest;
+use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
 use crate::repository::consumers::stages::stages;
-use crate::repository::files::{Edits, Files, Snapshot, base_name, child, folder, is_kustomization};
+use crate::repository::files::{Edits, Files, Snapshot, ancestors, base_name, child, folder, is_kustomization};
 use crate::repository::json::{self, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, Inputs, values_variants};
@@ -82,13 +83,12 @@ impl Catalog {
                 app_of_apps_charts.extend(declares_owner.then(|| chart.to_owned()));
             } else {
                 owner_manifests.extend(declares_owner.then(|| file.to_owned()));
-                // "ontainers" matches both `containers` and `initContainers`.
-                let is_relevant = text.contains("ontainers") || text.contains("HelmRelease");
-                for object in objects(if is_relevant { json_documents(text) } else { Vec::new() }) {
-                    let key = (string(&object["kind"]).to_owned(), json::name(&object).to_owned());
-                    catalog.definitions.entry(key).or_default().insert(file.to_owned());
-                }
+                add_definitions(&mut catalog.definitions, file, text);
             }
+        }
+        // A manifest in a submodule counts only as the base of a kustomization of this repository.
+        for file in catalog.readers.keys().filter(|file| catalog.files.submodule_of(file).is_some()) {
+            add_definitions(&mut catalog.definitions, file, catalog.files.text(file).unwrap_or_default());
         }
         catalog.add_owners(&owner_manifests, &app_of_apps_charts);
         catalog
@@ -213,6 +213,14 @@ impl Catalog {
         self.renderer.inputs(&self.files, build)
     }
 
+    /// The layout for new lines in a file: its own, or else that of the closest YAML files.
+    pub(crate) fn layout_near(&self, file: &str) -> Layout {
+        const MAX_FILES: usize = 64;
+        let nearby = ancestors(file).chain([""]).flat_map(|directory| self.files.under(directory));
+        let nearby = nearby.filter(|other| self.files.submodule_of(other).is_none());
+        Layout::of([file].into_iter().chain(nearby).filter_map(|file| self.files.text(file)).take(MAX_FILES))
+    }
+
     /// The kustomizations that read a file, except kustomize Components.
     pub(crate) fn readers(&self, file: &str) -> impl Iterator<Item = &str> + use<'_> {
         let is_component = |file: &&str| self.files.text(file).is_some_and(|text| text.contains("kind: Component"));
@@ -311,4 +319,15 @@ pub(crate) fn may_become(defined: &str, rendered: &str) -> bool {
     let continues_number = |at: usize| rendered[at + defined.len()..].starts_with(|next: char| next.is_ascii_digit());
     defined.contains("${")
         || !defined.is_empty() && rendered.match_indices(defined).any(|(at, _)| !continues_number(at))
+}
+
+fn add_definitions(definitions: &mut BTreeMap<(String, String), BTreeSet<String>>, file: &str, text: &str) {
+    // "ontainers" matches both `containers` and `initContainers`.
+    if !text.contains("ontainers") && !text.contains("HelmRelease") {
+        return;
+    }
+    for object in objects(json_documents(text)) {
+        let key = (string(&object["kind"]).to_owned(), json::name(&object).to_owned());
+        definitions.entry(key).or_default().insert(file.to_owned());
+    }
 }

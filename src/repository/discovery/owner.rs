@@ -10,7 +10,9 @@ use crate::repository::deploy::HEAD;
 use crate::repository::files::{Files, ancestors, base_name, child, folder, is_gotmpl, is_yaml, join};
 use crate::repository::json::{self, items, merge_maps, string};
 use crate::repository::live::OwnerKind;
-use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests, plugin_reason};
+use crate::repository::render::build::{
+    Build, ChartSource, GitChart, GitValuesFile, HelmBuild, Manifests, plugin_reason,
+};
 use crate::repository::render::objects;
 
 /// Resolves the source references of owners.
@@ -129,7 +131,7 @@ impl SourceResolver {
         let path = join("", source["path"].as_str()?)?;
         if self.is_unrelated_repository(&source["repoURL"]) || files.under(&path).next().is_none() {
             // The source is in another repository, but its values may be in this one: inline, or in `$values/` files.
-            return source["helm"].is_object().then(|| argo_helm(owner, source, ChartSource::Unknown));
+            return source["helm"].is_object().then(|| argo_helm(owner, source, self.argo_git_chart(source, path)));
         }
         let source = &mut source.clone();
         for file in override_files(files, owner, &path) {
@@ -149,6 +151,49 @@ impl SourceResolver {
         let mut manifests = manifests(files, path, source["directory"]["recurse"] == true, &source["kustomize"]);
         manifests.namespace = source["kustomize"]["namespace"].as_str().map(str::to_owned);
         Some(Build::Manifests(Manifests { has_plugin, ..manifests }))
+    }
+
+    fn argo_git_chart(&self, source: &Value, path: String) -> ChartSource {
+        let url = string(&source["repoURL"]);
+        if !self.is_other_repository(url) {
+            return ChartSource::Unknown;
+        }
+        let mut values_files = Vec::new();
+        let mut position = 0;
+        for file in items(&source["helm"]["valueFiles"]).iter().map(string) {
+            if file.starts_with('$') {
+                position += 1;
+            } else {
+                let directory = if file.starts_with('/') { "" } else { &path };
+                values_files.extend(join(directory, file).map(|path| GitValuesFile { path, position }));
+            }
+        }
+        let revision = source["targetRevision"].as_str().filter(|revision| !revision.is_empty()).unwrap_or(HEAD);
+        ChartSource::Git(GitChart { url: url.to_owned(), revision: revision.to_owned(), path, values_files })
+    }
+
+    /// The chart of a `HelmRelease` in another `GitRepository`. `None` for a range of versions.
+    fn flux_git_chart(&self, chart: &Value, siblings: &[Value]) -> Option<GitChart> {
+        let source = self.flux_source_spec(&chart["sourceRef"], siblings);
+        let url = string(&source["url"]);
+        if chart["sourceRef"]["kind"] != "GitRepository" || !self.is_other_repository(url) {
+            return None;
+        }
+        // In Flux's order of precedence, with its default.
+        let field =
+            ["commit", "name", "semver", "tag", "branch"].into_iter().find(|field| source["ref"][field].is_string());
+        let revision = match field {
+            Some("semver") => return None,
+            Some(field) => string(&source["ref"][field]),
+            None => "master",
+        };
+        let paths = items(&chart["valuesFiles"]).iter().filter_map(|file| join("", string(file)));
+        Some(GitChart {
+            url: url.to_owned(),
+            revision: revision.to_owned(),
+            path: join("", string(&chart["chart"]))?,
+            values_files: paths.map(|path| GitValuesFile { path, position: 0 }).collect(),
+        })
     }
 
     fn flux_kustomization_build(&self, files: &Files, spec: &Value, siblings: &[Value]) -> Option<Build> {
@@ -195,7 +240,7 @@ impl SourceResolver {
         Build::Helm(helm)
     }
 
-    /// The chart of a `HelmRelease`: from its `chartRef`, a `HelmRepository`, or a path in the work tree.
+    /// The chart of a `HelmRelease`: from its `chartRef`, a `HelmRepository`, or a path in a git repository.
     fn chart_source(&self, files: &Files, spec: &Value, siblings: &[Value]) -> ChartSource {
         let remote = |repository: &str, name: &str, version: &Value| ChartSource::Remote {
             repository: repository.to_owned(),
@@ -211,7 +256,10 @@ impl SourceResolver {
             return url.map_or(ChartSource::Unknown, |url| remote(url, string(&chart["chart"]), &chart["version"]));
         }
         let path = self.work_tree_path(&chart["sourceRef"], &chart["chart"], siblings);
-        path.filter(|path| chart.is_object() && files.is_chart(path)).map_or(ChartSource::Unknown, ChartSource::Local)
+        match path.filter(|path| chart.is_object() && files.is_chart(path)) {
+            Some(path) => ChartSource::Local(path),
+            None => self.flux_git_chart(chart, siblings).map_or(ChartSource::Unknown, ChartSource::Git),
+        }
     }
 }
 
@@ -235,6 +283,7 @@ pub(crate) fn override_files(files: &Files, owner: &Value, directory: &str) -> V
 fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
     let helm = &source["helm"];
     let file = |file: &Value| match (string(file), &chart) {
+        (file, ChartSource::Git(_)) if !file.starts_with('$') => None,
         // `$ref/path` and `/path` start at the root of a repository.
         (file, _) if file.starts_with(['$', '/']) => join("", file.split_once('/')?.1),
         (file, ChartSource::Local(directory)) => join(directory, file),

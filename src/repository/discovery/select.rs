@@ -42,6 +42,8 @@ pub(crate) struct CandidateSource {
     pub rendered: Option<Value>,
     /// Why the pipeline may not be the one that deploys the workload.
     pub unverified_reason: Option<String>,
+    /// Argo CD or Flux names this source, so scripts are not needed to tell what deploys the workload.
+    pub is_named_by_owner: bool,
     /// The other Helmfile environments or declarations that the cluster may have. An edit must change all of them.
     pub twins: Vec<Pipeline>,
 }
@@ -56,7 +58,7 @@ impl<'a> Lookup<'a> {
         let unverified_reason = match self.select_among(owned) {
             Ok(selected) => {
                 let unverified_reason = self.other_repository().or_else(|| self.missing_parent());
-                return Ok(CandidateSource { unverified_reason, ..selected });
+                return Ok(CandidateSource { unverified_reason, is_named_by_owner: true, ..selected });
             }
             // With --file or --values-file, continue even if the source cannot be traced from the owner.
             Err(PlacementError::Unrenderable { reason, .. }) if has_explicit_path => Some(reason),

@@ -49,13 +49,17 @@ impl ScriptOutputs {
         Self { paths, patterns }
     }
 
-    /// The command that appears to generate a file.
-    pub(crate) fn generator_of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
-        let mut file_and_ancestors = [file].into_iter().chain(ancestors(file));
+    /// The command that appears to generate a file, by its literal path or that of a directory.
+    pub(crate) fn generator_of(&self, file: &str) -> Option<String> {
+        [file].into_iter().chain(ancestors(file)).find_map(|path| self.paths.get(path)).cloned()
+    }
+
+    /// A command whose output path has a variable, and may stand for the file.
+    pub(crate) fn possible_generator_of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
         // The name alone is weak evidence, so the file must also be a stream of objects, as a renderer's output is.
-        let by_name = || self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
+        let by_name = self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
         let by_pattern = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
-        file_and_ancestors.find_map(|path| self.paths.get(path)).or_else(by_name).or_else(by_pattern).cloned()
+        by_name.or_else(by_pattern).cloned()
     }
 }
 

@@ -3,8 +3,10 @@
 use serde_json::{Value, json};
 
 use super::helmfile::in_release;
+use super::order::has_other_purpose;
 use super::patches::{self, Addition};
 use crate::core::model::resources::ResourceKey;
+use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
@@ -29,7 +31,7 @@ pub(crate) enum Preference {
     Nearby,
     /// A new section or patch.
     New,
-    /// A lower layer of values, which other environments are likely to read.
+    /// A lower layer of values, which other environments are likely to read, or a patch with another purpose.
     LastResort,
 }
 
@@ -65,10 +67,18 @@ impl SourceDocument {
 
     /// Whether this is the manifest of `object`, or a patch that a kustomize `target` may apply to it.
     fn may_define(&self, object: &Value) -> bool {
-        let spec = &self.value["spec"];
+        self.value["kind"] == object["kind"]
+            && (self.is_patch() || may_become(json::name(&self.value), json::name(object)))
+    }
+
+    fn is_patch(&self) -> bool {
         // A full manifest has one of these: a workload, a `HelmRelease` and an Application, respectively.
-        let is_patch = ["selector", "interval", "project"].iter().all(|field| spec[field].is_null());
-        self.value["kind"] == object["kind"] && (is_patch || may_become(json::name(&self.value), json::name(object)))
+        ["selector", "interval", "project"].iter().all(|field| self.value["spec"][field].is_null())
+    }
+
+    /// Whether this is a patch of `object` that should not get its resources.
+    fn is_for_other_fields(&self, object: &Value) -> bool {
+        self.value.is_object() && self.is_patch() && has_other_purpose(self, object)
     }
 }
 
@@ -151,7 +161,13 @@ pub(crate) fn in_manifests(
             appended.map(|(index, operation)| (vec![Segment::Index(index), key("value")], &operation["value"]));
         let listed = json::containers(&document.value).filter(|_| document.may_define(workload));
         for (path, node) in listed.chain(appended).filter(is_container) {
-            let preference = if node["resources"].is_null() { Preference::Nearby } else { Preference::Existing };
+            let preference = if !node["resources"].is_null() {
+                Preference::Existing
+            } else if document.is_for_other_fields(workload) {
+                Preference::LastResort
+            } else {
+                Preference::Nearby
+            };
             locations.push(document.location(&path, Shape::Container, preference));
         }
     }
@@ -175,7 +191,10 @@ pub(crate) fn in_values(
     }
     if let Some((parent, upstream)) = resolved.parents.split_last() {
         match &parent.build {
-            Build::Helm(root) => layers.add_app_of_apps(root, &parent.owner, &helm.values),
+            Build::Helm(root) => {
+                layers.add_app_of_apps(root, &parent.owner, &helm.values);
+                layers.add_owner_templates(parent);
+            }
             _ => layers.add_owner_manifests(parent, upstream.last()),
         }
     }
@@ -286,6 +305,9 @@ impl Layers<'_> {
                 if document.may_define(owner) {
                     self.add_parameters(document, &prefix[..prefix.len() - 1]);
                     self.add_in(document, prefix);
+                    if document.is_for_other_fields(owner) {
+                        self.demote_last_unless_set();
+                    }
                 }
             }
             // The sources of a ConfigMap in `valuesFrom`: a generator's file, or a literal.
@@ -303,6 +325,39 @@ impl Layers<'_> {
         if OwnerKind::of(owner) == Some(OwnerKind::HelmRelease) {
             let path = [&segments("spec.values"), self.path].concat();
             self.locations.extend(patches::for_values(lookup, &parent.build, &documents, owner, &path, self.shape));
+        }
+    }
+
+    fn demote_last_unless_set(&mut self) {
+        if let Some(last) = self.locations.last_mut().filter(|last| last.preference != Preference::Existing) {
+            last.preference = Preference::LastResort;
+        }
+    }
+
+    /// The literal values of an Application or `HelmRelease` in the templates of the chart that renders it.
+    fn add_owner_templates(&mut self, parent: &ParentStage) {
+        let Lookup { catalog, snapshot, .. } = *self.lookup;
+        let owner = &parent.owner;
+        let mut documents = Vec::new();
+        for file in catalog.inputs(&parent.build).ordered.iter().filter(|file| snapshot.files.is_chart_template(file)) {
+            let text = snapshot.text(file).unwrap_or_default();
+            if text.contains(string(&owner["kind"])) && snapshot.files.link_target(file).is_none() {
+                collect_documents(file, &[], &gotmpl::masked(&text), &mut documents);
+            }
+        }
+        let may_render_owner = |document: &&SourceDocument| {
+            let mut literals =
+                json::name(&document.value).split(gotmpl::PLACEHOLDER).map(|part| part.trim_matches('z'));
+            document.value["kind"] == owner["kind"] && literals.all(|part| json::name(owner).contains(part))
+        };
+        for document in documents.iter().filter(may_render_owner) {
+            for prefix in values_prefixes(owner) {
+                self.add_parameters(document, &prefix[..prefix.len() - 1]);
+                if !json::get(&document.value, &prefix).is_null() {
+                    self.add_in(document, &prefix);
+                    self.demote_last_unless_set();
+                }
+            }
         }
     }
 

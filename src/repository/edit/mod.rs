@@ -1,9 +1,12 @@
 //! The search for an edit that gives one workload its values and changes nothing else.
 
+mod changes;
 mod flat_keys;
 pub(crate) mod generated;
 mod helmfile;
+pub(crate) mod hooks;
 mod locations;
+mod order;
 mod patches;
 mod probe;
 mod risks;

@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use super::locations::{EditLocation, Preference, SourceDocument, collect_documents};
+use super::order::has_other_purpose;
 use crate::core::model::resources::Resources;
-use crate::manifest::export::yaml;
 use crate::manifest::kustomization::{self, Kustomization, PatchEntry, PatchSource};
+use crate::manifest::layout::Layout;
 use crate::manifest::path::{self, Segment, Shape, dotted, json_documents};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::select::Lookup;
@@ -32,6 +33,7 @@ impl Addition {
         (workload, container): (&Value, &str),
         current: &Resources,
         values: &Resources,
+        layout: Layout,
     ) -> Result<String, InputError> {
         let block = json::resources_path(workload, container).unwrap_or_default();
         let (entry, list) = (&block[..block.len().saturating_sub(1)], &block[..block.len().saturating_sub(2)]);
@@ -44,7 +46,7 @@ impl Addition {
                     name.exact(value).into(),
                 );
             }
-            return path::append(text, &[at, list].concat(), &[item]);
+            return path::append(text, &[at, list].concat(), &[item], layout);
         }
         let operation = |op: &str, path: &[Segment], value: Value| {
             let pointer = dotted(path).replace(['.', '['], "/").replace(']', "");
@@ -66,7 +68,7 @@ impl Addition {
             }
             operations.push(operation("add", &leaf, name.exact(value).into()));
         }
-        path::append(text, at, &operations)
+        path::append(text, at, &operations, layout)
     }
 }
 
@@ -75,6 +77,7 @@ struct Overlay<'a> {
     lookup: &'a Lookup<'a>,
     file: &'a str,
     parsed: Kustomization,
+    layout: Layout,
     object: &'a Value,
     /// Each name and namespace that the object may have there.
     identities: Vec<(&'a str, Option<&'a str>)>,
@@ -96,7 +99,14 @@ impl<'a> Overlay<'a> {
             let original = original.map(|manifest| (json::name(manifest), json::namespace(manifest)));
             let identities = original.into_iter().chain([(name, None), (name, json::namespace(object))]).collect();
             let includes_it = inputs.has_remote || definitions.iter().any(|one| inputs.files.contains(*one));
-            includes_it.then_some(Self { lookup, file, parsed, object, identities })
+            includes_it.then_some(Self {
+                lookup,
+                file,
+                parsed,
+                layout: lookup.catalog.layout_near(file),
+                object,
+                identities,
+            })
         };
         manifests.entries.iter().filter(|entry| is_kustomization(entry)).filter_map(overlay).collect()
     }
@@ -126,15 +136,27 @@ impl<'a> Overlay<'a> {
         documents
     }
 
-    /// The location at `path` in a new patch file with this `text`. `target`: the kind that a JSON patch is for.
-    fn new_patch(&self, name: &str, text: String, target: Option<&str>, path: &[Segment]) -> Option<EditLocation> {
+    /// The location at `path` in a new patch file with this `skeleton`. `target`: the kind that a JSON patch is for.
+    fn new_patch(
+        &self,
+        name: &str,
+        skeleton: Option<&Value>,
+        target: Option<&str>,
+        path: &[Segment],
+    ) -> Option<EditLocation> {
         let (snapshot, directory) = (self.lookup.snapshot, folder(self.file));
         let mut names = (1..=100)
             .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
         let file_name = names.find(|candidate| !snapshot.has(&child(directory, candidate)))?;
         let target = target.map(|kind| (kind, name));
-        let listed = kustomization::with_patch(&snapshot.masked_text(self.file), &file_name, target).ok()?;
-        let (patch, path) = (child(directory, &file_name), [&[Segment::Document(0)], path].concat());
+        let listed =
+            kustomization::with_patch(&snapshot.masked_text(self.file), &file_name, target, self.layout).ok()?;
+        let has_start_marker = listed.lines().find(|line| !line.is_empty() && !line.starts_with('#')) == Some("---");
+        let marker = has_start_marker.then(|| "---".to_owned());
+        let lines = marker.into_iter().chain(skeleton.map(|skeleton| self.layout.block(skeleton, 0)));
+        let text = lines.map(|line| line + self.layout.newline).collect::<String>();
+        let patch = child(directory, &file_name);
+        let path = [&[Segment::Document(json_documents(&text).len().saturating_sub(1))], path].concat();
         let location = EditLocation::new(&patch, path, Shape::Container, Preference::New);
         Some(EditLocation { setup: [(self.file.to_owned(), listed), (patch, text)].into(), ..location })
     }
@@ -146,7 +168,7 @@ impl<'a> Overlay<'a> {
             if let Some(namespace) = namespace {
                 skeleton["metadata"]["namespace"] = json!(namespace);
             }
-            self.new_patch(name, yaml(&skeleton), None, path)
+            self.new_patch(name, Some(&skeleton), None, path)
         };
         self.identities.iter().filter_map(patch).collect()
     }
@@ -166,8 +188,9 @@ pub(super) fn for_container(
         for document in overlay.parsed.patches.iter().rev().flat_map(|entry| overlay.own_documents(entry)) {
             if json::containers(&document.value).all(|(_, entry)| entry["name"] != container) {
                 let addition = Some(if document.value.is_array() { Addition::Operations } else { Addition::Container });
-                locations
-                    .push(EditLocation { addition, ..document.location(&[], Shape::Container, Preference::Nearby) });
+                let preference =
+                    if has_other_purpose(&document, workload) { Preference::LastResort } else { Preference::Nearby };
+                locations.push(EditLocation { addition, ..document.location(&[], Shape::Container, preference) });
             }
         }
         // Kustomize moves the containers of a strategic merge patch to the front, which would change the template.
@@ -176,8 +199,7 @@ pub(super) fn for_container(
             (Addition::Container, overlay.new_merge_patches(&[]))
         } else {
             let kind = workload["kind"].as_str();
-            let new =
-                overlay.identities.iter().filter_map(|(name, _)| overlay.new_patch(name, String::new(), kind, &[]));
+            let new = overlay.identities.iter().filter_map(|(name, _)| overlay.new_patch(name, None, kind, &[]));
             (Addition::Operations, new.collect())
         };
         locations.extend(new.into_iter().map(|location| EditLocation { addition: Some(addition), ..location }));

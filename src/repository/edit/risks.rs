@@ -21,27 +21,38 @@ use crate::repository::render::helm::user_values;
 #[derive(Clone, Default)]
 pub(super) struct Risks {
     pub shared_with: BTreeSet<String>,
+    /// What else changes in the workload's own environment, with all edits so far.
+    pub side_effects: BTreeSet<String>,
     pub unverified: Option<String>,
     pub unknown_consumers: BTreeSet<Consumer>,
 }
 
 impl Risks {
-    /// `--allow-shared` accepts a file that a script appears to write, but not one that is marked as generated.
+    /// The number of other environments and workloads that change.
+    pub(super) fn reach(&self) -> usize {
+        self.shared_with.len() + self.side_effects.len()
+    }
+
+    /// `--allow-shared` accepts a file that a script appears to write, but not one that is marked as generated. If the live
+    /// owner names the source, an output path with a variable is only a doubt.
     pub(super) fn check_generated(
         &mut self,
-        lookup: &Lookup<'_>,
+        verifier: &Verifier<'_>,
         script_outputs: &ScriptOutputs,
         location: &EditLocation,
     ) -> Result<(), PlacementError> {
-        let snapshot = lookup.snapshot;
+        let Lookup { snapshot, options, .. } = verifier.lookup;
         for file in location.setup.keys().chain([&location.file]) {
-            let (script, tool) = (script_outputs.generator_of(snapshot, file), marked_generator(snapshot, file));
+            let literal = script_outputs.generator_of(file);
+            let script = literal.clone().or_else(|| script_outputs.possible_generator_of(snapshot, file));
+            let is_written = if verifier.selected.is_named_by_owner { literal.is_some() } else { script.is_some() };
+            let tool = marked_generator(snapshot, file);
             let is_marked = tool.is_some() || snapshot.text(file).is_some_and(|text| has_generated_header(&text));
-            if is_marked || script.is_some() && !lookup.options.allow_shared {
+            if is_marked || is_written && !options.allow_shared {
                 return Err(PlacementError::Generated { file: file.clone(), generator: script.or(tool) });
             }
             if let Some(script) = script {
-                self.unverified.get_or_insert_with(|| format!("{script} appears to overwrite {file}"));
+                self.unverified.get_or_insert_with(|| format!("{script} may overwrite {file}"));
             }
         }
         Ok(())
@@ -118,7 +129,7 @@ impl Risks {
         }
         let mut affected = verifier.affected_environments(edits, edited);
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
-        for Affected { file, label, unrendered_reason, usage } in affected {
+        for Affected { file, label, unrendered_reason, usage, workloads } in affected {
             let may_be_unused = match &usage {
                 InUse::Yes => false,
                 InUse::IfDefaultIsDeployed(root) => !consumers.deploys_default_environment(root),
@@ -141,7 +152,13 @@ impl Risks {
             }
             self.unverified =
                 self.unverified.take().or(unrendered_reason.map(|_| format!("{label} cannot be rendered")));
-            self.shared_with.insert(other);
+            // The name of an environment stands for its copy of this workload.
+            let own = &verifier.lookup.workload;
+            if workloads.iter().all(|name| *name == format!("{} {}", own.kind.name(), own.name)) {
+                self.shared_with.insert(other);
+            } else {
+                self.shared_with.extend(workloads.iter().map(|name| format!("{name} of {other}")));
+            }
         }
         Ok(())
     }
@@ -165,7 +182,7 @@ impl Risks {
             let mut found = consumers.of(lookup, selected, file, &differs);
             found.sort_by_key(|consumer| std::cmp::Reverse(consumer.usage));
             for consumer in found {
-                if consumer.usage > Usage::MayDeploy && !lookup.options.allow_shared {
+                if consumer.usage > Usage::MayWrite && !lookup.options.allow_shared {
                     return Err(PlacementError::Consumed { file: (*file).to_owned(), consumer });
                 }
                 if consumer.usage == Usage::DeploysElsewhere {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::generated::ScriptOutputs;
 use super::helmfile::set_in_template;
 use super::locations::{EditLocation, at_values_path, in_manifests, in_values};
+use super::order::{self, is_unsynced};
 use super::probe::probe;
 use super::risks::Risks;
 use super::target::Target;
@@ -14,13 +15,14 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::inject::{InjectedChange, request_above_limit_message};
 use crate::manifest::path::{self, Shape, dotted};
 use crate::manifest::{chart_template, gotmpl};
-use crate::repository::consumers::{Consumer, Consumers, Usage};
+use crate::repository::consumers::{Consumer, Consumers};
 use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, is_gotmpl, is_kustomization};
 use crate::repository::json;
+use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, plugin_reason};
 use crate::repository::render::helm::effective_values;
 
@@ -28,7 +30,7 @@ use crate::repository::render::helm::effective_values;
 const MAX_LOCATIONS: usize = 24;
 
 /// The new contents of files, and their effect.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct Placement {
     pub files: Edits,
     /// The contents that `files` replace. New files are absent.
@@ -40,11 +42,15 @@ pub struct Placement {
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
     pub unverified: Option<String>,
-    /// Other environments and fields that change too, which `--allow-shared` permits.
+    /// Other environments and workloads that change too, which `--allow-shared` permits.
     pub shared_with: BTreeSet<String>,
     /// What refers to an edited file and was not rendered.
     pub unknown_consumers: BTreeSet<Consumer>,
+    /// The edited files that declare the Application, and that nothing syncs.
+    pub unsynced: BTreeSet<String>,
     pub deploy: DeployMethod,
+    /// The source that the edit was verified with.
+    pub(in crate::repository) source: Option<Pipeline>,
 }
 
 #[derive(Clone)]
@@ -103,25 +109,7 @@ pub(crate) fn place(
         Search { verifier: &verifier, script_outputs, consumers, desired, edits, current: current.clone(), risks };
     let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
     containers.try_for_each(|container| search.place_container(container))?;
-    let Search { edits: mut files, risks: Risks { shared_with, unverified, unknown_consumers }, .. } = search;
-    files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
-    let original_files =
-        files.keys().filter_map(|file| Some((file.clone(), lookup.snapshot.text(file)?.into_owned()))).collect();
-    let builds = selected.resolved.parents.iter().map(|stage| &stage.build).chain([&leaf]);
-    let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone());
-    let inputs = inputs.chain(lookup.override_files(&selected.resolved)).collect();
-    let deploy = DeployMethod::of(&lookup, &selected, &leaf);
-    Ok(Placement {
-        files,
-        original_files,
-        inputs,
-        current,
-        changes,
-        unverified,
-        shared_with,
-        unknown_consumers,
-        deploy,
-    })
+    Ok(search.into_placement(&leaf, current, changes))
 }
 
 /// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,
@@ -147,6 +135,40 @@ fn reject_plugin_mismatch(
 }
 
 impl Search<'_> {
+    /// `leaf`: the build that renders the workload. `current`: what it has without the edit.
+    fn into_placement(self, leaf: &Build, current: ContainerResources, changes: Vec<InjectedChange>) -> Placement {
+        let Verifier { lookup, selected, .. } = self.verifier;
+        let mut files = self.edits;
+        files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
+        let original_files =
+            files.keys().filter_map(|file| Some((file.clone(), lookup.snapshot.text(file)?.into_owned()))).collect();
+        let builds = selected.resolved.parents.iter().map(|stage| &stage.build).chain([leaf]);
+        // Git reports the changes in a submodule as those of its directory.
+        let in_git = |file: String| lookup.snapshot.files.submodule_of(&file).map_or(file.clone(), str::to_owned);
+        let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone()).map(in_git);
+        let unsynced =
+            files.keys().filter(|file| is_unsynced(lookup, selected, file)).cloned().collect::<BTreeSet<_>>();
+        // Only the live Application shows that no other repository syncs it.
+        let needs_only_apply = !files.is_empty() && unsynced.len() == files.len() && !lookup.live.owners.is_empty();
+        Placement {
+            inputs: inputs.chain(lookup.override_files(&selected.resolved)).collect(),
+            deploy: if needs_only_apply {
+                DeployMethod::of_owner(selected)
+            } else {
+                DeployMethod::of(lookup, selected, leaf)
+            },
+            files,
+            original_files,
+            current,
+            changes,
+            unverified: self.risks.unverified,
+            shared_with: &self.risks.shared_with | &self.risks.side_effects,
+            unknown_consumers: self.risks.unknown_consumers,
+            unsynced,
+            source: Some(selected.pipeline.clone()),
+        }
+    }
+
     /// The desired values that the container does not have yet.
     fn remaining(&self, container: &str) -> Resources {
         self.desired[container].changes_from(&self.current[container])
@@ -163,11 +185,11 @@ impl Search<'_> {
         let (locations, start) = (self.locations(container), self.clone());
         let probe_failure = renderer.take_transient_failure();
         let mut first = self.place_at(&locations, container, probe_failure)?;
-        while self.risks.shared_with.len() > start.risks.shared_with.len() {
+        while self.risks.reach() > start.risks.reach() {
             let mut other = start.clone();
             let Ok(next) = other.place_at(&locations[first + 1..], container, None) else { break };
             first += next + 1;
-            if other.risks.shared_with.len() < self.risks.shared_with.len() {
+            if other.risks.reach() < self.risks.reach() {
                 *self = other;
             }
         }
@@ -193,16 +215,26 @@ impl Search<'_> {
             return Err(incomplete(self, reason));
         }
         let mut first = None;
+        // Set once the file with the values has turned out to be a script's output.
+        let mut needs_patch = false;
         for (index, location) in locations.iter().enumerate() {
+            if needs_patch && !self.is_patch(location) {
+                continue;
+            }
             let before = self.remaining(container);
             let (result, failure) = (self.attempt(location, container), renderer.take_transient_failure());
             match (result, failure) {
                 (Ok(()), _) if self.remaining(container).is_empty() => return Ok(first.unwrap_or(index)),
                 (Ok(()), _) if self.remaining(container) != before => first = first.or(Some(index)),
-                // A patch on top of generated output would hide later changes to its source.
-                (Err(error @ PlacementError::Generated { generator: Some(_), .. }), _) => return Err(error),
-                (Err(PlacementError::Consumed { file, consumer }), _) if consumer.usage == Usage::Writes => {
-                    return Err(PlacementError::Consumed { file, consumer });
+                (Err(error), _) if error.is_overwritten() => {
+                    // Without an owner, the script may be what deploys the workload, and need not read a patch.
+                    if !self.verifier.selected.is_named_by_owner {
+                        return Err(error);
+                    }
+                    if !needs_patch {
+                        refusal = error;
+                    }
+                    needs_patch = true;
                 }
                 // A hard-coded block with a side effect belongs to another container that has the same resources.
                 (Err(PlacementError::SideEffect { file, .. }), _) if self.is_chart_template(&file) => {}
@@ -211,7 +243,7 @@ impl Search<'_> {
                 (Ok(()) | Err(PlacementError::Shared { .. } | PlacementError::Consumed { .. }), Some(reason)) => {
                     return Err(incomplete(self, reason));
                 }
-                (Err(error), _) if error.rank() > refusal.rank() => refusal = error,
+                (Err(error), _) if !needs_patch && error.rank() > refusal.rank() => refusal = error,
                 _ => {}
             }
         }
@@ -219,6 +251,15 @@ impl Search<'_> {
             (PlacementError::NoEffect { .. }, Some(reason)) => incomplete(self, reason),
             (refusal, _) => refusal,
         })
+    }
+
+    /// Whether a location is in a kustomization or its patches, as opposed to another layer of Helm values.
+    fn is_patch(&self, location: &EditLocation) -> bool {
+        let resolved = &self.verifier.selected.resolved;
+        let owner = resolved.parents.last().and_then(|stage| OwnerKind::of(&stage.owner));
+        matches!(resolved.leaf, Build::Manifests(_))
+            || owner == Some(OwnerKind::HelmRelease)
+            || !location.setup.is_empty()
     }
 
     /// The refusal if no location changes the container.
@@ -290,7 +331,9 @@ impl Search<'_> {
         {
             candidates.retain(|location| location.file == file);
         }
-        candidates.sort_by_key(|location| location.preference);
+        let is_own = |file: &String| snapshot.files.submodule_of(file).is_none();
+        candidates.retain(|location| is_own(&location.file));
+        order::sort(self.verifier, snapshot, &self.remaining(container), &mut candidates);
         // Drop duplicates. A new patch is exempt from `MAX_LOCATIONS`.
         let mut unique = Vec::<EditLocation>::new();
         for location in candidates {
@@ -316,8 +359,8 @@ impl Search<'_> {
             let edits = self.edits_with(location, container, &values)?;
             let base = self.verifier.lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
-            let (rendered, allowed_side_effect) = match self.verifier.check(&edits, &edited) {
-                Verdict::Clean { resources, allowed_side_effect } => (resources, allowed_side_effect),
+            let (rendered, side_effects) = match self.verifier.check(&edits, &edited) {
+                Verdict::Clean { resources, side_effects } => (resources, side_effects),
                 Verdict::Broken => return Ok(()),
                 // Some charts replace their default block instead of merging with it, so retry with the whole block.
                 Verdict::SideEffect(field) if can_write_whole_block && self.is_in_block(&field, container) => {
@@ -339,11 +382,11 @@ impl Search<'_> {
                     break;
                 }
                 let mut risks = self.risks.clone();
-                risks.check_generated(&self.verifier.lookup, self.script_outputs, location)?;
+                risks.check_generated(self.verifier, self.script_outputs, location)?;
                 risks.check_against_release(self.verifier, &edits, location, &values)?;
                 risks.check_other_environments(self.verifier, self.consumers, &edits, &edited)?;
                 risks.check_consumers(self.verifier, self.consumers, &edits, &edited)?;
-                risks.shared_with.extend(allowed_side_effect);
+                risks.side_effects = side_effects;
                 self.risks = risks;
                 (self.edits, self.current) = (edits, rendered);
             }
@@ -359,9 +402,12 @@ impl Search<'_> {
             && field.ends_with(&format!("{} {}", workload.kind.name(), workload.name))
     }
 
+    /// Whether a file is a template of the workload's own chart.
     fn is_chart_template(&self, file: &str) -> bool {
         let Verifier { lookup, selected, .. } = self.verifier;
-        matches!(selected.resolved.leaf, Build::Helm(_)) && lookup.snapshot.files.is_chart_template(file)
+        matches!(selected.resolved.leaf, Build::Helm(_))
+            && lookup.snapshot.files.is_chart_template(file)
+            && lookup.catalog.inputs(&selected.resolved.leaf).files.contains(file)
     }
 
     /// The edits so far, plus `values` at `location`.
@@ -375,8 +421,14 @@ impl Search<'_> {
         edits.extend(location.setup.clone());
         let snapshot = Snapshot { edits: &edits, ..self.verifier.lookup.snapshot };
         let text = snapshot.text(file).unwrap_or_default();
+        let catalog = self.verifier.lookup.catalog;
+        let is_parent_template = !self.is_chart_template(file)
+            && snapshot.files.is_chart_template(file)
+            && matches!(self.verifier.selected.resolved.leaf, Build::Helm(_));
         let set = if self.is_chart_template(file) {
             chart_template::set
+        } else if is_parent_template {
+            gotmpl::set_literal
         } else if is_gotmpl(file) {
             gotmpl::set
         } else {
@@ -384,14 +436,16 @@ impl Search<'_> {
         };
         let helmfile = self.verifier.selected.resolved.leaf.helmfile();
         let in_template = helmfile.and_then(|id| set_in_template(snapshot, id, location, values));
+        // A new patch follows the kustomization that lists it.
+        let layout = || catalog.layout_near(location.setup.keys().find(|other| *other != file).unwrap_or(file));
         let new = match (in_template, &self.verifier.selected.rendered, location.addition) {
             // A template action only leads to the state value behind it.
             (Some(result), ..) => result.map_err(|error| PlacementError::in_template(error, file))?,
             (None, Some(workload), Some(addition)) => addition
-                .write(&text, &location.path, (workload, container), &self.current[container], values)
+                .write(&text, &location.path, (workload, container), &self.current[container], values, layout())
                 .map_err(|error| PlacementError::uneditable(error, file))?,
             (None, ..) => set(&text, &location.path, location.shape, values).map_err(|error| {
-                let is_template = is_gotmpl(file) || self.verifier.lookup.catalog.helmfiles.state_files.contains(file);
+                let is_template = is_gotmpl(file) || is_parent_template || catalog.helmfiles.state_files.contains(file);
                 if is_template {
                     PlacementError::in_template(error, file)
                 } else {

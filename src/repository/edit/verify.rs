@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::changes::Changes;
 use super::helmfile::{Effect, affected_releases};
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::manifest::path::{Segment, dotted};
+use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::{Edits, Snapshot, base_name, child, default_values, folder, is_kustomization, join};
-use crate::repository::json::{self, differences, string};
+use crate::repository::json;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::render::helm::{effective_values, user_values};
@@ -28,8 +29,8 @@ pub(crate) struct Verifier<'a> {
 }
 
 pub(crate) enum Verdict {
-    /// The resources of each container after the edit, and any other changed field that `--allow-shared` permits.
-    Clean { resources: ContainerResources, allowed_side_effect: Option<String> },
+    /// The resources of each container after the edit, and the other changes that `--allow-shared` permits.
+    Clean { resources: ContainerResources, side_effects: BTreeSet<String> },
     /// The edit breaks the render, or removes the workload from it.
     Broken,
     /// Another field changes. Holds its description, usually `PATH of KIND NAME`.
@@ -43,6 +44,8 @@ pub(crate) struct Affected {
     /// Set if it cannot be rendered, and so is only assumed to change.
     pub unrendered_reason: Option<String>,
     pub usage: InUse,
+    /// Its workloads that change, as `KIND NAME`. Only known for `--allow-shared`, and if it can be rendered.
+    pub workloads: BTreeSet<String>,
 }
 
 /// Whether an environment is deployed.
@@ -83,9 +86,8 @@ impl Verifier<'_> {
                 let output = Arc::new(catalog.renderer.render_again(old_tree, &old.build, None, &old.output));
                 ParentStage { output, ..old.clone() }.siblings(old_tree.files)
             };
-            if let Some(field) =
-                first_change(&old.siblings(old_tree.files), &new.siblings(old_tree.files), |_, _| false, rerender)
-            {
+            let [old_siblings, new_siblings] = [old, new].map(|stage| stage.siblings(old_tree.files));
+            if let Some(field) = Changes::between(&old_siblings, &new_siblings, |_, _| false, rerender).first() {
                 return Verdict::SideEffect(field);
             }
         }
@@ -103,16 +105,15 @@ impl Verifier<'_> {
             }
             None => old.objects.clone(),
         };
-        let is_request_or_limit =
-            |_, path: &[Segment]| ResourceKey::ALL.into_iter().any(|key| path.ends_with(&json::key_path(key)));
+        let changes = Changes::between(&old.objects, &new.objects, is_expected, rerender);
         // `--allow-shared` permits changes to other requests and limits, but to no other field.
-        let is_allowed = || {
-            self.lookup.options.allow_shared
-                && first_change(&old.objects, &new.objects, is_request_or_limit, rerender).is_none()
-        };
-        match first_change(&old.objects, &new.objects, is_expected, rerender) {
-            Some(field) if !is_allowed() => Verdict::SideEffect(field),
-            field => Verdict::Clean { resources: self.resources(&new.objects[position]), allowed_side_effect: field },
+        let is_allowed = self.lookup.options.allow_shared && changes.are_only_resources();
+        match changes.first() {
+            Some(field) if !is_allowed => Verdict::SideEffect(field),
+            _ => Verdict::Clean {
+                resources: self.resources(&new.objects[position]),
+                side_effects: changes.by_workload(),
+            },
         }
     }
 
@@ -150,7 +151,7 @@ impl Verifier<'_> {
             let declared = self.declared_readers(file).into_iter().map(|owner| {
                 let is_copy = self.lookup.catalog.is_parked_copy(&owner.pipeline, &self.selected.pipeline, new_tree);
                 let usage = if is_copy { InUse::Unlikely } else { InUse::Yes };
-                (owner.pipeline.label(), self.owner_differs(owner, new_tree, edited), usage)
+                (owner.pipeline.label(), self.owner_differs(owner, new_tree, edited), usage, owner.pipeline.clone())
             });
             let releases = affected_releases(&self.lookup, &self.selected.resolved.leaf, new_tree, file).into_iter();
             let releases = releases.map(|(release, effect)| {
@@ -164,15 +165,25 @@ impl Verifier<'_> {
                     release.label(),
                     comparison,
                     if release.may_be_unused { InUse::IfDefaultIsDeployed(root) } else { InUse::Yes },
+                    Pipeline::of(Build::Helm(release.build(
+                        self.lookup.snapshot,
+                        release.name(),
+                        &self.lookup.workload.namespace,
+                    ))),
                 )
             });
-            let undeclared =
-                self.undeclared_readers(file).into_iter().map(|build| (build.label(), compare(&build), InUse::Yes));
-            for (label, comparison, usage) in declared.chain(releases).chain(undeclared) {
+            let undeclared = self
+                .undeclared_readers(file)
+                .into_iter()
+                .map(|build| (build.label(), compare(&build), InUse::Yes, Pipeline::of(build)));
+            for (label, comparison, usage, pipeline) in declared.chain(releases).chain(undeclared) {
                 let is_certain = comparison == Ok(true) && usage == InUse::Yes;
                 if comparison != Ok(false) {
                     let (file, unrendered_reason) = ((*file).to_owned(), comparison.err());
-                    affected.push(Affected { file, label, unrendered_reason, usage });
+                    let is_listed = is_certain && self.lookup.options.allow_shared;
+                    let workloads =
+                        if is_listed { self.changed_workloads(&pipeline, new_tree, edited) } else { BTreeSet::new() };
+                    affected.push(Affected { file, label, unrendered_reason, usage, workloads });
                 }
                 if is_certain && !self.lookup.options.allow_shared {
                     return affected;
@@ -180,6 +191,29 @@ impl Verifier<'_> {
             }
         }
         affected
+    }
+
+    /// The workloads of another environment whose requests or limits change.
+    fn changed_workloads(
+        &self,
+        pipeline: &Pipeline,
+        new_tree: Snapshot<'_>,
+        edited: &BTreeSet<&str>,
+    ) -> BTreeSet<String> {
+        let catalog = self.lookup.catalog;
+        let render = |tree| {
+            let leaf = pipeline.resolve(catalog, tree).ok()?.leaf;
+            Some(catalog.renderer.render(tree, &narrow(catalog, &leaf, edited), None))
+        };
+        let Some((old, new)) = render(self.lookup.snapshot).zip(render(new_tree)) else { return BTreeSet::new() };
+        Changes::between(&old.objects, &new.objects, |_, _| false, Vec::new).workloads()
+    }
+
+    /// Whether another environment reads a file, whether or not an edit would change it.
+    pub(super) fn is_shared(&self, file: &str) -> bool {
+        let is_other =
+            |owner: &&DeclaredOwner| owner.leaf_reads(file) || owner.pipeline.root != self.selected.pipeline.root;
+        self.declared_readers(file).iter().any(is_other) || !self.undeclared_readers(file).is_empty()
     }
 
     /// The declared owners of other environments that read `file`.
@@ -258,7 +292,7 @@ impl Verifier<'_> {
             let rerender = || catalog.renderer.render_again(trees[0], &build, None, &old).objects;
             match old.incomplete_reason.as_ref().or(new.incomplete_reason.as_ref()) {
                 Some(reason) => Err(reason.clone()),
-                None => Ok(first_change(&old.objects, &new.objects, |_, _| false, rerender).is_some()),
+                None => Ok(Changes::between(&old.objects, &new.objects, |_, _| false, rerender).first().is_some()),
             }
         };
         compare([old_tree, new_tree]).or_else(|reason| {
@@ -349,35 +383,4 @@ fn without_generators(tree: Snapshot<'_>, kustomizations: &BTreeSet<String>, edi
         }
     }
     (!removed.is_empty() && !edited.iter().any(|file| removed.contains(base_name(file)))).then_some(edits)
-}
-
-/// The first unexpected difference between two renders. Fields that also differ in `rerender`, a second render of
-/// `old`, are random and ignored.
-fn first_change(
-    old: &[Value],
-    new: &[Value],
-    is_expected: impl Fn(usize, &[Segment]) -> bool,
-    rerender: impl FnOnce() -> Vec<Value>,
-) -> Option<String> {
-    if old.len() != new.len() {
-        return Some("the number of rendered objects".to_owned());
-    }
-    let changes = |other: &[Value]| {
-        let pairs = old.iter().zip(other).enumerate();
-        pairs
-            .flat_map(|(index, (left, right))| differences(left, right).into_iter().map(move |path| (index, path)))
-            .collect()
-    };
-    let mut unexpected: BTreeSet<_> = changes(new);
-    unexpected.retain(|(index, path)| !is_expected(*index, path));
-    if unexpected.is_empty() {
-        return None;
-    }
-    let old_again = rerender();
-    let random = if old_again.len() == old.len() { changes(&old_again) } else { BTreeSet::new() };
-    let (index, path) = unexpected.difference(&random).next()?;
-    Some(match string(&old[*index]["kind"]) {
-        "" => format!("the value {}", dotted(path)),
-        kind => format!("{} of {kind} {}", dotted(path), json::name(&old[*index])),
-    })
 }

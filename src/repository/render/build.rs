@@ -103,8 +103,28 @@ pub enum ChartSource {
         name: String,
         version: String,
     },
+    Git(GitChart),
     #[default]
     Unknown,
+}
+
+/// A chart in another git repository.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct GitChart {
+    /// It may contain credentials.
+    pub url: String,
+    pub revision: String,
+    pub path: String,
+    /// The values files that are in that repository too, lowest precedence first.
+    pub values_files: Vec<GitValuesFile>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct GitValuesFile {
+    /// Relative to the root of the chart's repository.
+    pub path: String,
+    /// The number of the build's own `files` that it overrides.
+    pub position: usize,
 }
 
 impl Build {

@@ -1,5 +1,5 @@
-//! The merged values of a Helm build, and `helm template` for a chart from the work tree, a release Secret or a chart
-//! repository.
+//! The merged values of a Helm build, and `helm template` for a chart from the work tree, a release Secret or a
+//! download.
 
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -75,22 +75,24 @@ impl Renderer {
         let stored = release.map(|release| &release["chart"]).filter(|chart| chart["templates"].is_array());
         // A release does not store subcharts, so its chart is usable only if it has no dependencies.
         let stored = stored.filter(|chart| items(&chart["metadata"]["dependencies"]).is_empty());
+        let mut layers = helm.files.iter().map(|file| snapshot.masked_text(file).into_owned()).collect::<Vec<_>>();
         match (&helm.chart, stored) {
             (ChartSource::Local(source), _) => self.copy_chart(snapshot, source, &chart, 0, &mut incomplete_reasons)?,
             (_, Some(stored)) => unpack(stored, &chart, !self.tools.is_offline)?,
             (source, None) => match self.download(source) {
-                Ok(archive) => chart = archive,
+                Ok(downloaded) => chart = locate(source, downloaded, &mut layers),
                 Err(incomplete_reason) => return Ok(Output::unavailable(incomplete_reason)),
             },
         }
         let mut args =
             vec!["template".to_owned(), "--skip-tests".to_owned(), format!("--namespace={}", helm.namespace)];
         let files = helm.files.iter().filter(|file| snapshot.has(file));
-        let templates = files.clone().filter(|file| is_gotmpl(file));
+        let templates = files.filter(|file| is_gotmpl(file));
         incomplete_reasons.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
         incomplete_reasons.extend(helm.helmfile.as_ref().and_then(|id| id.unknown_reason.clone()));
-        let texts = files.map(|file| snapshot.masked_text(file).into_owned()).chain([helm.inline_values().to_string()]);
-        let layers = release_values(helm, release).map(Value::to_string).into_iter().chain(texts);
+        layers.push(helm.inline_values().to_string());
+        layers.retain(|text| !text.is_empty());
+        let layers = release_values(helm, release).map(Value::to_string).into_iter().chain(layers);
         for (index, text) in layers.enumerate() {
             write(&directory.path().join(format!("values-{index}.yaml")), text.as_bytes())?;
             args.push(format!("--values=values-{index}.yaml"));
@@ -149,29 +151,17 @@ impl Renderer {
         }
         Ok(())
     }
+}
 
-    fn download(&self, source: &ChartSource) -> Result<PathBuf, String> {
-        let ChartSource::Remote { repository, name, version } = source else {
-            return Err("the chart is not in this repository or in a readable release Secret".to_owned());
-        };
-        if self.tools.is_offline {
-            return Err(format!("chart {name} is remote, and --offline is set"));
-        }
-        let pull = || {
-            let directory = tempfile::tempdir_in(self.scratch.path()).ok()?.keep();
-            let (version, from) = (format!("--version={version}"), format!("--repo={repository}"));
-            let reference = format!("{}/{name}", repository.trim_end_matches('/'));
-            let args: &[&str] = match repository.split_once("://") {
-                Some(("oci", _)) => &["pull", &version, "--", &reference],
-                Some(("http" | "https", _)) => &["pull", &version, &from, "--", name],
-                _ => return None,
-            };
-            self.tools.helm(&directory, args).ok()?;
-            directory.read_dir().ok()?.flatten().map(|entry| entry.path()).find(|path| path.is_file())
-        };
-        let pull_or_reason = || pull().ok_or_else(|| format!("helm could not download chart {name}"));
-        self.downloads.borrow_mut().entry(source.clone()).or_insert_with(pull_or_reason).clone()
+/// The chart in a download. Adds the values files of a chart's own git repository to the texts in `layers`.
+fn locate(source: &ChartSource, downloaded: PathBuf, layers: &mut Vec<String>) -> PathBuf {
+    let ChartSource::Git(chart) = source else { return downloaded };
+    for file in chart.values_files.iter().rev() {
+        // As with `ignoreMissingValueFiles`.
+        let text = std::fs::read_to_string(downloaded.join(&file.path)).unwrap_or_default();
+        layers.insert(file.position.min(layers.len()), text);
     }
+    downloaded.join(&chart.path)
 }
 
 /// Whether `text` starts with `NAME-VERSION`, like a chart's label and archive. The version may have a `v` prefix.

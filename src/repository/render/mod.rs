@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 mod approximate;
 pub(crate) mod build;
+mod download;
 pub(crate) mod helm;
 pub(crate) mod tool;
 
@@ -55,7 +56,7 @@ pub struct Renderer {
     inputs: RefCell<BTreeMap<String, Arc<Inputs>>>,
     /// The cached outputs, by a hash of the build, the release and the edits to the inputs.
     outputs: RefCell<BTreeMap<u64, Arc<Output>>>,
-    /// Downloaded chart archives, or why the download failed.
+    /// Downloaded chart archives and clones, or why the download failed.
     downloads: RefCell<BTreeMap<ChartSource, Result<PathBuf, String>>>,
     /// See `take_transient_failure`.
     transient_failure: RefCell<Option<String>>,

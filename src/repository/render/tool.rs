@@ -1,4 +1,4 @@
-//! The external renderers, kubectl and helm, run with a timeout.
+//! The external renderers, kubectl and helm, and git for their charts, run with a timeout.
 
 use std::ffi::OsString;
 use std::io::{self, Read as _, Seek as _};
@@ -84,6 +84,15 @@ impl Tools {
         // Disable plugins, which Helm could otherwise run as downloaders.
         command.env("HELM_PLUGINS", directory.join("no-plugins"));
         self.run("helm", command, directory, args)
+    }
+
+    /// Runs git in a scratch repository, with the user's configuration and credentials.
+    pub(super) fn git(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
+        let mut command = Command::new("git");
+        // In a hook, these name the user's repository.
+        command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+        command.args(["-c", "core.hooksPath=/dev/null"]);
+        self.run("git", command, directory, args)
     }
 
     fn run(

@@ -175,7 +175,10 @@ fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] m
     assert_eq!(tree.place().is_err(), may_deploy);
     tree.options.strict = false;
     let placement = tree.edit(&["k8s/web.yaml"]);
-    assert!(placement.unverified.unwrap().ends_with(&format!(" of {file}")) && placement.shared_with.is_empty());
+    assert!(
+        placement.unknown_consumers.iter().any(|consumer| consumer.file == file) && placement.shared_with.is_empty()
+    );
+    assert_eq!(placement.unverified.is_some_and(|reason| reason.ends_with(&format!(" of {file}"))), may_deploy);
 }
 
 #[rstest]
@@ -190,8 +193,8 @@ fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] m
 #[case::same_word("settings.yaml", "name: k8s\nnamespace: other\n")]
 #[case::other_files_in_braces("up.sh", "cat k8s/{db,cache}.yaml | kubectl apply -n other -f -\n")]
 #[case::other_script_directory("db/up.sh", "kubectl apply -n other -R -f \"$(dirname \"$0\")\"\n")]
-fn an_irrelevant_reference_leaves_the_edit_verified(#[case] file: &str, #[case] text: &str) {
-    assert_eq!(tree(file, text).edit(&["k8s/web.yaml"]).unverified, None);
+fn an_irrelevant_reference_is_ignored(#[case] file: &str, #[case] text: &str) {
+    assert_eq!(tree(file, text).edit(&["k8s/web.yaml"]).unknown_consumers, [].into());
 }
 
 #[test]

@@ -6,11 +6,11 @@ use rstest::rstest;
 use super::*;
 
 /// The usual template expression for a container's resources.
-const BLOCK: &str = "{{ toJson .Values.resources }}";
+pub(super) const BLOCK: &str = "{{ toJson .Values.resources }}";
 const PROD: &str = "helm template web chart -f chart/values-prod.yaml";
 const TEST: &str = "helm template web chart -f chart/values-test.yaml";
 
-fn template(resources: &str) -> String {
+pub(super) fn template(resources: &str) -> String {
     format!(
         "apiVersion: apps/v1\nkind: Deployment\nmetadata:\n  name: {{{{ .Release.Name }}}}\nspec:\n  template:\n    spec:\n      \
          containers:\n      - name: app\n        resources: {resources}\n"
@@ -18,7 +18,7 @@ fn template(resources: &str) -> String {
 }
 
 /// A chart with `resources` as the template expression for the container's resources, and `defaults` as `values.yaml`.
-fn chart(resources: &str, defaults: &str) -> WorkTree {
+pub(super) fn chart(resources: &str, defaults: &str) -> WorkTree {
     WorkTree::new(&[
         ("chart/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n"),
         ("chart/values.yaml", defaults),
@@ -28,7 +28,7 @@ fn chart(resources: &str, defaults: &str) -> WorkTree {
 
 /// A chart with the Applications `web-test` and `web-prod`, each with its own values file that contains `values`.
 /// `web-prod` owns the workload.
-fn environments(resources: &str, defaults: &str, values: &str) -> WorkTree {
+pub(super) fn environments(resources: &str, defaults: &str, values: &str) -> WorkTree {
     let mut tree = chart(resources, defaults).argo("web-prod");
     for name in ["test", "prod"] {
         let source = format!("{{path: chart, helm: {{releaseName: web, valueFiles: [values-{name}.yaml]}}}}");

@@ -31,7 +31,7 @@ fn inline(patch: &str) -> String {
 #[case::patch_file("patches:\n- path: size.yaml\n".to_owned(), &["prod/size.yaml"])]
 #[case::legacy_field("patchesStrategicMerge:\n- size.yaml\n".to_owned(), &["prod/size.yaml"])]
 #[case::inline_patch(inline(PATCH), &["prod/kustomization.yaml"])]
-#[case::image_patch(inline(&PATCH.replace("resources: {requests: {cpu: 200m}}", "image: v2")), &["prod/kustomization.yaml"])]
+#[case::image_patch(inline(&PATCH.replace("resources: {requests: {cpu: 200m}}", "image: v2")), NEW_PATCH_FILES)]
 #[case::inline_json_patch(inline(JSON_PATCH), &["prod/kustomization.yaml"])]
 #[case::json_patch_file("patches:\n- {path: ops.yaml, target: {name: web}}\n".to_owned(), &["prod/ops.yaml"])]
 #[ignore = "needs kubectl"]

@@ -2,11 +2,14 @@
 //! `cargo test --lib repository:: -- --ignored`.
 
 mod consumers;
+mod downloads;
 mod helm;
 mod helmfile;
 mod kustomize;
 mod own_layer;
+mod owned_scripts;
 mod owners;
+mod placement;
 mod render_cache;
 mod without_tools;
 

@@ -4,12 +4,12 @@ use rstest::rstest;
 
 use super::*;
 
-fn render_prod(tree: &WorkTree) -> Vec<Value> {
+pub(super) fn render_prod(tree: &WorkTree) -> Vec<Value> {
     tree.render("kubectl kustomize prod")
 }
 
 /// The Applications `prod` and `test` on one base. `prod` is the live one, and its overlay has these fields.
-fn stages(fields: &str, files: &[(&str, &str)]) -> WorkTree {
+pub(super) fn stages(fields: &str, files: &[(&str, &str)]) -> WorkTree {
     WorkTree::new(&BASE)
         .argo("prod")
         .with(&[
@@ -25,22 +25,49 @@ const HEADER: &str = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: we
 const REPLICAS: &str = "- op: add\n  path: /spec/replicas\n  value: 2\n";
 const TARGET: &str = "target: {kind: Deployment, name: web}";
 
+const IMAGE: &str = "spec: {template: {spec: {containers: [{name: app, image: v2}]}}}\n";
+const LOG_LIMIT: &str = "spec: {template: {spec: {containers: [{name: log, resources: {limits: {cpu: 1}}}]}}}\n";
+pub(super) const NEW_PATCH: [&str; 2] = ["prod/kustomization.yaml", "prod/web-resources.yaml"];
+
 #[rstest]
-#[case::image("patches: [{path: p.yaml}]", &format!("{HEADER}spec: {{template: {{spec: {{containers: [{{name: app, image: v2}}]}}}}}}\n"), "prod/p.yaml")]
-#[case::other_container("patches: [{path: p.yaml}]", &format!("{HEADER}spec:\n  template:\n    spec:\n      containers:\n      - name: log\n        image: v2\n"), "prod/p.yaml")]
-#[case::json_patch(&format!("patches: [{{path: p.yaml, {TARGET}}}]"), REPLICAS, "prod/p.yaml")]
-#[case::inline(&format!("patches:\n- {TARGET}\n  patch: |\n    - op: add\n      path: /spec/replicas\n      value: 2\n"), "", "prod/kustomization.yaml")]
+#[case::named_after_the_workload("web-patch.yaml", &format!("{HEADER}{IMAGE}"), true)]
+#[case::named_after_the_kind("patch-deployment-prod.yaml", &format!("{HEADER}{IMAGE}"), true)]
+#[case::json_patch("web.yaml", REPLICAS, true)]
+#[case::has_resources("log.yaml", &format!("{HEADER}{LOG_LIMIT}"), true)]
+#[case::image("image.yaml", &format!("{HEADER}{IMAGE}"), false)]
+#[case::replicas("web-replicas.yaml", REPLICAS, false)]
 #[ignore = "needs kubectl"]
-fn a_workload_with_a_patch_gets_no_second_one(#[case] fields: &str, #[case] patch: &str, #[case] edited: &str) {
-    stages(fields, &[("prod/p.yaml", patch)]).assert_edit(&[edited], render_prod, &["kubectl kustomize test"]);
+fn a_patch_is_extended_if_it_is_general_or_has_resources(
+    #[case] name: &str,
+    #[case] patch: &str,
+    #[case] is_extended: bool,
+) {
+    let file = format!("prod/{name}");
+    let edited = if is_extended { vec![file.as_str()] } else { NEW_PATCH.to_vec() };
+    let mut tree = stages(&format!("patches: [{{path: {name}, {TARGET}}}]"), &[(&file, patch)]);
+    tree.assert_edit(&edited, render_prod, &["kubectl kustomize test"]);
+}
+
+#[rstest]
+#[case::one_field("", &NEW_PATCH)]
+#[case::several_fields("    - {op: add, path: /spec/minReadySeconds, value: 2}\n", &["prod/kustomization.yaml"])]
+#[ignore = "needs kubectl"]
+fn an_inline_patch_is_general_if_it_sets_several_fields(#[case] more: &str, #[case] edited: &[&str]) {
+    let fields =
+        format!("patches:\n- {TARGET}\n  patch: |\n    - op: add\n      path: /spec/replicas\n      value: 2\n{more}");
+    stages(&fields, &[]).assert_edit(edited, render_prod, &["kubectl kustomize test"]);
 }
 
 #[test]
 #[ignore = "needs kubectl"]
 fn a_patch_without_containers_gets_the_first_one() {
     let web = WEB.replace("      - name: log\n        image: log\n", "");
-    let files = [("prod/p.yaml", &*format!("{HEADER}spec:\n  replicas: 2\n")), ("base/web.yaml", &web)];
-    stages("patches: [{path: p.yaml}]", &files).assert_edit(&["prod/p.yaml"], render_prod, &["kubectl kustomize test"]);
+    let files = [("prod/web.yaml", &*format!("{HEADER}spec:\n  replicas: 2\n")), ("base/web.yaml", &web)];
+    stages("patches: [{path: web.yaml}]", &files).assert_edit(
+        &["prod/web.yaml"],
+        render_prod,
+        &["kubectl kustomize test"],
+    );
 }
 
 #[test]

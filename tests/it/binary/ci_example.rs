@@ -212,3 +212,15 @@ async fn a_pull_request_is_closed_only_if_its_workloads_need_no_change() {
     workflow.run("propose deployment/web", 0);
     assert_eq!(workflow.file("state"), "CLOSED");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs jq"]
+async fn the_settings_for_commit_messages_reach_the_commits_and_the_title() {
+    let workflow = Workflow::start(SCRIPT, "propose").await;
+    finish(workflow.job("propose").env("SUBJECT_PREFIX", "chore: ").env("SIGNOFF", "true"), 0);
+    let message = workflow.remote(&["log", "-1", "--format=%B", BRANCH]);
+    assert!(message.starts_with("chore: set resources") && message.contains("\nSigned-off-by: Ana"), "{message}");
+    assert!(workflow.remote(&["log", "-1", "--format=%(trailers:key=Kapr-Workload)", BRANCH]).contains("shop/"));
+    assert!(workflow.file("gh.log").contains("--title chore: right-size shop"));
+    finish(workflow.job("propose").env("SIGNOFF", "yes"), 2);
+}

@@ -68,17 +68,17 @@ impl Tree {
     }
 
     /// Uncommitted changes, including ignored files.
-    fn status(&self) -> String {
+    pub(super) fn status(&self) -> String {
         self.git(&["status", "--porcelain", "--ignored"])
     }
 }
 
-fn commit(workdir: &TestDir, tree: &Path, args: &[&str]) -> CommandOutput {
+pub(super) fn commit(workdir: &TestDir, tree: &Path, args: &[&str]) -> CommandOutput {
     let repo = tree.to_str().unwrap();
     workdir.command(&[&["commit", "-n", "shop", "--repo", repo], args].concat()).envs(GIT_ENV).output().unwrap().into()
 }
 
-fn manifest(name: &str) -> String {
+pub(super) fn manifest(name: &str) -> String {
     format!(
         "# {name}, as its team wrote it\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}, namespace: shop}}\nspec:\n  \
          replicas: 1\n  selector: {{matchLabels: {{app: {name}}}}}\n  template:\n    metadata: {{labels: {{app: {name}}}}}\n    spec:\n      \
@@ -98,7 +98,7 @@ fn split_off_cpu(text: &str) -> (Vec<Value>, Vec<Value>) {
 }
 
 /// A cluster with these Deployments, each with a validated run that raised its CPU request from 100m to 150m.
-async fn validated_cluster(workdir: &TestDir, names: &[String]) -> Cluster {
+pub(super) async fn validated_cluster(workdir: &TestDir, names: &[String]) -> Cluster {
     let cluster = Cluster::start(workdir).await;
     let manifests = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
     cluster.sandbox.apply_yaml(&manifests).await.unwrap();
@@ -283,7 +283,7 @@ async fn unusual_paths_submodules_and_new_files() {
     let done = commit(&workdir, &tree.root, &chart);
     assert_eq!((done.code, tree.status()), (Some(0), String::new()), "{done:?}");
     assert_eq!(tree.git(&["show", "--format=", "--name-only"]), ".kapr.yaml\nchart/values.yaml\n");
-    assert_eq!(tree.text("chart/values.yaml"), "web:\n  resources: {requests: {cpu: 150m}}\n");
+    assert_eq!(tree.text("chart/values.yaml"), "web:\n  resources:\n    requests:\n      cpu: 150m\n");
     let again = commit(&workdir, &tree.root, &["deploy/web"]);
     assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
 }
@@ -410,13 +410,13 @@ async fn an_interrupt_just_after_the_commit_still_counts_it() {
 }
 
 #[cfg(unix)]
-fn make_executable(path: &Path) {
+pub(super) fn make_executable(path: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
 #[cfg(not(unix))]
-fn make_executable(_: &Path) {}
+pub(super) fn make_executable(_: &Path) {}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {

@@ -175,8 +175,8 @@ async fn a_clone_without_the_deployed_commit_has_to_pull() {
     shop.deploy("50m").await;
     shop.git("switch --quiet main");
     shop.kapr("rollback deployment/web --yes", 0);
-    for (selection, code) in [("commit deployment/web", 7), ("commit", 8), ("commit -f ../shop.yaml", 8)] {
-        assert_has(&shop.kapr(&format!("{selection} --yes"), code), "git pull");
+    for selection in ["commit deployment/web", "commit", "commit -f ../shop.yaml"] {
+        assert_has(&shop.kapr(&format!("{selection} --yes"), 7), "git pull");
     }
     shop.git("merge --quiet --ff-only merged");
     shop.edit("100m", "Back to the old size");

@@ -10,6 +10,8 @@ mod bad_servers;
 #[cfg(unix)]
 mod ci_example;
 mod commit;
+#[cfg(unix)]
+mod commit_habits;
 mod connection_flags;
 mod credential_trust;
 mod eviction;

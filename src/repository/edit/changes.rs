@@ -1,0 +1,101 @@
+//! The differences between two renders, and their descriptions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::manifest::path::{Segment, dotted};
+use crate::repository::json::{self, JsonPath, differences, string};
+
+/// A field that differs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Change {
+    /// The position of the object in the render.
+    object: usize,
+    path: JsonPath,
+}
+
+pub(super) struct Changes<'a> {
+    old: &'a [Value],
+    new: &'a [Value],
+    fields: BTreeSet<Change>,
+}
+
+fn changed_fields(old: &[Value], new: &[Value]) -> BTreeSet<Change> {
+    let pairs = old.iter().zip(new).enumerate();
+    pairs
+        .flat_map(|(object, (left, right))| {
+            differences(left, right).into_iter().map(move |path| Change { object, path })
+        })
+        .collect()
+}
+
+impl<'a> Changes<'a> {
+    /// The unexpected differences. Fields that also differ in `rerender`, a second render of `old`, are random and ignored.
+    pub(super) fn between(
+        old: &'a [Value],
+        new: &'a [Value],
+        is_expected: impl Fn(usize, &[Segment]) -> bool,
+        rerender: impl FnOnce() -> Vec<Value>,
+    ) -> Self {
+        let mut fields = if old.len() == new.len() { changed_fields(old, new) } else { BTreeSet::new() };
+        fields.retain(|change| !is_expected(change.object, &change.path));
+        if !fields.is_empty() {
+            let old_again = rerender();
+            if old_again.len() == old.len() {
+                fields = &fields - &changed_fields(old, &old_again);
+            }
+        }
+        Self { old, new, fields }
+    }
+
+    /// Describes the first difference, usually as `PATH of KIND NAME`.
+    pub(super) fn first(&self) -> Option<String> {
+        if self.old.len() != self.new.len() {
+            return Some("the number of rendered objects".to_owned());
+        }
+        let Change { object, path } = self.fields.first()?;
+        Some(match self.name(*object) {
+            Some(name) => format!("{} of {name}", dotted(path)),
+            None => format!("the value {}", dotted(path)),
+        })
+    }
+
+    /// Whether nothing but requests and limits differs.
+    pub(super) fn are_only_resources(&self) -> bool {
+        self.old.len() == self.new.len() && self.fields.iter().all(|change| json::resource_key(&change.path).is_some())
+    }
+
+    /// The objects whose requests or limits differ, as `KIND NAME`.
+    pub(super) fn workloads(&self) -> BTreeSet<String> {
+        let resources = self.fields.iter().filter(|change| json::resource_key(&change.path).is_some());
+        resources.filter_map(|change| self.name(change.object)).collect()
+    }
+
+    /// One line for each object, such as `Deployment worker (app: requests.cpu 100m -> 80m)`.
+    pub(super) fn by_workload(&self) -> BTreeSet<String> {
+        let mut lines = BTreeMap::<String, Vec<String>>::new();
+        for Change { object, path } in &self.fields {
+            let quantity = |objects: &[Value]| match json::get(&objects[*object], path) {
+                Value::Null => "none".to_owned(),
+                value => json::scalar_text(value),
+            };
+            // A container's path is followed by `resources`, the section and the resource.
+            let (container, rest) = path.split_at(path.len().saturating_sub(3));
+            let field = match (json::get(&self.new[*object], container)["name"].as_str(), rest) {
+                (Some(name), [_, key @ ..]) => format!("{name}: {}", dotted(key)),
+                _ => dotted(path),
+            };
+            let name = self.name(*object).unwrap_or_else(|| "other values".to_owned());
+            lines.entry(name).or_default().push(format!("{field} {} -> {}", quantity(self.old), quantity(self.new)));
+        }
+        lines.into_iter().map(|(name, fields)| format!("{name} ({})", fields.join(", "))).collect()
+    }
+
+    /// `None` for the values of a chart that is not rendered.
+    fn name(&self, object: usize) -> Option<String> {
+        let object = &self.old[object];
+        let kind = string(&object["kind"]);
+        (!kind.is_empty()).then(|| format!("{kind} {}", json::name(object)))
+    }
+}

@@ -1,0 +1,43 @@
+//! Verification of what a git hook has made of an edit: everything must render as it does with the planned edit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::verify::{Verdict, Verifier};
+use crate::core::model::resources::ContainerResources;
+use crate::manifest::path::{is_well_formed, json_documents};
+use crate::repository::discovery::pipeline::Pipeline;
+use crate::repository::discovery::select::Lookup;
+use crate::repository::files::{Edits, is_yaml};
+
+/// `lookup` has the planned edit, and `actual` the contents after the hook. The error says what the hook changes.
+pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> Result<(), String> {
+    let is_changed = |file: &&String| {
+        let planned = lookup.snapshot.text(file).unwrap_or_default();
+        planned != actual[*file] && !(is_yaml(file) && has_same_documents(&planned, &actual[*file]))
+    };
+    let changed = actual.keys().filter(is_changed).map(String::as_str).collect::<BTreeSet<_>>();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let mut edits = lookup.snapshot.edits.clone();
+    edits.extend(actual.clone());
+    let selected = lookup.select_only(source).map_err(|error| error.to_string())?;
+    // Without targets, no difference is expected.
+    let verifier = Verifier { lookup, selected: &selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
+    match verifier.check(&edits, &changed) {
+        Verdict::Broken => Err(format!("{} no longer renders", lookup.workload)),
+        Verdict::SideEffect(field) => Err(format!("that changes {field}")),
+        Verdict::Clean { .. } => {
+            let affected = verifier.affected_environments(&edits, &changed);
+            // An environment that cannot be rendered reads every file of its chart, including the documentation.
+            let changes = affected.iter().find(|other| other.unrendered_reason.is_none() || is_yaml(&other.file));
+            changes.map_or(Ok(()), |other| Err(format!("that changes {}", other.label)))
+        }
+    }
+}
+
+/// Whether two YAML texts differ only in comments and formatting.
+fn has_same_documents(one: &str, other: &str) -> bool {
+    let documents = |text| json_documents(text).into_iter().filter(|document| !document.is_null()).collect::<Vec<_>>();
+    is_well_formed(one) && is_well_formed(other) && documents(one) == documents(other)
+}

@@ -1,0 +1,116 @@
+//! The order in which locations are tried: where a person would look for the value, and where a merge deploys it.
+
+use serde_json::Value;
+
+use super::locations::{EditLocation, Preference, SourceDocument};
+use super::verify::Verifier;
+use crate::core::model::resources::Resources;
+use crate::manifest::gotmpl;
+use crate::manifest::path::{Segment, Shape, dotted, value_at};
+use crate::repository::consumers::stages::stages;
+use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::files::{Snapshot, base_name, folder};
+use crate::repository::json::{self, items, leaves, string};
+use crate::repository::live::{GitOpsOwner, OwnerKind};
+use crate::repository::render::build::Build;
+
+/// The words in the name of a patch that say nothing about its purpose.
+const GENERAL_WORDS: &str = "patch patches patched overlay override overrides custom merge strategic json values \
+    deploy sts ds helm release hr app yaml yml";
+
+/// The words in a path that mark a layer of values as meant for several environments.
+const SHARED_WORDS: [&str; 5] = ["common", "base", "default", "shared", "global"];
+
+/// Sorts first an unshared file that sets one of the `remaining` values today, and last a file that nothing syncs.
+pub(super) fn sort(
+    verifier: &Verifier<'_>,
+    snapshot: Snapshot<'_>,
+    remaining: &Resources,
+    locations: &mut [EditLocation],
+) {
+    locations.sort_by_cached_key(|location| {
+        let is_home = may_be_home(verifier, location)
+            && sets_any(snapshot, location, remaining)
+            && !verifier.is_shared(&location.file);
+        let is_unsynced = !is_home && is_unsynced(&verifier.lookup, verifier.selected, &location.file);
+        (!is_home, is_unsynced, if is_home { Preference::Existing } else { location.preference })
+    });
+}
+
+/// Other repositories may read a lower layer of values. It counts as this environment's only if the repository declares
+/// the environments, and the layer does not look like a common one.
+fn may_be_home(verifier: &Verifier<'_>, location: &EditLocation) -> bool {
+    let Verifier { lookup, selected, .. } = verifier;
+    let file = &location.file;
+    if location.preference != Preference::LastResort {
+        return location.preference == Preference::Existing;
+    }
+    let Build::Helm(helm) = &selected.resolved.leaf else { return false };
+    if selected.pipeline.hops.is_empty() {
+        return false;
+    }
+    if lookup.snapshot.files.is_default_values(file) {
+        return helm.files.iter().all(|layer| layer == file);
+    }
+    let is_common = base_name(file) == "values.yaml" || SHARED_WORDS.iter().any(|word| file.contains(word));
+    helm.files.contains(file) && (stages(file).next().is_some() || !is_common)
+}
+
+fn sets_any(snapshot: Snapshot<'_>, location: &EditLocation, values: &Resources) -> bool {
+    let text = snapshot.masked_text(&location.file);
+    let is_template = snapshot.files.is_chart_template(&location.file);
+    let node = value_at(&if is_template { gotmpl::masked(&text) } else { text.into_owned() }, &location.path);
+    values.present().any(|(key, _)| match location.shape {
+        Shape::Container => json::resources(&node["resources"]).get(key).is_some(),
+        Shape::Resources => json::resources(&node).get(key).is_some(),
+        Shape::Quantity(own) => own == key && json::quantity(key, &node).is_some(),
+    })
+}
+
+/// Whether a file declares the workload's Application, and nothing is known to sync it.
+pub(super) fn is_unsynced(lookup: &Lookup<'_>, selected: &CandidateSource, file: &str) -> bool {
+    let [stage] = &selected.resolved.parents[..] else { return false };
+    let catalog = lookup.catalog;
+    OwnerKind::of(&stage.owner) == Some(OwnerKind::Application)
+        && matches!(stage.build, Build::Manifests(_))
+        && catalog.inputs(&stage.build).files.contains(file)
+        && !catalog.owners.iter().any(|owner| owner.leaf_reads(file))
+        && lookup.live.owners.first().and_then(GitOpsOwner::owner_of).is_none()
+}
+
+/// Whether a patch of `object` has another purpose than resources, such as `replicas.yaml`. It has not if it already has
+/// resources, or is the object's general patch: a file whose name says no more than what it patches and where, or an
+/// inline patch of several fields.
+pub(super) fn has_other_purpose(patch: &SourceDocument, object: &Value) -> bool {
+    if patch.value.to_string().to_lowercase().contains("resources") {
+        return false;
+    }
+    let is_inline = patch.path.iter().filter(|segment| matches!(segment, Segment::Document(_))).count() > 1;
+    if is_inline {
+        return patched_fields(&patch.value).len() < 2;
+    }
+    let known =
+        [GENERAL_WORDS, json::name(object), json::name(&patch.value), string(&object["kind"]), folder(&patch.file)];
+    let known = known.into_iter().flat_map(words).collect::<Vec<_>>();
+    let is_general = |word: &String| {
+        let singular = word.strip_suffix('s').unwrap_or(word);
+        known.iter().any(|known| known == word || known == singular) || stages(word).next().is_some()
+    };
+    !words(base_name(&patch.file)).iter().all(is_general)
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split(|next: char| !next.is_alphabetic()).filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
+}
+
+/// The names of the fields that a patch sets in a workload, its pod template, its containers or its Helm values.
+fn patched_fields(patch: &Value) -> Vec<String> {
+    const ENCLOSING: [&str; 6] = ["spec", "template", "containers", "initcontainers", "values", "name"];
+    let pointers = items(patch).iter().map(|operation| string(&operation["path"]).to_owned());
+    let paths = leaves(&patch["spec"]).into_keys().map(|path| dotted(&path));
+    let field = |path: String| words(&path).into_iter().find(|word| !ENCLOSING.contains(&word.as_str()));
+    let mut fields = pointers.chain(paths).filter_map(field).collect::<Vec<_>>();
+    fields.sort();
+    fields.dedup();
+    fields
+}

@@ -1,0 +1,196 @@
+//! An edit on its way from memory to a commit, and what the user's hooks do to it. Nothing else writes to the work tree.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+
+use super::files::Edits;
+use super::git::{Git, GitError};
+
+/// The file in the git directory that keeps what [`PendingChange::undo`] takes out of files that kapr has not edited.
+const UNDONE_PATCH: &str = "KAPR_UNDONE.patch";
+
+/// An edit that has been written to the work tree.
+pub(crate) struct PendingChange<'a> {
+    git: &'a Git,
+    /// `HEAD` before the edit.
+    parent: String,
+    /// The contents that the edit replaces. New files are absent.
+    originals: &'a Edits,
+    /// The files that were opened for writing.
+    written: BTreeSet<String>,
+    /// The files that had uncommitted changes before the edit. They are the user's.
+    dirty: BTreeSet<String>,
+    /// The commit, once git has made it.
+    commit: Option<String>,
+}
+
+impl Git {
+    /// Writes `files`, which must have the contents in `originals` or else be new. Restores them on failure.
+    pub(crate) async fn write<'a>(
+        &'a self,
+        files: &Edits,
+        originals: &'a Edits,
+    ) -> Result<PendingChange<'a>, GitError> {
+        let parent = self.head().await?;
+        let dirty = self.diff_names(&[&parent]).await?;
+        let mut change = PendingChange { git: self, parent, originals, written: BTreeSet::new(), dirty, commit: None };
+        if let Err(error) = change.write(files).await {
+            change.restore_written().await;
+            return Err(error);
+        }
+        Ok(change)
+    }
+
+    /// Saves a text in the git directory, and returns its path.
+    pub(crate) async fn save(&self, name: &str, text: &str) -> Result<PathBuf, GitError> {
+        let path = self.root.join(self.query("rev-parse", &["--git-path", name]).await?.trim_end());
+        std::fs::write(&path, text).map_err(|error| GitError::File { file: name.to_owned(), error })?;
+        Ok(path)
+    }
+
+    async fn head(&self) -> Result<String, GitError> {
+        Ok(self.query("rev-parse", &["HEAD"]).await?.trim().to_owned())
+    }
+
+    /// Does nothing without files, where git would take all of them.
+    async fn run_on(
+        &self,
+        subcommand: &'static str,
+        options: &[&str],
+        files: &BTreeSet<String>,
+    ) -> Result<String, GitError> {
+        if files.is_empty() {
+            return Ok(String::new());
+        }
+        self.run(subcommand, options, files.iter().map(String::as_str), "").await
+    }
+
+    /// The contents of files in a commit, as a checkout would have them. A missing file is empty.
+    async fn contents_at(&self, commit: &str, files: &BTreeSet<String>) -> Edits {
+        let mut contents = Edits::new();
+        for file in files {
+            let text = self.query("cat-file", &["--filters", &format!("{commit}:{file}")]).await;
+            contents.insert(file.clone(), text.unwrap_or_default());
+        }
+        contents
+    }
+}
+
+impl PendingChange<'_> {
+    async fn write(&mut self, files: &Edits) -> Result<(), GitError> {
+        for (file, text) in files {
+            let failed = |error| GitError::File { file: file.clone(), error };
+            let original = self.originals.get(file);
+            if original.is_some() && self.git.read(file).as_ref() != original {
+                return Err(GitError::Changed { file: file.clone() });
+            }
+            let mut options = std::fs::OpenOptions::new();
+            // Never overwrite an untracked file.
+            match original {
+                Some(_) => options.write(true).truncate(true),
+                None => options.write(true).create_new(true),
+            };
+            let mut opened = options.open(self.git.root.join(file)).map_err(failed)?;
+            self.written.insert(file.clone());
+            io::Write::write_all(&mut opened, text.as_bytes()).map_err(failed)?;
+        }
+        self.git.run_on("add", &["--intent-to-add"], &self.new_files()).await.map(drop)
+    }
+
+    fn new_files(&self) -> BTreeSet<String> {
+        self.written.iter().filter(|file| !self.originals.contains_key(*file)).cloned().collect()
+    }
+
+    pub(crate) async fn stage(&self) -> Result<(), GitError> {
+        self.git.run_on("add", &[], &self.written).await.map(drop)
+    }
+
+    /// Commits only these files, and returns the commit ID.
+    pub(crate) async fn commit(&mut self, files: &Edits, message: &str, signoff: bool) -> Result<String, GitError> {
+        let names = || files.keys().map(String::as_str);
+        let options = ["--quiet", "--only", "--file=-"].into_iter().chain(signoff.then_some("--signoff"));
+        let result = self.git.run("commit", &options.collect::<Vec<_>>(), names(), message).await;
+        let head = self.git.head().await?;
+        if let Err(error) = result {
+            // An interrupt can kill git after it has made the commit.
+            if head == self.parent || self.git.run("diff", &["--quiet", "HEAD"], names(), "").await.is_err() {
+                return Err(error);
+            }
+        }
+        self.commit = Some(head.clone());
+        // With `--only`, what a hook stages reaches the commit but not the index. Best effort: the commit is made.
+        if let Ok(committed) = self.committed_files().await {
+            let _ = self.git.run_on("reset", &["--quiet"], &committed).await;
+        }
+        Ok(head)
+    }
+
+    async fn committed_files(&self) -> Result<BTreeSet<String>, GitError> {
+        let Some(commit) = &self.commit else { return Ok(BTreeSet::new()) };
+        self.git.diff_names(&["--ignore-submodules", &self.parent, commit]).await
+    }
+
+    /// The tracked files that have changed since the edit began, other than its own and the user's.
+    async fn hook_files(&self) -> Result<BTreeSet<String>, GitError> {
+        let changed = self.git.diff_names(&["--ignore-submodules", &self.parent]).await?;
+        Ok(&(&changed - &self.dirty) - &self.written)
+    }
+
+    /// What the work tree has for the edited files, and for those that a hook has changed.
+    pub(crate) async fn in_work_tree(&self) -> Result<Edits, GitError> {
+        let files = &self.hook_files().await? | &self.written;
+        Ok(files.into_iter().map(|file| (file.clone(), self.git.read(&file).unwrap_or_default())).collect())
+    }
+
+    /// What the commit has for the edited files, and for those that a hook has added to it.
+    pub(crate) async fn in_commit(&self) -> Result<Edits, GitError> {
+        let Some(commit) = &self.commit else { return Ok(Edits::new()) };
+        Ok(self.git.contents_at(commit, &(&self.committed_files().await? | &self.written)).await)
+    }
+
+    /// The contents of files before the edit.
+    pub(crate) async fn before(&self, files: &BTreeSet<String>) -> Edits {
+        self.git.contents_at(&self.parent, files).await
+    }
+
+    /// Stages what a hook has changed but left out of the commit, and returns those files.
+    pub(crate) async fn stage_leftovers(&self) -> Result<BTreeSet<String>, GitError> {
+        let files = &self.hook_files().await? | &self.written;
+        let leftovers = &self.git.diff_names(&["HEAD"]).await? & &files;
+        self.git.run_on("add", &[], &leftovers).await?;
+        Ok(leftovers)
+    }
+
+    /// Takes back the commit, the edit and what hooks have made of it. The user may have changed another file meanwhile,
+    /// so the changes to other files are saved as a patch, whose path is returned.
+    ///
+    /// Failures are ignored, so that the cause of the undo is the error that is reported.
+    pub(crate) async fn undo(self) -> Option<PathBuf> {
+        if let Some(commit) = &self.commit {
+            let committed = self.committed_files().await.unwrap_or_default();
+            let _ = self.git.query("update-ref", &["HEAD", &self.parent, commit]).await;
+            let _ = self.git.run_on("reset", &["--quiet"], &committed).await;
+        }
+        self.restore_written().await;
+        let others = self.hook_files().await.ok().filter(|others| !others.is_empty())?;
+        let options =
+            ["--binary", "--no-color", "--no-ext-diff", "--no-textconv", "--src-prefix=a/", "--dst-prefix=b/"];
+        let patch = self.git.run_on("diff", &[&options[..], &[&self.parent]].concat(), &others).await.ok()?;
+        let path = self.git.save(UNDONE_PATCH, &patch).await.ok()?;
+        self.git.run_on("checkout", &["--quiet", &self.parent], &others).await.ok()?;
+        Some(path)
+    }
+
+    async fn restore_written(&self) {
+        let options = ["--cached", "--force", "--quiet", "--ignore-unmatch"];
+        let _ = self.git.run_on("rm", &options, &self.new_files()).await;
+        for file in &self.written {
+            let path = self.git.root.join(file);
+            let _ = match self.originals.get(file) {
+                Some(original) => std::fs::write(path, original),
+                None => std::fs::remove_file(path),
+            };
+        }
+    }
+}
