@@ -84,12 +84,14 @@ pub(crate) fn is_well_formed(text: &str) -> bool {
 
 fn parse_document(text: &str) -> Option<Json> {
     // Lift the parser's size limits, so that large manifests parse. The depth limit is the same as in `tree`.
+    // Comments are skipped, because the parser buffers only a few in a row.
     let max = usize::MAX;
     let budget = serde_saphyr::budget! {
     max_depth: 200, max_events: max, max_nodes: max, max_total_scalar_bytes: max, enforce_alias_anchor_ratio: false,
     };
     let options = serde_saphyr::options! {
     budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins,
+    emit_comments: false,
     };
     serde_saphyr::from_str_with_options(text, options).ok()
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
+use serde_saphyr::granit_parser::{Event, Options, Parser, ScalarStyle, Span, StructureStyle};
 
 use crate::source::diagnostic::{InputError, SourceSpan, escape_unprintable};
 use crate::source::text::{Document as TextDocument, documents};
@@ -129,7 +129,10 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
     let mut parsed = Vec::new();
     for document in documents(text) {
         let mut builder = Builder::default();
-        for event in Parser::new_from_str(document.text) {
+        let mut options = Options::default();
+        // The parser buffers only a few comments in a row.
+        options.set_emit_comments(false);
+        for event in Parser::new_from_str_with_options(document.text, options) {
             let (event, span) = event.map_err(|error| {
                 InputError::at(
                     document.syntax_error_span(&error),

@@ -108,3 +108,10 @@ fn a_container_with_aliased_resources_is_not_edited() {
     let error = set(text, &in_document(0, "app"), Shape::Container, &cpu_250m()).unwrap_err();
     assert!(error.text.contains("alias"), "{error:?}");
 }
+
+#[test]
+fn a_long_comment_does_not_hide_a_document() {
+    let text = format!("a:\n{}  cpu: 1\n", "  # why\n".repeat(500));
+    assert_eq!(json_documents(&text), [serde_json::json!({"a": {"cpu": 1}})]);
+    assert_eq!(set(&text, &in_document(0, "a.cpu"), CPU_QUANTITY, &cpu_250m()).unwrap(), text.replace('1', "250m"));
+}
