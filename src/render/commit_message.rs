@@ -12,7 +12,7 @@ use crate::core::journal::{RunStarted, RunSummary};
 use crate::core::model::workload::WorkloadRef;
 
 /// The conventional width of a commit message.
-const COLUMNS: usize = 72;
+pub(crate) const COLUMNS: usize = 72;
 
 /// The most comment lines of a recommendation that a message repeats.
 const MAX_REASONS: usize = 24;
