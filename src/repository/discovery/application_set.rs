@@ -13,7 +13,7 @@ use crate::repository::json::{self, items, leaves, string};
 type Parameters = BTreeMap<String, String>;
 
 /// The placeholder cluster that a cluster generator yields, because the registered clusters are unknown.
-const OTHER_CLUSTER: &str = "OTHER-CLUSTER";
+pub(crate) const OTHER_CLUSTER: &str = "OTHER-CLUSTER";
 
 pub(crate) fn is_application_set(object: &Value) -> bool {
     object["kind"] == "ApplicationSet" && string(&object["apiVersion"]).starts_with("argoproj.io/")

@@ -1,6 +1,6 @@
 //! Discovery of the files that produce a workload, starting from its live owner.
 
-mod application_set;
+pub(crate) mod application_set;
 mod candidates;
 pub(crate) mod catalog;
 pub(crate) mod distance;

@@ -10,6 +10,7 @@ use super::helmfile::{Effect, affected_releases};
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::Segment;
+use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
@@ -232,7 +233,26 @@ impl Verifier<'_> {
         if upstream.len() > 1 {
             others.extend(upstream);
         }
+        // Several declarations may belong to several installations of Argo CD.
+        let (placeholders, mut others) = others.into_iter().partition::<Vec<_>, _>(|owner| self.stands_for_live(owner));
+        if placeholders.len() > 1 {
+            others.extend(placeholders);
+        }
         others
+    }
+
+    /// Whether an Application of a cluster generator has the sources and destination of the live one. If those do not depend
+    /// on the cluster, further clusters are no further environments.
+    fn stands_for_live(&self, owner: &DeclaredOwner) -> bool {
+        let Some(live) = self.lookup.live.owners.first() else { return false };
+        if !owner.pipeline.hops.last().is_some_and(|hop| hop.owner.name.contains(OTHER_CLUSTER)) {
+            return false;
+        }
+        let Ok(resolved) = owner.pipeline.resolve(self.lookup.catalog, self.lookup.snapshot) else { return false };
+        let is_same = |declared: &Value| {
+            ["source", "sources", "destination"].iter().all(|field| declared["spec"][field] == live["spec"][field])
+        };
+        resolved.parents.last().is_some_and(|stage| is_same(&stage.owner))
     }
 
     /// Whether an owner's output changes. The error is why it cannot be rendered.

@@ -82,3 +82,26 @@ fn a_release_is_upgraded_only_from_a_local_chart() {
     };
     assert_eq!(tree.place().unwrap().deploy, want);
 }
+
+#[rstest]
+#[case::fixed_destination("in-cluster", true)]
+#[case::one_for_each_cluster("'{{name}}'", false)]
+fn a_cluster_generator_has_other_environments_only_with_other_destinations(
+    #[case] cluster: &str,
+    #[case] is_edited: bool,
+) {
+    let spec =
+        |cluster: &str| format!("spec: {{source: {{path: app}}, destination: {{name: {cluster}, namespace: shop}}}}");
+    let set = format!(
+        "apiVersion: argoproj.io/v1alpha1\nkind: ApplicationSet\nmetadata: {{name: web}}\nspec:\n  generators: [clusters: {{}}]\n  \
+         template:\n    metadata: {{name: 'web-{{{{name}}}}'}}\n    {}\n",
+        spec(cluster)
+    );
+    let mut tree = WorkTree::new(&[("app/web.yaml", WEB), ("set.yaml", &set)]).without_tools().argo("web-eu");
+    let live = format!(
+        "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {{name: web-eu}}\n{}\n",
+        spec("in-cluster")
+    );
+    tree.live.owners = json_documents(&live);
+    assert_eq!(tree.place().is_ok(), is_edited, "{:?}", tree.place());
+}
