@@ -1,28 +1,137 @@
-//! Runs the tutorial's commands on the sandbox, and checks the files in `examples/`.
+//! Runs the tutorial on the sandbox, and checks the files in `examples/`.
+//!
+//! Each `sh` block of the tutorial is a step, and the `text` block after it is its output. A line `…` there stands for
+//! any number of lines. `UPDATE_EXPECTED=1` rewrites the outputs that differ.
 
+use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
-use super::process::{CommandOutput, TestDir};
+use regex::Regex;
 
-const TUTORIAL: &str = include_str!("../../../docs/getting-started.md");
+use super::process::TestDir;
 
-/// Stands in for kubectl and the git configuration, and confirms each prompt.
+const GAP: &str = "…";
+
+/// Stands in for kubectl's plugin lookup and the git configuration, and confirms each prompt.
 const PRELUDE: &str = r#"
-set -ex
+set -e
 export GIT_CONFIG_NOSYSTEM=1 GIT_AUTHOR_NAME=Ana GIT_COMMITTER_NAME=Ana EMAIL=ana@example.com
 kubectl() {
     [ "$1" = kapr ]
     subcommand=$2
     shift 2
-    case $subcommand in
-        sandbox) exec "$KAPR" sandbox "$@" ;;
-        rollout | commit | adopt) "$KAPR" "$subcommand" --yes "$@" ;;
+    case "$subcommand $*" in
+        sandbox*) exec "$KAPR" sandbox "$@" ;;
+        *--yes*) "$KAPR" "$subcommand" "$@" ;;
+        rollout* | rollback* | commit* | adopt*) "$KAPR" "$subcommand" --yes "$@" ;;
         *) "$KAPR" "$subcommand" "$@" ;;
     esac
 }
 "#;
+
+const USER_AT_HOST: &str = r"[\w.-]+@[\w.-]+";
+
+/// What differs between runs, between machines, or on a busy one.
+static VARYING: LazyLock<Regex> = LazyLock::new(|| {
+    let patterns = [
+        r"\d{4}-\d\d-\d\d[T ][\d:]+Z?",
+        r"127\.0\.0\.1:\d+",
+        USER_AT_HOST,
+        // Commits and revisions.
+        r"\b[0-9a-f]{10,}\b",
+        // The generated parts of a pod's name.
+        r"-([a-z0-9]{8,10}|kapr-trial)-[a-z0-9]{5}\b",
+        // Durations and ages. Minutes alone need their context, because `10m` is also an amount of CPU.
+        r"\b(\d+m ?)?\d+s\b",
+        r"\b\d+m (ago|more)\b",
+        r"p95 usage \d+m",
+    ];
+    Regex::new(&patterns.join("|")).unwrap()
+});
+
+/// The line without its varying parts, and without the padding of columns, which depends on them.
+fn normalize(line: &str) -> String {
+    VARYING.replace_all(line, "*").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+struct Step {
+    script: String,
+    /// Where the tutorial shows the output, if it does.
+    shown: Option<Range<usize>>,
+}
+
+fn tutorial_path() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/getting-started.md")
+}
+
+fn steps(tutorial: &str) -> Vec<Step> {
+    let blocks = Regex::new(r"```sh\n([^`]*)```\n(?:\n```text\n((?s:.*?))```\n)?").unwrap();
+    let steps = blocks
+        .captures_iter(tutorial)
+        .map(|block| Step { script: block[1].to_owned(), shown: block.get(2).map(|shown| shown.range()) })
+        .collect::<Vec<_>>();
+    assert_eq!(steps.len(), tutorial.matches("```sh").count(), "a command has a backtick");
+    for step in &steps {
+        assert!(step.shown.is_some() || !step.script.contains("kubectl kapr"), "no output after {}", step.script);
+    }
+    steps
+}
+
+fn shows(shown: &str, output: &str) -> bool {
+    fn lines_match(shown: &[String], output: &[String]) -> bool {
+        match shown.split_first() {
+            None => output.is_empty(),
+            Some((line, rest)) if line == GAP => (0..=output.len()).any(|start| lines_match(rest, &output[start..])),
+            Some((line, rest)) => output.first() == Some(line) && lines_match(rest, &output[1..]),
+        }
+    }
+    let normalized = |text: &str| text.lines().map(normalize).collect::<Vec<_>>();
+    lines_match(&normalized(shown), &normalized(output))
+}
+
+/// The index of the last of the lines that have the most words in common with `wanted`.
+fn closest(wanted: &str, lines: &[&str]) -> usize {
+    let wanted = normalize(wanted);
+    let common_words = |line: &str| {
+        let line = normalize(line);
+        wanted.split(' ').filter(|word| line.split(' ').any(|other| other == *word)).count()
+    };
+    (0..lines.len()).max_by_key(|index| common_words(lines[*index])).unwrap_or(0)
+}
+
+/// The output with the gaps of `shown`. A gap ends or starts at the line that is closest to the one that it does now.
+fn excerpt(shown: &str, output: &str) -> String {
+    let output = Regex::new(USER_AT_HOST).unwrap().replace_all(output, "ana@laptop");
+    let output = output.lines().collect::<Vec<_>>();
+    let shown = shown.lines().collect::<Vec<_>>();
+    let parts = shown.split(|line| *line == GAP).collect::<Vec<_>>();
+    let mut rest = output.as_slice();
+    let mut lines = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        let follows_gap = index > 0;
+        let precedes_gap = index + 1 < parts.len();
+        if let [first, ..] = part
+            && follows_gap
+        {
+            rest = &rest[closest(first, rest)..];
+        }
+        let length = match part.last() {
+            Some(last) if precedes_gap => rest.len().min(closest(last, rest) + 1),
+            None if follows_gap || precedes_gap => 0,
+            _ => rest.len(),
+        };
+        lines.extend(&rest[..length]);
+        rest = &rest[length..];
+        if precedes_gap {
+            lines.push(GAP);
+        }
+    }
+    lines.join("\n") + "\n"
+}
 
 fn shell(directory: &TestDir, script: &str) -> Command {
     let mut command = Command::new("sh");
@@ -46,25 +155,88 @@ impl Drop for KillOnDrop {
     }
 }
 
-#[test]
-fn the_tutorial_ends_with_committed_and_adopted_values() {
-    let directory = TestDir::new();
-    let mut blocks = TUTORIAL.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
-    // The first block starts the sandbox, which keeps running. The others form one script.
-    let mut sandbox = KillOnDrop(shell(&directory, blocks.next().unwrap()).stderr(Stdio::piped()).spawn().unwrap());
-    let mut log = BufReader::new(sandbox.0.stderr.take().unwrap()).lines();
-    assert!(log.any(|line| line.unwrap().starts_with("serving on")), "the sandbox did not start");
+/// Runs the steps, and returns what each has written to stdout and stderr.
+fn run(directory: &TestDir, steps: &[Step]) -> Vec<String> {
+    // The first step starts the sandbox, which keeps running. The others form one script.
+    let mut sandbox = KillOnDrop(shell(directory, &steps[0].script).stderr(Stdio::piped()).spawn().unwrap());
+    let mut log = BufReader::new(sandbox.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let mut outputs = vec![log.find(|line| line.starts_with("serving on")).expect("the sandbox did not start")];
 
-    // Turn the tutorial's "# exit code 3" comments into assertions.
-    let script = blocks.collect::<String>().replace("# exit code 3", "&& exit 1 || [ $? = 3 ]");
-    let output = CommandOutput::from(shell(&directory, &script).output().unwrap());
-    assert_eq!(output.code, Some(0), "{}\n{}", output.stdout, output.stderr);
-    for expected in ["metrics: passed", "startup: failed", "+          requests: {cpu: 50m, memory: 72Mi}"] {
-        assert!(output.stdout.contains(expected), "no {expected:?} in {}", output.stdout);
+    let exit_code = Regex::new(r"# exit code (\d+)").unwrap();
+    let mut script = String::new();
+    for (index, step) in steps.iter().enumerate().skip(1) {
+        let commands = exit_code.replace_all(&step.script, "&& exit 1 || [ $$? = $1 ]");
+        writeln!(script, "{{\n{commands}}} > \"$HOME/output-{index}\" 2>&1").unwrap();
     }
-    let print_state = "-o=jsonpath={.run.state}";
-    let status = directory.run(&["status", "deployment/web", "-n=shop", "--kubeconfig=sandbox.yaml", print_state]);
-    assert_eq!(status.stdout, "Persisted", "{status:?}");
+    let status = shell(directory, &script).status().unwrap();
+    let read_output = |index| std::fs::read_to_string(directory.dir.path().join(format!("output-{index}"))).ok();
+    outputs.extend((1..steps.len()).map_while(read_output));
+    let last = outputs.len() - 1;
+    assert!(status.success(), "this step failed:\n{}\n{}", steps[last].script, outputs[last]);
+    outputs
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn the_tutorial_shows_what_its_commands_print() {
+    // Without kubectl nothing deploys, and `adopt` would wait for ten minutes.
+    Command::new("kubectl").args(["version", "--client"]).output().expect("kubectl is not installed");
+    let tutorial = std::fs::read_to_string(tutorial_path()).unwrap();
+    let steps = steps(&tutorial);
+    let outputs = run(&TestDir::new(), &steps);
+
+    let mut updated = tutorial.clone();
+    let mut differences = Vec::new();
+    // Backwards, so that a replacement moves none of the remaining ranges.
+    for (step, output) in steps.iter().zip(&outputs).rev() {
+        let Some(range) = step.shown.clone() else { continue };
+        let shown = &tutorial[range.clone()];
+        if !shows(shown, output) {
+            updated.replace_range(range, &excerpt(shown, output));
+            differences.push(format!("{}\nis shown with:\n{shown}\nbut prints:\n{output}", step.script));
+        }
+    }
+    if std::env::var_os("UPDATE_EXPECTED").is_some() {
+        std::fs::write(tutorial_path(), updated).unwrap();
+    } else {
+        assert!(differences.is_empty(), "{}\nUPDATE_EXPECTED=1 rewrites the tutorial", differences.join("\n"));
+    }
+}
+
+#[test]
+fn the_tutorial_runs_each_next_step_that_it_shows() {
+    let tutorial = std::fs::read_to_string(tutorial_path()).unwrap();
+    let steps = steps(&tutorial);
+    let suggestion = Regex::new("kubectl kapr .*").unwrap();
+    let mut count = 0;
+    for (index, step) in steps.iter().enumerate() {
+        let shown = &tutorial[step.shown.clone().unwrap_or_default()];
+        for suggested in suggestion.find_iter(shown).map(|found| found.as_str()) {
+            // The tutorial may add flags.
+            let has_words = |later: &Step| {
+                suggested.split_whitespace().all(|word| later.script.split_whitespace().any(|other| other == word))
+            };
+            assert!(steps[index + 1..].iter().any(has_words), "no later step runs `{suggested}`");
+            count += 1;
+        }
+    }
+    assert!(count > 0, "the tutorial shows no next step");
+}
+
+#[test]
+fn shown_output_may_differ_only_in_gaps_and_varying_parts() {
+    let shown = "…\nweb-ks4cctd5js-6dksb  cpu 50m  9s\n…\nrun 1, revision b574a55cbe, by ana@laptop\n";
+    let output = "plan\nweb-n8bnkp85zd-x6g8k cpu 50m 1m 12s\nrun 1, revision 0a79a9e3b5, by ci@runner-7\n";
+    assert!(shows(shown, output));
+    assert!(!shows(shown, &output.replace("50m", "60m")));
+    assert!(!shows(shown, &format!("{output}one more line\n")));
+}
+
+#[test]
+fn an_update_keeps_the_gaps() {
+    let output = "log\nNAME STATE AGE\nweb Ready\nby ci@runner-7\nlog\n";
+    assert_eq!(excerpt("…\nNAME STATE\nby someone\n…\n", output), "…\nNAME STATE AGE\nweb Ready\nby ana@laptop\n…\n");
+    assert_eq!(excerpt("old\n", "new\nlines\n"), "new\nlines\n");
 }
 
 #[test]
