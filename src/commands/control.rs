@@ -39,7 +39,7 @@ pub struct ResumeArgs {
     #[command(flatten)]
     pub common: ControlArgs,
     /// Treat the step under analysis as passed and continue with the next one
-    #[arg(long)]
+    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING)]
     pub skip_analysis: bool,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,

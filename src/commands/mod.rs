@@ -98,6 +98,8 @@ pub enum Command {
     Demo(demo::DemoArgs),
     Sandbox(sandbox::SandboxArgs),
     Completion(completion::CompletionArgs),
+    /// List the connection, output and Prometheus flags
+    Options,
     /// Print the version, as --version does
     #[command(hide = true)]
     Version,
@@ -264,10 +266,8 @@ async fn dispatch(cli: Cli) -> CommandResult {
                 .map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
             Ok(Exit::Done)
         }
-        Command::Version => {
-            session::print(&self::command().render_version())?;
-            Ok(Exit::Done)
-        }
+        Command::Options => session::print(&help::options::text()).map(|()| Exit::Done),
+        Command::Version => session::print(&self::command().render_version()).map(|()| Exit::Done),
         Command::Reference(args) => {
             help::reference::run(&args, self::command())?;
             Ok(Exit::Done)

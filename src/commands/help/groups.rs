@@ -6,14 +6,14 @@ use clap::Command;
 
 use crate::render::term::text::wrap;
 
-/// Every visible command, in the order of a typical workflow.
+/// Every visible command. The first group is the path of the tutorial.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Basic Commands", &["recommend", "plan", "rollout", "status"]),
+    ("Basic Commands, in the order of use", &["recommend", "commit", "plan", "rollout", "adopt", "status"]),
     ("Run Control Commands", &["resume", "rollback", "abort", "denied", "allow"]),
     ("Eviction Commands", &["evict", "respond"]),
-    ("Persistence Commands", &["commit", "adopt", "persist", "export", "inject"]),
+    ("Other Ways to Keep Values", &["persist", "export", "inject"]),
     ("Reporting Commands", &["history", "report"]),
-    ("Other Commands", &["check", "job", "revision", "demo", "sandbox", "completion"]),
+    ("Other Commands", &["check", "job", "revision", "demo", "sandbox", "completion", "options"]),
 ];
 
 const LINE_WIDTH: usize = 80;
@@ -21,8 +21,8 @@ const LINE_WIDTH: usize = 80;
 const INDENT: usize = 14;
 
 const FOOTER: &str = "\
-Use \"kubectl kapr COMMAND --help\" for examples and flags. Every command accepts
-kubectl's connection flags, such as --namespace, --context and --kubeconfig.
+Use \"kubectl kapr COMMAND --help\" for examples and flags.
+Use \"kubectl kapr options\" for the connection, output and Prometheus flags.
 Use \"kubectl kapr --version\" to print the version.
 ";
 

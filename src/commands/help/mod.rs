@@ -2,13 +2,15 @@
 
 pub(crate) mod examples;
 mod groups;
+pub(crate) mod options;
 pub mod reference;
 pub(crate) mod suggestions;
 
 use clap::builder::Resettable;
-use clap::{Arg, Command};
+use clap::{Arg, Args as _, Command};
 
 use super::args::formats;
+use super::args::policy::PolicyFlags;
 
 /// The help template, with examples before usage and flags.
 const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
@@ -47,6 +49,7 @@ const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
             OUTPUT,
         ],
     ),
+    ("resume", &["workload", "filename", "skip_analysis", "timeout", "yes", OUTPUT]),
     ("revision", &["workload", "filename", "set", "canonical"]),
 ];
 
@@ -57,7 +60,7 @@ const OUTPUT: &str = "output";
 pub(crate) fn with_help_layout(command: Command) -> Command {
     let output = command.get_arguments().find(|arg| arg.get_id() == OUTPUT).cloned();
     let template = groups::template(&command);
-    command.help_template(template).mut_subcommands(|subcommand| {
+    without_shared_flags(command).help_template(template).mut_subcommands(|subcommand| {
         let path = subcommand.get_name().to_owned();
         apply_layout(subcommand, &path, output.as_ref())
     })
@@ -73,9 +76,25 @@ fn apply_layout(command: Command, path: &str, output: Option<&Arg>) -> Command {
             arg.hide_short_help(is_hidden)
         });
     }
-    command.mut_subcommands(|subcommand| {
+    if path == "revision" {
+        command = without_policy_flags(command);
+    }
+    without_shared_flags(command).after_long_help(options::FOOTER).mut_subcommands(|subcommand| {
         let path = format!("{path} {}", subcommand.get_name());
         apply_layout(subcommand, &path, output)
+    })
+}
+
+fn without_shared_flags(command: Command) -> Command {
+    command.mut_args(|arg| if options::is_shared(&arg) { options::without_help(arg) } else { arg })
+}
+
+/// `revision` accepts the flags of a rollout, but they cannot change its hash.
+fn without_policy_flags(command: Command) -> Command {
+    let policy = PolicyFlags::augment_args(Command::new("policy"));
+    command.mut_args(|arg| {
+        let is_policy = policy.get_arguments().any(|flag| flag.get_id() == arg.get_id());
+        if is_policy { options::without_help(arg) } else { arg }
     })
 }
 
@@ -111,6 +130,7 @@ mod tests {
     #[case("plan", 24)]
     #[case("evict", 24)]
     #[case("revision", 24)]
+    #[case("resume", 30)]
     #[case("job", 40)]
     #[case("status", 40)]
     fn the_short_help_fits_on_a_screen(#[case] name: &str, #[case] lines: usize) {
@@ -127,11 +147,24 @@ mod tests {
     #[test]
     fn the_long_help_has_headings_and_the_flags_that_the_short_help_hides() {
         let help = help("rollout", clap::Command::render_long_help);
-        for heading in ["Examples:", "Options:", "Run options:", "Analysis options:", "Connection options:"] {
+        for heading in ["Examples:", "Options:", "Run options:", "Analysis options:"] {
             assert!(help.contains(&format!("\n{heading}\n")), "{heading} is not in {help}");
         }
-        for flag in ["--max-in-flight", "--supersede", "--prometheus-url", "--kubeconfig", "--waves"] {
+        for flag in ["--max-in-flight", "--supersede", "--prometheus-url", "--waves"] {
             assert!(help.contains(flag), "{flag} is not in {help}");
+        }
+    }
+
+    #[rstest]
+    #[case("rollout", 300)]
+    #[case("revision", 80)]
+    fn shared_flags_are_listed_only_by_options(#[case] name: &str, #[case] lines: usize) {
+        let mut tree = command();
+        tree.build();
+        let help = tree.find_subcommand_mut(name).unwrap().render_long_help().to_string();
+        assert!(help.lines().count() < lines, "{} lines:\n{help}", help.lines().count());
+        for flag in ["--kubeconfig <", "--color <", "--prometheus-token-file <"] {
+            assert!(!help.contains(flag) && super::options::text().contains(flag), "{flag}");
         }
     }
 

@@ -83,8 +83,9 @@ fn obsolete_pages(files: &BTreeMap<PathBuf, String>, root: &Path) -> Vec<PathBuf
 
 fn add_man_pages(command: &Command, files: &mut BTreeMap<PathBuf, String>) -> io::Result<()> {
     let examples = command.get_before_long_help().cloned();
-    // Unhide all options, because clap_mangen omits the help of those that are hidden from `-h`.
-    let page = command.clone().mut_args(|arg| arg.hide_short_help(false)).after_help(Resettable::from(examples));
+    // Unhide all options, because clap_mangen omits the help of those that are hidden from `-h` or `--help`.
+    let page = command.clone().mut_args(|arg| arg.hide_short_help(false).hide_long_help(false));
+    let page = page.after_help(Resettable::from(examples)).after_long_help(Resettable::Reset);
     let page = clap_mangen::Man::new(page);
     let mut text = Vec::new();
     page.render(&mut text)?;
