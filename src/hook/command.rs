@@ -160,6 +160,7 @@ impl ProcessGroup {
     }
 
     /// Waits until the group is empty.
+    #[cfg_attr(not(unix), expect(clippy::unused_async, reason = "only Unix has process groups"))]
     async fn wait_empty(&self) {
         #[cfg(unix)]
         while self.leader.is_some_and(|leader| rustix::process::test_kill_process_group(leader).is_ok()) {
@@ -168,6 +169,7 @@ impl ProcessGroup {
         }
     }
 
+    #[cfg_attr(not(unix), expect(clippy::unused_self, reason = "only Unix has process groups"))]
     fn signal(&self, signal: StopSignal) {
         #[cfg(unix)]
         if let Some(leader) = self.leader {

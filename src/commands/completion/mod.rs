@@ -143,7 +143,8 @@ pub(crate) fn make_executable(path: &Path) -> io::Result<()> {
 }
 
 #[cfg(not(unix))]
-pub fn make_executable(_path: &Path) -> io::Result<()> {
+#[expect(clippy::unnecessary_wraps, reason = "it can fail on Unix")]
+pub(crate) fn make_executable(_path: &Path) -> io::Result<()> {
     Ok(())
 }
 
