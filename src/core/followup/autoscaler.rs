@@ -41,17 +41,15 @@ impl Scaling<'_> {
         seen.max(grown).max(self.hpa.min_replicas.saturating_mul(WHOLE))
     }
 
-    /// More work needs more pods in proportion. Each added pod brings its own memory, however, so that total is explained
-    /// only by the pods that the old request would have needed.
+    /// More work needs more pods in proportion, but a whole pod more only if the old request would have needed it. Each
+    /// added pod brings its own memory, so that total is explained by nothing else.
     fn pods_beyond_peak(&self, at_peak: u64, total: u64, peak: u64) -> u64 {
-        let in_proportion =
-            (u128::from(at_peak) * u128::from(total)).div_ceil(u128::from(peak.max(1)) * u128::from(WHOLE));
-        let mut pods = u64::try_from(in_proportion).unwrap_or(u64::MAX);
-        if !self.target.key.is_cpu() {
-            let per_pod = self.old_request.saturating_mul(self.target.percent) / 100;
-            pods = pods.min(total.div_ceil(per_pod.max(1)));
-        }
-        pods.saturating_mul(WHOLE)
+        let in_proportion = u128::from(at_peak) * u128::from(total) / u128::from(peak.max(1));
+        let in_proportion = u64::try_from(in_proportion).unwrap_or(u64::MAX);
+        let per_pod = self.old_request.saturating_mul(self.target.percent) / 100;
+        let needed = total.div_ceil(per_pod.max(1)).saturating_mul(WHOLE);
+        let pods = needed.min(in_proportion.div_ceil(WHOLE).saturating_mul(WHOLE));
+        if self.target.key.is_cpu() { pods.max(in_proportion) } else { pods }
     }
 }
 

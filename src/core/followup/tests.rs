@@ -297,6 +297,7 @@ fn an_eviction_counts_if_it_was_for_memory(
 #[rstest]
 #[case::the_same_work_on_more_pods(4, 100, Held::Regressed)]
 #[case::twice_the_work(4, 200, Held::Confirmed)]
+#[case::a_third_pod_for_slightly_more_work(3, 140, Held::Regressed)]
 #[case::unchanged(2, 200, Held::Confirmed)]
 fn an_hpa_is_compared_at_the_same_total_usage(#[case] pods: u64, #[case] usage: u64, #[case] want: Held) {
     let week = Week::after_cut(ResourceKey::RequestsCpu, 72)
