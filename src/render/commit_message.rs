@@ -12,7 +12,7 @@ use crate::core::journal::{RunStarted, RunSummary};
 use crate::core::model::workload::WorkloadRef;
 
 /// The conventional width of a commit message.
-pub(crate) const COLUMNS: usize = 72;
+const COLUMNS: usize = 72;
 
 /// The most comment lines of a recommendation that a message repeats.
 const MAX_REASONS: usize = 24;
@@ -151,7 +151,9 @@ impl CommitEvidence {
         let short = prefixed(prefix, &format!("{verb} resources of {}", self.workload));
         let with_namespace = format!("{short} in {}", self.workload.namespace);
         let subject = if text::width(&with_namespace) <= COLUMNS { with_namespace } else { short };
-        text::truncate_middle(&subject, COLUMNS).into_owned()
+        // Hooks check the prefix, so it is never cut.
+        let would_cut_prefix = text::width(prefix) >= COLUMNS / 2;
+        if would_cut_prefix { subject } else { text::truncate_middle(&subject, COLUMNS).into_owned() }
     }
 
     pub(crate) fn message(&self, subject_prefix: &str, edit: &EditSummary, context: Option<&str>) -> String {

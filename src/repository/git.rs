@@ -51,7 +51,8 @@ impl Git {
             if !fields.starts_with("160000 ") {
                 tracked.files.insert(path.to_owned());
             } else if let Some(submodule) = self.submodule(path) {
-                let inner = Box::pin(submodule.files()).await?;
+                // One that git does not open counts as not checked out.
+                let Ok(inner) = Box::pin(submodule.files()).await else { continue };
                 tracked.files.extend(inner.files.iter().map(|file| format!("{path}/{file}")));
                 tracked.submodules.insert(path.to_owned());
             }

@@ -8,7 +8,7 @@ use super::files::Edits;
 use super::git::{Git, GitError};
 
 /// The file in the git directory that keeps what [`PendingChange::undo`] takes out of files that kapr has not edited.
-const UNDONE_PATCH: &str = "KAPR_UNDONE.patch";
+const UNDONE_PATCH: &str = "KAPR_UNDONE";
 
 /// An edit that has been written to the work tree.
 pub(crate) struct PendingChange<'a> {
@@ -121,9 +121,15 @@ impl PendingChange<'_> {
         self.commit = Some(head.clone());
         // With `--only`, what a hook stages reaches the commit but not the index. Best effort: the commit is made.
         if let Ok(committed) = self.committed_files().await {
-            let _ = self.git.run_on("reset", &["--quiet"], &committed).await;
+            let _ = self.reset_index(&committed).await;
         }
         Ok(head)
+    }
+
+    /// Leaves out the files that the user had changed, whose staged contents are in no commit.
+    async fn reset_index(&self, files: &BTreeSet<String>) -> Result<(), GitError> {
+        let files = &(files - &self.dirty) | &self.written;
+        self.git.run_on("reset", &["--quiet"], &files).await.map(drop)
     }
 
     async fn committed_files(&self) -> Result<BTreeSet<String>, GitError> {
@@ -170,14 +176,16 @@ impl PendingChange<'_> {
         if let Some(commit) = &self.commit {
             let committed = self.committed_files().await.unwrap_or_default();
             let _ = self.git.query("update-ref", &["HEAD", &self.parent, commit]).await;
-            let _ = self.git.run_on("reset", &["--quiet"], &committed).await;
+            let _ = self.reset_index(&committed).await;
         }
         self.restore_written().await;
         let others = self.hook_files().await.ok().filter(|others| !others.is_empty())?;
         let options =
             ["--binary", "--no-color", "--no-ext-diff", "--no-textconv", "--src-prefix=a/", "--dst-prefix=b/"];
-        let patch = self.git.run_on("diff", &[&options[..], &[&self.parent]].concat(), &others).await.ok()?;
-        let path = self.git.save(UNDONE_PATCH, &patch).await.ok()?;
+        // git writes the bytes, which need not be UTF-8, and no later undo overwrites them.
+        let path = self.git.save(&format!("{UNDONE_PATCH}.{}.patch", std::process::id()), "").await.ok()?;
+        let output = format!("--output={}", path.display());
+        self.git.run_on("diff", &[&options[..], &[&output, &self.parent]].concat(), &others).await.ok()?;
         self.git.run_on("checkout", &["--quiet", &self.parent], &others).await.ok()?;
         Some(path)
     }

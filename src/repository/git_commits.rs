@@ -136,7 +136,7 @@ impl Git {
         for entry in split_nul(&listed) {
             if let Some((commit, path)) = entry.strip_prefix("160000 commit ").and_then(|rest| rest.split_once('\t'))
                 && let Some(submodule) = self.submodule(path)
-                && submodule.commit_of(commit).await?.is_some()
+                && matches!(submodule.commit_of(commit).await, Ok(Some(_)))
             {
                 tree.add_submodule(path, Box::pin(submodule.tree(commit)).await?);
             }

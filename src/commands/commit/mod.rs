@@ -5,6 +5,7 @@ pub(super) mod guard;
 mod history;
 mod next_steps;
 mod output;
+mod overwrite;
 pub(super) mod planner;
 pub(super) mod proposal;
 mod refusal;

@@ -93,7 +93,7 @@ pub(super) fn note_scripts(items: &[CommitItem]) {
     const MAX_NAMES: usize = 4;
     let files = items.iter().flat_map(|item| item.placement.mentioned_in()).map(str::to_owned).collect::<BTreeSet<_>>();
     if !files.is_empty() {
-        let names = name_list(&Vec::from_iter(files), MAX_NAMES);
+        let names = name_list(files, MAX_NAMES);
         write_stderr(&format!(
             "note: the edited files are also mentioned in {}, which kapr does not run\n",
             sanitize(&names)

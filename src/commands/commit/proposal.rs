@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use crate::commands::args::workload::parse;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::render::commit_message::COLUMNS;
 use crate::render::term::text::sanitize;
 use crate::repository::git::{Git, GitError};
 use crate::source::{LoadedRecommendation, from_set};
@@ -41,20 +40,6 @@ pub(super) fn file_name(loaded: &LoadedRecommendation) -> String {
     parts[parts.len().saturating_sub(2)..].join("/")
 }
 
-/// Continues a long trailer on indented lines, as git allows. Each starts with the comma, so that the first line is still
-/// a valid list for a release that reads no further.
-fn folded(trailer: &str) -> String {
-    let mut lines = Vec::<String>::new();
-    for value in trailer.split(',') {
-        match lines.last_mut() {
-            Some(last) if last.len() + 1 + value.len() <= COLUMNS => last.extend([",", value]),
-            Some(_) => lines.push(format!("  ,{value}")),
-            None => lines.push(value.to_owned()),
-        }
-    }
-    lines.join("\n")
-}
-
 impl Proposal {
     /// The proposal that a commit of this recommendation makes. It stands in for commits that the history does not show.
     pub(super) fn of(loaded: &LoadedRecommendation) -> Self {
@@ -76,9 +61,7 @@ impl Proposal {
 
     /// A squashed commit has several, oldest first, and may indent them.
     pub(crate) fn in_message(commit: &str, message: &str) -> Vec<Self> {
-        // A long list of values continues on lines that start with its comma.
-        let message = message.lines().map(str::trim).collect::<Vec<_>>().join("\n").replace("\n,", ",");
-        let lines = message.lines().collect::<Vec<_>>();
+        let lines = message.lines().map(str::trim).collect::<Vec<_>>();
         let read = |block: &[&str]| {
             let field = |name| block.iter().filter_map(move |line| line.strip_prefix(name)).map(str::to_owned);
             let (namespace, name) = block.first()?.strip_prefix(WORKLOAD)?.split_once('/')?;
@@ -97,7 +80,7 @@ impl Proposal {
         let mut text = format!("{WORKLOAD}{}/{}\n", self.workload.namespace, self.workload);
         for (trailer, all) in [(VALUES, &self.values), (REPLACED, &self.replaced)] {
             for (name, values) in all {
-                let _ = writeln!(text, "{}", folded(&format!("{trailer}{name}={values}")));
+                let _ = writeln!(text, "{trailer}{name}={values}");
             }
         }
         let fields = [
@@ -118,13 +101,11 @@ mod tests {
     use crate::core::testing::containers;
 
     #[test]
-    fn a_long_trailer_is_folded() {
-        let mut proposal = Proposal::in_message("0a1b", "Kapr-Workload: shop/deployment/web\n").remove(0);
-        proposal.values =
-            containers(&[("app", "requests.cpu=50m,requests.memory=64Mi,limits.cpu=2,limits.memory=1Gi")]);
-        let trailers = proposal.trailers();
-        assert!(trailers.ends_with("requests.memory=64Mi,limits.cpu=2\n  ,limits.memory=1Gi\n"), "{trailers}");
-        assert_eq!(Proposal::in_message("0a1b", &trailers), [proposal]);
+    fn a_proposal_of_version_0_4_is_read_whole() {
+        let message = include_str!("../../../tests/fixtures/0.4.0/proposed.txt");
+        let proposal = Proposal::in_message("0a1b", message).remove(0);
+        assert_eq!(proposal.values, containers(&[("app", "requests.cpu=50m,requests.memory=72Mi")]));
+        assert!(message.ends_with(&proposal.trailers()), "{proposal:?}");
     }
 
     #[test]

@@ -133,6 +133,10 @@ pub(super) async fn plan_edits(
             Err(error) if error.kind == ErrorKind::Refused => Err(error),
             Err(error) => return Err(error),
         };
+        let item = match item {
+            Ok(item) => Box::pin(chooser.reject_overwrite(&items, &item)).await?.map(|()| item),
+            Err(error) => Err(error),
+        };
         match item {
             Ok(item) => {
                 present.warn(present.standing.notes().filter(|_| proposed.is_none()));

@@ -1,7 +1,5 @@
 //! Writes the planned edits: as one commit each, through the user's hooks, or only to the index.
 
-use std::collections::BTreeSet;
-
 use super::choice::Chooser;
 use super::output::CommitItem;
 use super::planner::interrupted;
@@ -16,6 +14,8 @@ use crate::repository::git_change::PendingChange;
 
 /// The file in the git directory that has the message for the edits of `--no-commit`.
 const MESSAGE_FILE: &str = "KAPR_MSG";
+
+const MESSAGE_HINT: &str = "if a hook has rejected the message, see --subject-prefix and --signoff";
 
 const NO_COMMIT_HINT: &str = "to make the commit yourself, pass --no-commit, which leaves the verified edits staged";
 
@@ -58,7 +58,14 @@ impl Chooser<'_> {
             let subject = format!("Set resources of {}", plural(messages.len(), "workload"));
             messages.insert(0, prefixed(&self.args.subject_prefix, &subject) + "\n");
         }
-        let message_file = git.save(MESSAGE_FILE, &messages.join("\n")).await?;
+        // Uncommitted changes may be those of an earlier `--no-commit`, which still needs its message.
+        let file_name = match changed.first() {
+            Some(first) if !self.planner.dirty.is_empty() => {
+                format!("{MESSAGE_FILE}.{}", first.recommendation.workload.name)
+            }
+            Some(_) | None => MESSAGE_FILE.to_owned(),
+        };
+        let message_file = git.save(&file_name, &messages.join("\n")).await?;
         let change = git.write(&files, &originals).await?;
         if let Err(error) = change.stage().await {
             change.undo().await;
@@ -69,7 +76,9 @@ impl Chooser<'_> {
         }
         let signoff = if self.args.signoff { " --signoff" } else { "" };
         let [root, message_file] = [&git.root, &message_file].map(|path| shell_quote(&path.to_string_lossy()));
-        Ok(format!("git -C {root} commit{signoff} --file {message_file}"))
+        // Without the paths, the command would also commit what the user has staged.
+        let paths = files.keys().map(|file| shell_quote(file)).collect::<Vec<_>>().join(" ");
+        Ok(format!("git -C {root} commit{signoff} --file {message_file} -- {paths}"))
     }
 
     /// Commits each workload in turn, and stops at the first failure.
@@ -143,7 +152,7 @@ impl Chooser<'_> {
         let id = loop {
             let error = match change.commit(&verified, &message, self.args.signoff).await {
                 Ok(id) => break id,
-                Err(error) => CommandError::from(error).hint(NO_COMMIT_HINT),
+                Err(error) => CommandError::from(error).hint(MESSAGE_HINT).hint(NO_COMMIT_HINT),
             };
             let actual = change.in_work_tree().await?;
             if actual == verified || attempts == MAX_ATTEMPTS {
@@ -157,9 +166,14 @@ impl Chooser<'_> {
         };
         let files = change.in_work_tree().await?;
         let in_commit = change.in_commit().await?;
-        for actual in BTreeSet::from([&in_commit, &files]).into_iter().filter(|actual| **actual != verified) {
-            let verdict = self.verify_hook(item, change, actual).await?;
+        if in_commit != verified {
+            let verdict = self.verify_hook(item, change, &in_commit).await?;
             verdict.map_err(|problem| CommandError::refused(problem).hint(NO_COMMIT_HINT))?;
+        }
+        // The user may have saved a file while a hook ran, so only the commit's own contents can undo it.
+        if files != in_commit && self.verify_hook(item, change, &files).await?.is_err() {
+            warn(&["files have changed during the commit; those changes are neither committed nor staged".to_owned()]);
+            return Ok(Commit { id, files: in_commit });
         }
         let name = workload_label(&item.recommendation.workload);
         let by_hook = changed_by_hook(item, &in_commit);

@@ -396,7 +396,10 @@ fn is_literal(statement: &Statement, reference: &Reference) -> bool {
 /// Whether the unknown directory of a path appears to be a temporary one.
 fn is_temporary(text: &Text, statement: &Statement) -> bool {
     let line = text.lines().get(statement.line).map(|line| line.to_lowercase()).unwrap_or_default();
-    line.contains("tmp") || line.contains("_temp") || ["mktemp", "tempfile"].iter().any(|call| text.text.contains(call))
+    let line = line.replace("tmpl", "").replace("_templ", "");
+    line.contains("tmp")
+        || line.contains("_temp")
+        || ["mktemp -d", "tempfile"].iter().any(|call| text.text.contains(call))
 }
 
 /// The most combinations of values files that are compared for one command.

@@ -29,7 +29,8 @@ pub(crate) struct SourceResolver {
 
 /// `shop` for `git@example.com:team/shop.git`. The rest of a URL varies by protocol and may contain credentials.
 pub(crate) fn repository_name(url: &str) -> String {
-    let last = url.trim().trim_matches(['"', '\'']).trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default();
+    let url = url.trim().trim_matches(['"', '\'']).split('?').next().unwrap_or_default();
+    let last = url.trim_end_matches('/').rsplit(['/', ':', '@']).next().unwrap_or_default();
     last.trim_end_matches(".git").to_lowercase()
 }
 

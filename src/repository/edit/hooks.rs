@@ -7,20 +7,22 @@ use crate::core::model::resources::ContainerResources;
 use crate::manifest::path::{is_well_formed, json_documents};
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::select::Lookup;
-use crate::repository::files::{Edits, is_yaml};
+use crate::repository::files::{Edits, base_name, is_yaml};
 
 /// `lookup` has the planned edit, and `actual` the contents after the hook. The error says what the hook changes.
 pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> Result<(), String> {
     let is_changed = |file: &&String| {
         let planned = lookup.snapshot.text(file).unwrap_or_default();
-        planned != actual[*file] && !(is_yaml(file) && has_same_documents(&planned, &actual[*file]))
+        let is_version_bump =
+            base_name(file) == "Chart.yaml" && without_version(&planned).eq(without_version(&actual[*file]));
+        planned != actual[*file] && !is_version_bump && !(is_yaml(file) && has_same_documents(&planned, &actual[*file]))
     };
     let changed = actual.keys().filter(is_changed).map(String::as_str).collect::<BTreeSet<_>>();
     if changed.is_empty() {
         return Ok(());
     }
     let mut edits = lookup.snapshot.edits.clone();
-    edits.extend(actual.clone());
+    edits.extend(changed.iter().map(|file| ((*file).to_owned(), actual[*file].clone())));
     let selected = lookup.select_only(source).map_err(|error| error.to_string())?;
     // Without targets, no difference is expected.
     let verifier = Verifier { lookup, selected: &selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
@@ -34,6 +36,11 @@ pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> R
             changes.map_or(Ok(()), |other| Err(format!("that changes {}", other.label)))
         }
     }
+}
+
+/// A hook may bump a chart's version with each commit, which changes its labels.
+fn without_version(chart: &str) -> impl Iterator<Item = &str> {
+    chart.lines().filter(|line| !line.starts_with("version:"))
 }
 
 /// Whether two YAML texts differ only in comments and formatting.

@@ -10,6 +10,7 @@ use crate::repository::files::{Files, base_name, child, folder, is_kustomization
 use crate::repository::json::{self, items, string};
 
 #[derive(Clone, PartialEq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a repository has few builds, and many are of Helm")]
 pub enum Build {
     Manifests(Manifests),
     Helm(HelmBuild),

@@ -80,7 +80,7 @@ impl Renderer {
             (ChartSource::Local(source), _) => self.copy_chart(snapshot, source, &chart, 0, &mut incomplete_reasons)?,
             (_, Some(stored)) => unpack(stored, &chart, !self.tools.is_offline)?,
             (source, None) => match self.download(source) {
-                Ok(downloaded) => chart = locate(source, downloaded, &mut layers),
+                Ok(downloaded) => chart = locate(source, downloaded, &mut layers, &mut incomplete_reasons),
                 Err(incomplete_reason) => return Ok(Output::unavailable(incomplete_reason)),
             },
         }
@@ -154,11 +154,19 @@ impl Renderer {
 }
 
 /// The chart in a download. Adds the values files of a chart's own git repository to the texts in `layers`.
-fn locate(source: &ChartSource, downloaded: PathBuf, layers: &mut Vec<String>) -> PathBuf {
+fn locate(
+    source: &ChartSource,
+    downloaded: PathBuf,
+    layers: &mut Vec<String>,
+    incomplete_reasons: &mut Vec<String>,
+) -> PathBuf {
     let ChartSource::Git(chart) = source else { return downloaded };
     for file in chart.values_files.iter().rev() {
-        // As with `ignoreMissingValueFiles`.
-        let text = std::fs::read_to_string(downloaded.join(&file.path)).unwrap_or_default();
+        // It may be in a submodule of that repository, and override the edit.
+        let Ok(text) = std::fs::read_to_string(downloaded.join(&file.path)) else {
+            incomplete_reasons.push(format!("the chart's repository has no values file {}", file.path));
+            continue;
+        };
         layers.insert(file.position.min(layers.len()), text);
     }
     downloaded.join(&chart.path)

@@ -74,14 +74,37 @@ async fn a_rejected_message_leaves_nothing_behind_and_passes_with_the_flags() {
     let shop = Shop::start().await;
     shop.hook("pre-commit", REGENERATE);
     shop.hook("commit-msg", "grep -q '^chore: set ' \"$1\" && grep -q '^Signed-off-by: Ana' \"$1\"");
-    shop.commit(&["deploy/web"]).assert_error(7, &["git commit failed", "--no-commit", "KAPR_UNDONE.patch"]);
+    shop.commit(&["deploy/web"])
+        .assert_error(7, &["git commit failed", "--subject-prefix", "--no-commit", "KAPR_UNDONE."]);
     shop.assert_unchanged();
-    shop.tree.git(&["apply", "--check", ".git/KAPR_UNDONE.patch"]);
+    let mut saved = shop.tree.root.join(".git").read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let patch = saved.find(|path| path.extension().is_some_and(|extension| extension == "patch")).unwrap();
+    shop.tree.git(&["apply", "--check", patch.to_str().unwrap()]);
 
     shop.commit(&["deploy/web", "--subject-prefix=a\nb"]).assert_error(2, &["one line"]);
     let done = shop.commit(&["deploy/web", "--subject-prefix=chore: ", "--signoff"]);
     assert!(done.stdout.ends_with(" chore: set resources of deployment/web in shop\n"), "{done:?}");
     assert_eq!(shop.tree.status(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_is_saved_during_a_hook_is_kept_and_not_committed() {
+    let shop = Shop::start().await;
+    shop.hook("pre-commit", "text=$(sed s/busybox:1/busybox:2/ web.yaml); echo \"$text\" >web.yaml");
+    let done = shop.commit(&["deploy/web"]);
+    assert_eq!((done.code, shop.tree.commits()), (Some(0), 2), "{done:?}");
+    assert_eq!(shop.tree.status(), " M web.yaml\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hook_that_stages_everything_leaves_the_staged_work_of_the_user() {
+    let shop = Shop::start().await;
+    shop.tree.put("README.md", "staged\n");
+    shop.tree.git(&["add", "README.md"]);
+    shop.tree.put("README.md", "unstaged\n");
+    shop.hook("pre-commit", "git add -u");
+    shop.commit(&["deploy/web"]);
+    assert_eq!(shop.tree.git(&["show", ":README.md"]), "staged\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,7 +115,7 @@ async fn no_commit_stages_the_edits_and_saves_the_message() {
     let result = serde_json::from_str::<Value>(&done.stdout).unwrap();
     assert!(result["items"][1]["staged"] == true && result["items"][1]["commit"].is_null(), "{done:?}");
     assert_eq!(shop.tree.status(), "M  api.yaml\nM  web.yaml\n");
-    assert!(done.stderr.contains("/.git/KAPR_MSG\n"), "{done:?}");
+    assert!(done.stderr.contains("/.git/KAPR_MSG -- api.yaml web.yaml\n"), "{done:?}");
     let message = shop.tree.text(".git/KAPR_MSG");
     assert!(message.starts_with("Set resources of 2 workloads\n\n"), "{message}");
     assert_eq!(message.matches("Validated by run 1").count(), 2);
