@@ -80,6 +80,8 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             unresizable: None,
             pod_level: Resources::default(),
             ready_since: Some(Timestamp::UNIX_EPOCH),
+            is_node_unready: false,
+            eviction: None,
             resize_pending: None,
             resize_in_progress: None,
             resized_by: None,

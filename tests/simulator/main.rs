@@ -22,6 +22,7 @@ mod faults;
 mod fleet;
 #[cfg(test)]
 mod followup;
+#[cfg(test)]
 mod generator;
 #[cfg(test)]
 mod harm;

@@ -211,10 +211,8 @@ pub(crate) async fn preflight(
 ) -> CommandResult<Preflight> {
     let read_at = Some(Instant::now());
     let (report, record_version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
-    // A fleet's view owns the terminal, and its plan and result have the caveats.
-    if args.fleet.is_set() {
-        warn(&report.notices);
-    } else {
+    // A fleet's view owns the terminal, and its plan and result have the notices and caveats.
+    if !args.fleet.is_set() {
         inform(&report.notices);
         inform(&session.caveats(&report));
     }

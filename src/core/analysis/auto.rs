@@ -8,7 +8,7 @@ use super::evaluators::{
     cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, restarts,
 };
 use super::http::HttpSource;
-use super::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use super::policy::{AnalysisPolicy, Chosen, ControlMode, EvaluatorSpec};
 use crate::core::evidence::caveat::{CPU_CONTENTION, GapReason, GapSubject};
 use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
@@ -59,8 +59,7 @@ pub(crate) enum Availability {
 pub(crate) struct Selection {
     /// Replaces the policy's evaluators.
     pub evaluators: Vec<EvaluatorSpec>,
-    /// The names of those that the policy did not have.
-    pub added: Vec<String>,
+    pub chosen: Chosen,
     /// Names the selected evaluators.
     pub summary: String,
     /// What cannot be checked, and why.
@@ -158,6 +157,7 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
     let mut not_checked = Vec::<Gap>::new();
     let mut has_unchecked_limit = false;
     let mut has_advisory = false;
+    let starvation_cannot_pass = results.iter().any(is_inapplicable_starvation);
     for (candidate, availability) in results {
         let is_advisory = candidate.is_advisory();
         let Candidate { spec, subject, lowered_key } = candidate;
@@ -210,5 +210,10 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
         source_note.unwrap_or_default()
     );
     let added = evaluators.iter().map(|spec| spec.name.clone()).filter(|name| !policy.selects(name)).collect();
-    Selection { evaluators, added, summary, not_checked, has_no_metrics, has_unchecked_limit }
+    let chosen = Chosen { evaluators: added, starvation_cannot_pass, skips_middle_steps: false };
+    Selection { evaluators, chosen, summary, not_checked, has_no_metrics, has_unchecked_limit }
+}
+
+fn is_inapplicable_starvation((candidate, availability): &(Candidate, Availability)) -> bool {
+    candidate.spec.name == cpu_starvation::NAME && *availability == Availability::NotApplicable
 }

@@ -43,8 +43,12 @@ impl Baseline {
             let was_unused = sample.state == SampleState::NoSeries && evaluator.creates_series_on_use();
             (was_unused && had_started(&sample.uid)) || evaluator.lacks_traffic(&sample.state)
         };
-        let any_had_traffic = samples.iter().any(|sample| sample.state.measured().is_some() && !lacks_traffic(sample));
-        let idle = samples.iter().filter(|sample| any_had_traffic && lacks_traffic(sample));
+        let measured = || samples.iter().filter(|sample| sample.state.measured().is_some());
+        let any_had_traffic = measured().any(|sample| !lacks_traffic(sample));
+        // If even the busiest pod had barely enough, only those with too little are left out.
+        let had_less =
+            |sample: &PodSample| any_had_traffic || (sample.state.measured().is_none() && measured().count() > 0);
+        let idle = samples.iter().filter(|sample| lacks_traffic(sample) && had_less(sample));
         let without_traffic = idle.map(|sample| sample.uid.clone()).collect::<BTreeSet<_>>();
         let lacks_own = |sample: &PodSample| is_absent(&sample.state) && !without_traffic.contains(&sample.uid);
         if samples.iter().any(lacks_own)
@@ -107,8 +111,12 @@ fn usual_value(
         let pod = ExpectedPod { name: (*name).into(), uid: PodUid::new(ANY_UID), ..model.clone() };
         evaluator.baseline_sample(&pod, &index, &partial)
     });
-    let others = others.collect::<Vec<_>>();
-    let mut values = own.iter().chain(&others).filter_map(|sample| sample.state.measured()).collect::<Vec<_>>();
+    let (young, gone) = others.partition::<Vec<_>, _>(|other| own.iter().any(|sample| sample.name == other.name));
+    let mut values = own.iter().chain(&gone).filter_map(|sample| sample.state.measured()).collect::<Vec<_>>();
+    // A pod that has just started may be slow, which would excuse the new values.
+    if values.is_empty() {
+        values.extend(young.iter().filter_map(|sample| sample.state.measured()));
+    }
     values.sort_by_key(|value| (value.value, Reverse(value.usage)));
     values.get(values.len() / 2).copied().cloned()
 }

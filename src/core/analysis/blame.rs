@@ -30,12 +30,9 @@ pub(crate) fn tolerated_outage(policy: &AnalysisPolicy, evaluator: &str) -> Opti
 /// only if the run lowers it.
 pub(crate) fn shows_shortage(policy: &AnalysisPolicy, measurement: &Measurement) -> bool {
     let evaluator = measurement.evaluator.as_str();
-    if !measurement.shows_harm() || !policy.has_chosen(evaluator) || measures_requests(evaluator) {
-        return false;
-    }
-    // Without PSI, lower usage may be lower load.
-    let has_psi = || measurement.pods.iter().filter_map(|pod| pod.sample.state.measured()).any(|value| value.whole > 0);
-    evaluator != cpu_starvation::NAME || has_psi()
+    // Lower usage may be lower load.
+    let measures_shortage = !measures_requests(evaluator) && evaluator != cpu_starvation::NAME;
+    measures_shortage && policy.has_chosen(evaluator) && measurement.shows_harm()
 }
 
 /// The end of the message for harm that nothing ties to the values.

@@ -187,6 +187,11 @@ pub trait Evaluator: Send + Sync {
         false
     }
 
+    /// `false` if, on pods like these, the evaluator could stop a run but never pass a step.
+    fn can_pass(&self, _expected: &ExpectedPods, _index: &SeriesIndex<'_>) -> bool {
+        true
+    }
+
     /// Further preflight checks of the series, once [`Self::required_metrics`] exist. `Err` is the reason why no
     /// measurement can be judged; `Ok(Some(_))` is the reason why measurements would be inconclusive at the current
     /// load.

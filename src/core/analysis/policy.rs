@@ -150,6 +150,8 @@ pub struct ExplicitDefaults {
 pub struct Chosen {
     /// The names of the evaluators that `auto` added.
     pub evaluators: Vec<String>,
+    /// Without PSI and a control group with load, `cpu-starvation` can only stop the run.
+    pub starvation_cannot_pass: bool,
     /// The steps between the first and the last check only readiness.
     pub skips_middle_steps: bool,
 }

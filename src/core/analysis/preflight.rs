@@ -114,6 +114,7 @@ pub(crate) fn preflight(
         _ if is_inapplicable => Availability::NotApplicable,
         _ if evaluator.has_only_placeholders(result) => Availability::Unavailable(GapReason::NoPsi),
         Some(reason) => Availability::Unavailable(GapReason::Other(reason)),
+        None if !evaluator.can_pass(expected, &index) => Availability::NotApplicable,
         None => Availability::Available,
     };
     // Aggregated series have one point, at the time of the query.

@@ -104,11 +104,6 @@ impl CheckScope {
         self.evaluators.iter().any(|name| finds_more_than_crashes(name, is_kills_only, is_single))
     }
 
-    /// Whether evaluators have passed, and none has applied to no pod so far.
-    pub(crate) fn has_judged_every_metric(&self) -> bool {
-        !self.evaluators.is_empty() && self.not_checked.iter().all(|gap| gap.reason != GapReason::AppliedToNoPod)
-    }
-
     /// Whether it says why there was no startup check.
     pub(crate) fn explains_startup(&self) -> bool {
         self.not_checked.iter().any(|gap| gap.check == OptionalCheck::Startup && gap.subject.is_empty())

@@ -200,8 +200,9 @@ impl Live<'_> {
                 && pod.created_at.is_some_and(|at| elapsed(at, self.now) < run.started.policy.resize_timeout)
                 && !crashed.iter().any(|unhealthy| unhealthy.pod == pod.name)
         };
-        let is_unready =
-            |pod: &PodView| !pod.is_ready() && resize::reports_values(pod, &started.target) && !is_starting(pod);
+        let is_unready = |pod: &PodView| {
+            !pod.is_ready() && !pod.is_node_unready && resize::reports_values(pod, &started.target) && !is_starting(pod)
+        };
         self.named(is_unready).map(|pods| Problem::Unready { pods })
     }
 

@@ -51,6 +51,9 @@ pub(crate) struct FleetMember {
     pub is_judged_by_metrics: bool,
     #[serde(skip)]
     pub min_duration: Duration,
+    /// The server that its analysis queries, without secrets.
+    #[serde(skip)]
+    pub prometheus: Option<String>,
     /// What preflight chose, such as the evaluators.
     #[serde(skip)]
     pub notices: Vec<String>,
@@ -99,6 +102,7 @@ impl FleetMember {
             is_cut: false,
             is_judged_by_metrics: false,
             min_duration: Duration::ZERO,
+            prometheus: None,
             notices: Vec::new(),
             notes: Vec::new(),
             requests_delta: RequestsDelta::default(),
@@ -155,9 +159,10 @@ impl FleetMember {
             is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
             is_judged_by_metrics: auto::judges_metrics(
                 &policy.analysis.evaluators,
-                !preflight.plan.has_control_group(),
+                is_single || policy.analysis.chosen.starvation_cannot_pass,
             ),
             min_duration: preflight.plan.min_duration(&policy),
+            prometheus: policy.analysis.needs_prometheus().then(|| policy.analysis.prometheus.to_string()),
             notices: preflight.notices.clone(),
             notes: preflight.input_warnings.iter().cloned().chain(preflight.prompt_warnings(spec)).collect(),
             requests_delta,

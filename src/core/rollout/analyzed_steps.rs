@@ -15,14 +15,17 @@ impl Rollout {
         self.run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Selected { step })
     }
 
-    /// A middle step stands in for a first one that could judge nothing, as when its pod is a standby.
+    /// A middle step stands in for a first one that an evaluator has not passed, as when its pod is a standby.
     pub(super) fn is_analyzed(&self, step: usize) -> bool {
         let analysis = &self.run.started.policy.analysis;
         if !analysis.chosen.skips_middle_steps {
             return analysis.is_enabled();
         }
-        !self.later_step_adds_pods(step)
-            || !CheckScope::of(&self.run.started, &self.run.steps).has_judged_every_metric()
+        let passed = CheckScope::of(&self.run.started, &self.run.steps).evaluators;
+        let has_open_evaluator = analysis.evaluators.iter().any(|spec| !passed.contains(&spec.name));
+        // An approval repeats the analysis.
+        let was_analyzed = self.run.steps.iter().any(|record| record.step == step && !record.measurements.is_empty());
+        has_open_evaluator || was_analyzed || self.suspicion.is_some() || !self.later_step_adds_pods(step)
     }
 
     /// Whether the last step that added pods was not analyzed, because the workload had more pods at that time.

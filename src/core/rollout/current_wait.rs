@@ -37,7 +37,7 @@ pub(super) fn current_wait(
     if let Some(since) = rollout.no_pods_since
         && !rollout.run.is_rolling_back()
     {
-        return Some(observation.waiting_on(WaitReason::NoPods, since, Some(since + policy.resize_timeout)));
+        return Some(observation.waiting_on(WaitReason::NoPods, since, Some(since + rollout.no_pods_timeout())));
     }
     let pod_wait = || most_urgent_wait(rollout, observation, blockers);
     match &rollout.run.stage {

@@ -46,11 +46,8 @@ impl Rollout {
             && let Some(measurement) = suspect
         {
             let evaluator = measurement.evaluator.clone();
-            let period = early::period(policy, &server_timing(&self.run));
             let outage = blame::tolerated_outage(policy, &evaluator).unwrap_or_default();
-            // A shared outage shows in the control group by the next check.
-            let has_control = measurement.control.mean.is_some();
-            let decided_at = after(end, if has_control { period / 2 } else { outage + measurement.lookback });
+            let decided_at = after(end, outage + measurement.lookback);
             out.warn(format!("{evaluator}: {}; measuring whether it goes on", failure_message(measurement)));
             self.suspicion = Some(Suspicion { evaluator, decided_at, expires: after(decided_at, policy.lookback) });
         }
@@ -143,12 +140,17 @@ impl Rollout {
         let measurements = measurements_from(&self.run, &round.collect::<Vec<_>>(), &evaluators, &expected);
         let policy = self.run.started.policy.analysis.clone();
         let has_shortage = measurements.iter().any(|measurement| blame::shows_shortage(&policy, measurement));
+        // A check without data neither confirms a suspicion nor clears it.
+        let lacks_data = self.suspicion.as_ref().is_some_and(|suspicion| {
+            measurements.iter().all(|one| one.evaluator != suspicion.evaluator || one.canary.mean.is_none())
+        });
         let severe = measurements.into_iter().filter(|measurement| measurement.severe);
         let (suspects, certain) = severe
             .partition::<Vec<_>, _>(|measurement| blame::tolerated_outage(&policy, &measurement.evaluator).is_some());
         // A shortage in the same window is the cause, and does not end by itself.
         let is_certain = !certain.is_empty() || has_shortage;
-        if !is_certain && !self.has_persisted(suspects.first(), end, out) {
+        let is_undecided = lacks_data && suspects.is_empty();
+        if !is_certain && (is_undecided || !self.has_persisted(suspects.first(), end, out)) {
             return None;
         }
         let measurement = certain.into_iter().chain(suspects).next()?;

@@ -51,6 +51,8 @@ pub struct Rollout {
     pub(super) stage_start: (Timestamp, ConnectedInstant),
     /// When the workload ran out of eligible pods.
     pub(super) no_pods_since: Option<ConnectedInstant>,
+    /// That wait is for pods on a node that is not ready.
+    pub(super) awaits_unreachable_pods: bool,
     pub(super) process: ProcessState,
     pub(super) throttle: PatchThrottle,
     /// Analysis state that is not recorded.
@@ -194,6 +196,7 @@ impl Rollout {
             counts: PodCounts::default(),
             stage_start: (Timestamp::MIN, ConnectedInstant::default()),
             no_pods_since: None,
+            awaits_unreachable_pods: false,
             process: ProcessState::Running,
             throttle: PatchThrottle::Unthrottled,
             analysis: None,

@@ -114,7 +114,7 @@ fn pod_results(rollout: &Rollout, is_validated: bool, observation: &Observation<
         let is_unpatched = pod.state == PodState::Chosen && rollout.run.adoption.is_some();
         if is_unpatched || (is_unreachable && is_unapplied) {
             pod.state = PodState::Skipped;
-            pod.message = if is_unreachable { NODE_NOT_READY } else { "was not resized" }.to_owned();
+            pod.message = String::from(if is_unreachable { NODE_NOT_READY } else { "was not resized" });
         }
     }
     if selection::covers_all_pods(&rollout.run, &rollout.counts) {
@@ -340,6 +340,7 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
         let context = eligibility::EligibilityContext::of(workload, &started.policy, rollout.server_minor);
         let message = match eligibility::check_eligibility(view, &started.target, &context) {
             Err(IneligibleReason::OlderTemplate | IneligibleReason::TemplateUnknown) => return None,
+            Err(_) if view.is_node_unready => NODE_NOT_READY.to_owned(),
             Err(reason) => reason.to_string(),
             Ok(_) if pod.progress == PodProgress::Eligible => "was created after the last step".to_owned(),
             Ok(_) => "the change could not be undone in place".to_owned(),

@@ -260,13 +260,20 @@ impl Rollout {
         }
     }
 
+    pub(super) const fn no_pods_timeout(&self) -> Duration {
+        let until_eviction = if self.awaits_unreachable_pods { UNREADY_NODE_TOLERATION } else { Duration::ZERO };
+        self.run.started.policy.resize_timeout.saturating_add(until_eviction)
+    }
+
     /// Waits for an eligible pod, as during a Recreate rollout. Fails the run after `--resize-timeout`.
     fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
-        let since = *self.no_pods_since.get_or_insert(observation.connected_now);
         let is_unreachable = self.counts.unreachable > 0;
-        let until_eviction = if is_unreachable { UNREADY_NODE_TOLERATION } else { Duration::ZERO };
-        let timeout = self.run.started.policy.resize_timeout.saturating_add(until_eviction);
-        let timed_out = out.deadlines.has_elapsed(since, timeout);
+        // Once the unreachable pods are evicted, their replacements get the whole timeout.
+        if std::mem::replace(&mut self.awaits_unreachable_pods, is_unreachable) != is_unreachable {
+            self.no_pods_since = None;
+        }
+        let since = *self.no_pods_since.get_or_insert(observation.connected_now);
+        let timed_out = out.deadlines.has_elapsed(since, self.no_pods_timeout());
         if timed_out {
             let message = if is_unreachable { "the node of every canary pod is not ready" } else { "" };
             self.roll_back(Cause::NoPodsLeft { message: message.to_owned() }, observation, out);
@@ -283,7 +290,9 @@ impl Rollout {
             return Progress::changed_if(self.select_pods(last, observation, out).is_some());
         }
         let timeout = self.run.started.policy.resize_timeout;
-        let starting = |pod: &&TrackedRunPod| matches!(pod.progress, PodProgress::Ineligible { temporary: true });
+        let starting = |pod: &&TrackedRunPod| {
+            matches!(pod.progress, PodProgress::Ineligible { temporary: true }) && !pod.observed.is_node_unready
+        };
         // A starting pod is awaited only if the last step would include it.
         let mut starting_pods =
             self.pods.values().filter(starting).filter(|_| selection::covers_all_pods(&self.run, &self.counts));

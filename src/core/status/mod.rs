@@ -196,6 +196,10 @@ struct NewPodSources<'a> {
     policy: &'a ContainerResources,
 }
 
+fn was_rolled_back(run: &Run) -> bool {
+    run.outcome().and_then(RunOutcome::cause).is_some()
+}
+
 /// Builds the snapshot. `ready_since` comes from the previous snapshot.
 pub fn status(
     workload: WorkloadRef,
@@ -249,9 +253,7 @@ pub fn status(
         adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
         standing,
         subcommands,
-        eviction: run
-            .filter(|run| run.outcome().and_then(RunOutcome::cause).is_some())
-            .and_then(|run| evict_deferred(run, observation)),
+        eviction: run.filter(|run| was_rolled_back(run)).and_then(|run| evict_deferred(run, observation)),
         required_collision_count: argo::required_collision_count(observation, &record),
         unhealthy: final_check.crashed().to_vec(),
         final_check,

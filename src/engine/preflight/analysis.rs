@@ -156,7 +156,7 @@ impl PreflightRunner<'_> {
                 return Ok(None);
             }
             policy.evaluators = selection.evaluators;
-            policy.chosen.evaluators = selection.added;
+            policy.chosen = selection.chosen;
             report.notices.push(selection.summary);
             report.not_checked.extend(selection.not_checked);
         }

@@ -83,6 +83,18 @@ impl Plain {
     }
 }
 
+/// Each Prometheus, and every evaluator that any workload has.
+fn analysis_lines(members: &[FleetMember]) -> Vec<String> {
+    let servers = members.iter().filter_map(|member| member.prometheus.as_deref()).collect::<BTreeSet<_>>();
+    let evaluators = members.iter().flat_map(|member| &member.checks.evaluators).map(String::as_str);
+    let evaluators = evaluators.collect::<BTreeSet<_>>();
+    let mut lines = servers.into_iter().map(|server| format!("Prometheus: {server}")).collect::<Vec<_>>();
+    if !evaluators.is_empty() {
+        lines.push(format!("evaluators: {}", Vec::from_iter(evaluators).join(", ")));
+    }
+    lines
+}
+
 impl Reporter<FleetEvent> for Plain {
     fn event(&mut self, at: Timestamp, event: &FleetEvent) {
         match event {
@@ -91,7 +103,9 @@ impl Reporter<FleetEvent> for Plain {
                 self.step_counts = vec![0; members.len()];
                 let workloads = text::plural(members.len(), "workload");
                 let line = format!("{workloads}, {}; failure budget {max_failed}", super::concurrency_text(started));
-                self.sink.write(&log_line(at, "fleet", &line));
+                for line in std::iter::once(line).chain(analysis_lines(members)) {
+                    self.sink.write(&log_line(at, "fleet", &text::sanitize(&line)));
+                }
             }
             FleetEvent::Run { member, event } => {
                 if let Some((label, message)) = self.run_event_line(*member, event) {

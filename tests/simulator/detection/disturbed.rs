@@ -101,7 +101,7 @@ impl DisturbedRun<'_> {
         let nodes = (0..=self.replicas).map(|index| NodeConfig::new(&format!("node-{index}"), "16", "64Gi"));
         let sandbox = monitored_nodes(nodes.collect()).await;
         sandbox.prometheus(|config| config.recorded = Some(Arc::default()));
-        sandbox.apply(self.deployment("x:1", "")).await.unwrap();
+        self.deploy(&sandbox).await;
         let start = Instant::now() + LEAD;
         let name = &self.recording.workload;
         let run = |line: String| Launch::new(1, &clock, std::slice::from_ref(&sandbox)).start(&line).finish();
@@ -132,6 +132,19 @@ impl DisturbedRun<'_> {
         }
     }
 
+    /// One pod on each node. The sandbox's scheduler takes the first node that is not cordoned.
+    async fn deploy(&self, sandbox: &Sandbox) {
+        for index in 0..self.replicas {
+            let mut deployment = self.deployment("x:1", "");
+            deployment["spec"]["replicas"] = (index + 1).into();
+            sandbox.apply(deployment).await.unwrap();
+            sandbox.wait_until(LEAD, |view| view.ready_pods(NAMESPACE, "") > index).await.unwrap();
+            let cordon = r#"{"spec": {"unschedulable": true}}"#;
+            let path = format!("/api/v1/nodes/node-{index}");
+            sandbox.request("PATCH", &path, "application/merge-patch+json", cordon.into()).await.unwrap();
+        }
+    }
+
     fn deployment(&self, image: &str, restarted_at: &str) -> Value {
         let Recording { workload, command, resources, .. } = self.recording;
         let labels = json!({"app": workload});
@@ -150,7 +163,7 @@ impl DisturbedRun<'_> {
         match self.disturbance {
             Disturbance::Release => drop(sandbox.apply(self.deployment("x:2", "")).await.unwrap()),
             Disturbance::Restart | Disturbance::YoungPods => {
-                drop(sandbox.apply(self.deployment("x:1", "now")).await.unwrap())
+                sandbox.apply(self.deployment("x:1", "now")).await.unwrap();
             }
             Disturbance::NodeRemoved | Disturbance::NodeUnready => self.lose_node(sandbox).await,
             _ => {}

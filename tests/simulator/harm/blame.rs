@@ -38,6 +38,24 @@ async fn a_run_waits_only_for_windows_that_can_show_something(#[case] line: &str
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_substitute_of_a_canary_without_data_is_analyzed() {
+    let cluster = Cluster::web(3).await;
+    let fault = async {
+        sleep(Duration::from_secs(30)).await;
+        let view = cluster.sandbox.view();
+        let is_cut = |pod: &&serde_json::Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "5m";
+        let canary = text(&view.list("pods", NAMESPACE).into_iter().find(is_cut).unwrap()["metadata"]["name"]);
+        cluster.sandbox.behave(NAMESPACE, canary, |pod| pod.unscraped = true);
+        sleep(Duration::from_mins(7)).await;
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{canary}");
+        cluster.sandbox.request("DELETE", &path, "application/json", "".into()).await.unwrap();
+    };
+    let line = format!("{REQUEST_CUT} -o json");
+    let ((exit_code, output), ()) = tokio::join!(cluster.run(&line), fault);
+    assert_eq!((exit_code, output.stdout.matches("\"AnalysisStarted\"").count()), (0, 3), "{output:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_step_that_has_become_the_last_is_analyzed() {
     let cluster = Cluster::web(5).await;
     let scale_down = async {

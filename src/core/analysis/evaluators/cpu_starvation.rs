@@ -166,6 +166,12 @@ impl Evaluator for CpuStarvation {
         Ok((!has_load).then(|| IDLE_PODS.to_owned()))
     }
 
+    /// Without PSI, it needs a canary pod and a control pod with load.
+    fn can_pass(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> bool {
+        let busy = expected.pods.iter().filter(|pod| total_usage(pod, index) >= Some(MIN_MILLICORES));
+        busy.count() > 1 || psi::highest_waiting(expected.pods.iter(), index).is_some()
+    }
+
     fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<Remark> {
         let canaries = || expected.in_group(AnalysisGroup::Canary);
         let lacks_psi = canaries().next().is_some() && psi::highest_waiting(canaries(), index).is_none();

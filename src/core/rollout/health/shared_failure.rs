@@ -51,7 +51,13 @@ impl Rollout {
         let revision = self.run.started.revision.clone();
         let is_denied_by_other_run =
             self.denied.get(revision.full()).is_some_and(|denial| denial.run != self.run.started.run);
-        if !may_be_shared(&cause) || is_denied_by_other_run || self.control_pods().next().is_none() {
+        // `Allowed` would also lift their rollback or revert.
+        let may_be_withdrawn = self.history.iter().any(|run| {
+            let was_undone = matches!(run.outcome.cause(), Some(Cause::Requested { .. }));
+            run.started.revision == revision && (run.is_validated() || was_undone)
+        });
+        if !may_be_shared(&cause) || is_denied_by_other_run || may_be_withdrawn || self.control_pods().next().is_none()
+        {
             return Some(cause);
         }
         if let Some(shared) = self.shared_failure(&cause, observation) {

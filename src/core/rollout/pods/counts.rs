@@ -163,6 +163,10 @@ impl PodCounts {
         {
             self.deadline = Some(until);
         }
+        self.add_wait(uid, pod);
+    }
+
+    fn add_wait(&mut self, uid: &PodUid, pod: &TrackedRunPod) {
         // An abort does not wait for pods that it leaves unchanged.
         let is_left_unchanged = pod.goal == PodGoal::Current && pod.is_rollback_complete();
         if let Some(rank) = pod.state().filter(|_| !is_left_unchanged).and_then(|state| urgency(state, &pod.progress)) {

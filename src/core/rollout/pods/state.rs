@@ -19,6 +19,7 @@ const PATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), ma
 pub(crate) const SERVER_REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Clone, PartialEq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the pod")]
 pub(crate) struct TrackedRunPod {
     /// The recorded disposition; `None` if this run has not selected the pod.
     pub disposition: Option<PodDisposition>,

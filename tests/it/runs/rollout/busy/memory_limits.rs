@@ -76,7 +76,8 @@ async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
     );
     let events = ann.events.lock().unwrap();
     let at = |predicate: fn(&Event) -> bool| events.iter().find(|(_, event)| predicate(event)).unwrap().0;
-    let took = at(|e| matches!(e, Event::Result(_))).duration_since(at(|e| matches!(e, Event::RollbackStarted { .. })));
+    let restored = at(|e| matches!(e, Event::Pod(pod) if pod.state == kapr::core::run::event::PodState::Restored));
+    let took = restored.duration_since(at(|e| matches!(e, Event::RollbackStarted { .. })));
     assert!(took.as_secs() < 5, "{took}");
 }
 
