@@ -10,7 +10,6 @@ use super::disturbed::{Disturbance, DisturbedRun, Finished};
 use super::on_all_cores;
 use super::recording::{Pod, Recording, benchmark_path};
 use super::truth::Truth;
-use crate::simulation::paused_runtime;
 
 /// About as long as an undisturbed step takes.
 const STEP_SECONDS: u64 = 360;
@@ -53,7 +52,7 @@ fn disturbances_rarely_change_how_a_run_ends() {
     let recordings = Recording::load_all();
     let seeds = std::env::var("KAPR_SEEDS").unwrap_or_else(|_| "1".to_owned());
     let cases = seeds.split(',').flat_map(|seed| cases(&recordings, seed.parse().unwrap())).collect::<Vec<_>>();
-    let results = on_all_cores(&cases, |case| paused_runtime().block_on(Box::pin(case.run.run())));
+    let results = on_all_cores(&cases, |case| case.run.finish());
 
     let mut rows = BTreeMap::<_, Vec<&Finished>>::new();
     for (Case { truth, run }, finished) in cases.iter().zip(&results) {
@@ -97,7 +96,7 @@ fn a_harmless_change_is_not_denied(
     let is_harmless = |pod: &&Pod| pod.change.is_some() && Truth::of(recording, pod, false) == Truth::Harmless;
     let changed = recording.pods.iter().find(is_harmless).unwrap();
     let run = DisturbedRun { recording, changed, replicas, disturbance, at: Duration::from_secs(seconds), choice: 0 };
-    let finished = paused_runtime().block_on(Box::pin(run.run()));
+    let finished = run.finish();
     assert!(finished.summary.contains(want) && !finished.is_denied, "{}", finished.summary);
     assert_eq!(finished.has_old_values, !finished.is_validated);
 }

@@ -13,6 +13,7 @@ use super::recording::{Pod, Recording};
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, monitored_nodes};
 use crate::process::{Launch, WallClock};
+use crate::simulation::paused_runtime;
 
 const TICK: Duration = Duration::from_millis(TICK_MS.unsigned_abs());
 
@@ -96,7 +97,11 @@ fn has_values(container: &Value, resources: &Value) -> bool {
 }
 
 impl DisturbedRun<'_> {
-    pub async fn run(&self) -> Finished {
+    pub fn finish(&self) -> Finished {
+        paused_runtime().block_on(Box::pin(self.run()))
+    }
+
+    async fn run(&self) -> Finished {
         let clock = WallClock::new();
         let nodes = (0..=self.replicas).map(|index| NodeConfig::new(&format!("node-{index}"), "16", "64Gi"));
         let sandbox = monitored_nodes(nodes.collect()).await;

@@ -78,7 +78,7 @@ async fn only_an_idle_workload_lets_the_others_start(
 #[tokio::test(start_paused = true)]
 async fn the_log_names_prometheus_and_the_evaluators_once() {
     let namespace = Namespace::start(3, 1, "app=requests.cpu=5m").await;
-    let (_, output) = namespace.run("rollout -f - --verify --parallel 3 --yes").await;
+    let (_, output) = namespace.run("rollout -f - --verify --parallel 3 --yes --progress plain").await;
     let text = output.stdout + &output.stderr;
     let log = text.lines().filter(|line| line.starts_with("20")).collect::<Vec<_>>();
     for part in ["Prometheus", "cpu-pressure"] {
