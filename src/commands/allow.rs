@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use clap::Args;
 
 use super::args::formats;
-use super::args::workload::{WorkloadArg, full_name, parse};
+use super::args::workload::{WorkloadArg, parse};
 use super::session::{Session, print, write_stderr};
 use super::status::history::{WorkloadRecord, read_workload_record};
 use super::ui::printer::{show, stdout_columns};
@@ -118,7 +118,7 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
         Ok(Some(Entry::Allowed { revision }))
     };
     session.append_entry(&workload, entry).await?;
-    print(&format!("{} revision {allowed} allowed\n", full_name(&reference)))?;
+    print(&format!("{reference} revision {allowed} allowed\n"))?;
     Ok(Exit::Done)
 }
 

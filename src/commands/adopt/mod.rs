@@ -18,11 +18,10 @@ use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::policy::startup_mode;
-use super::args::workload::full_name;
 use super::branch::{FROM_GIT, GitArgs};
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
-use super::session::{Session, shared_flags, stderr_columns, write_stderr_verbatim};
+use super::session::{Session, shared_flags, stderr_columns};
 use super::ui::confirm::confirm;
 use super::ui::progress;
 use super::ui::screen::Screen;
@@ -184,7 +183,8 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     }
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command, flags.clone(), mode.output);
-    let (outcomes, command_result) = adopt_all(args, targets, &deploy).await;
+    let notes = SharedNotes::default();
+    let (outcomes, command_result) = adopt_all(args, targets, &deploy, &notes).await;
     let was_command_skipped = matches!(command_result, Ok(false));
     let deploy_exit = deploy.exit_code(command_result, &unchanged).await.map(|exit| exit.max(min_exit));
     let unchanged =
@@ -193,7 +193,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         labels.into_iter().zip(outcomes).chain(unchanged).collect(),
         deploy_exit,
         was_command_skipped,
-        mode.output,
+        (mode.output == OutputFlag::Text).then_some(&notes),
         &flags,
     )
 }
@@ -203,9 +203,9 @@ async fn adopt_all(
     args: &AdoptArgs,
     targets: Vec<AdoptTarget<'_>>,
     deploy: &DeployCommand<'_>,
+    shared: &SharedNotes,
 ) -> (Vec<CommandResult<Outcome>>, CommandResult<bool>) {
     let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
-    let shared = &(targets.len() > 1).then(SharedNotes::default);
     let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
     // Steps take minutes and may fail. The other workloads are held only afterwards, so that their holds do not time out.
     let has_steps = |target: &AdoptTarget<'_>| args.waits_for_manifest() && target.adoptable.new_pods > 0;
@@ -231,11 +231,7 @@ async fn adopt_all(
             outcome
         }
     });
-    let results = deploy.run_alongside(join_all(adoptions), &gates).await;
-    if let Some(shared) = shared {
-        write_stderr_verbatim(&shared.text(stderr_columns()));
-    }
-    results
+    deploy.run_alongside(join_all(adoptions), &gates).await
 }
 
 /// The selected workloads after their preflight.
@@ -319,7 +315,7 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
     let namespace =
         (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
     let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
-    if scope.is_empty() { full_name(workload) } else { format!("{} ({scope})", full_name(workload)) }
+    if scope.is_empty() { workload.to_string() } else { format!("{workload} ({scope})") }
 }
 
 /// Fails if another process holds the lease. That error is more useful than the preflight refusal.
@@ -366,7 +362,7 @@ async fn adopt(
     target: AdoptTarget<'_>,
     deploy_gate: &DeployGate,
     shutdown: &Shutdown,
-    shared: Option<SharedNotes>,
+    shared: SharedNotes,
 ) -> CommandResult<Outcome> {
     let AdoptTarget { session, label, adoptable } = target;
     // Interrupted while it waited for a slot. The exit code comes from the signal.

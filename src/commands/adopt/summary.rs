@@ -1,20 +1,21 @@
 //! The end of an `adopt` command: every workload's error, one summary, and the worst outcome as the exit code.
 
-use crate::commands::session::{print_wrapped, stderr_columns, write_stderr_verbatim};
+use crate::commands::session::{print, stderr_columns, write_stderr_verbatim};
+use crate::commands::ui::printer::stdout_columns;
 use crate::core::adopt::summary::worst_exit;
 use crate::core::exit::Exit;
 use crate::core::outcome::Outcome;
 use crate::error::{CommandError, CommandResult};
-use crate::render::adopt::summary;
+use crate::render::adopt::{Row, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::term::mode::OutputFlag;
 
-/// `results` are by the workloads' labels. `deploy_exit` is what the deploy command contributes.
+/// `results` are by the workloads' labels. `deploy_exit` is what the deploy command contributes. There are no `notes`
+/// with JSON output.
 pub(super) fn finish(
     results: Vec<(String, CommandResult<Outcome>)>,
     deploy_exit: CommandResult,
     was_command_skipped: bool,
-    output: OutputFlag,
+    notes: Option<&SharedNotes>,
     flags: &ConnectionFlags,
 ) -> CommandResult {
     let has_several = results.len() > 1;
@@ -29,9 +30,10 @@ pub(super) fn finish(
             });
             outcome
         });
-        rows.push((label, outcome));
+        rows.push(Row { label, outcome });
     }
-    let outcomes = rows.iter().map(|(_, outcome)| outcome.clone()).collect::<Vec<_>>();
+    let has_workload_error = !errors.is_empty();
+    let outcomes = rows.iter().map(|row| row.outcome.clone()).collect::<Vec<_>>();
     let deploy_exit = deploy_exit.unwrap_or_else(|error| {
         errors.push(error);
         Exit::Done
@@ -45,8 +47,10 @@ pub(super) fn finish(
     for error in errors {
         write_stderr_verbatim(&error.render(stderr_columns(), flags));
     }
-    if has_several && output == OutputFlag::Text {
-        print_wrapped(&summary(&rows))?;
+    // The error of a command's only workload is its result.
+    let has_result = has_several || (!rows.is_empty() && !has_workload_error);
+    if has_result && let Some(notes) = notes {
+        print(&notes.summary(&rows, stdout_columns()))?;
     }
     last.map_or(Ok(exit), Err)
 }

@@ -37,7 +37,7 @@ impl OptionalWorkloadArg {
     }
 }
 
-/// The workload as kubectl prints it: `deployment.apps/web`.
+/// The workload as `-o name` prints it: `deployment.apps/web`. All other text has `deployment/web`.
 pub(crate) fn full_name(workload: &WorkloadRef) -> String {
     format!("{}.{}/{}", workload.kind.singular(), workload.kind.group(), workload.name)
 }

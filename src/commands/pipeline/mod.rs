@@ -16,7 +16,6 @@ use self::execute::{BackgroundTask, execute_run};
 use super::args::fleet::FleetArgs;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::RolloutArgs;
-use super::args::workload::full_name;
 use super::control::{ControlArgs, ControlRequest, ControlTarget};
 use super::rollout;
 use super::session::{Session, is_env_set, warn, write_stderr};
@@ -302,17 +301,16 @@ impl<'a> Target<'a> {
             Preflight::Ready(prepared) => prepared.into_planned(confirmed.unwrap_or(&PlannedChecks::default()))?,
             Preflight::NothingToDo(reason) => return Err(reason),
             Preflight::Unhealthy(problem) => {
-                let (name, status) = (full_name(self.workload()), command("status", self.workload()));
-                session.print_notice(&format!("{name} unchanged, but {problem}"))?;
-                session.suggest(hint!["to inspect: ", status]);
+                session.print_notice(&format!("{} unchanged, but {problem}", self.workload()))?;
+                session.suggest(hint!["to inspect: ", command("status", self.workload())]);
                 return Ok(Some(Outcome::Unhealthy));
             }
             Preflight::LeftOut(reason) => {
-                session.print_notice(&format!("{} is left out: {reason}", full_name(self.workload())))?;
+                session.print_notice(&format!("{} is left out: {reason}", self.workload()))?;
                 return Ok(Some(Outcome::Unchanged));
             }
             Preflight::Unchanged => {
-                let name = full_name(self.workload());
+                let name = self.workload();
                 session.print_notice(&format!("{name} unchanged: every eligible pod has these values"))?;
                 return Ok(Some(Outcome::Unchanged));
             }

@@ -45,6 +45,7 @@ use crate::store::{KubeStore, RecordOwner, Store, StoreError};
 /// every record in the namespace, with the pods that have its values now. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::STATUS)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct StatusArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
@@ -140,14 +141,13 @@ fn print_status(
         now: session.clock.now(),
         flags: &session.connection_flags,
     };
-    let text = |wide, columns| match session.output.output {
-        OutputFormat::Name => name_line(&status.workload),
-        _ => {
-            let row = follow_up.map(|follow_up| Row { context: None, workload: &status.workload, follow_up });
-            let text =
-                with_verdicts(workload::table(&view, wide, columns), args, session, Vec::from_iter(row), columns);
-            evictions::add_to_text(text, session, pending, false, columns)
+    let text = |wide, columns| {
+        if matches!(session.output.output, OutputFormat::Name) {
+            return name_line(&status.workload);
         }
+        let row = follow_up.map(|follow_up| Row { context: None, workload: &status.workload, follow_up });
+        let text = with_verdicts(workload::table(&view, wide, columns), args, session, Vec::from_iter(row), columns);
+        evictions::add_to_text(text, session, pending, false, columns)
     };
     let document = || {
         let mut document = evictions::add_to_document(json::json(&view), pending);

@@ -1,7 +1,7 @@
 //! The result of an `adopt` command for all of its workloads.
 
 use crate::core::exit::Exit;
-use crate::core::outcome::{Goal, Outcome};
+use crate::core::outcome::Outcome;
 use crate::core::run::outcome::StopReason;
 
 /// The worst of the outcomes. If the deploy command was skipped, the workloads that only waited for it do not count, so
@@ -15,24 +15,12 @@ pub(crate) fn worst_exit(outcomes: &[Outcome], was_command_skipped: bool) -> Exi
     causes.map(Outcome::exit).max().or_else(|| outcomes.iter().map(Outcome::exit).max()).unwrap_or(Exit::Done)
 }
 
-/// What an outcome means for an adoption, in a few words.
-pub(crate) const fn label(outcome: &Outcome) -> &'static str {
-    if matches!(outcome, Outcome::Done(Goal::Persisted)) {
-        "adopted"
-    } else if let Outcome::Partial(goal) | Outcome::Unchecked(goal) | Outcome::StartupInconclusive(goal) = outcome {
-        if matches!(goal, Goal::Persisted) { "adopted with warnings" } else { "not adopted" }
-    } else if matches!(outcome, Outcome::StoppedWhilePersisting(_)) {
-        "not adopted"
-    } else {
-        outcome.label()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::outcome::Goal;
 
     const RELEASED: Outcome = Outcome::StoppedWhilePersisting(StopReason::TimedOut);
     const NOT_ADOPTED: Outcome = Outcome::Partial(Goal::Validated);

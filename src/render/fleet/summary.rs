@@ -213,13 +213,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let mut add = |label: &str, suggestion: &str| {
         let _ = writeln!(text, "{label:<19}  {suggestion}");
     };
-    // Only a run whose values are in git suggests `commit` when it fails, and the merge must wait for that.
-    let mut take_outs = Vec::new();
-    for item in totals.items.iter().filter(|item| item.outcome.outcome == Outcome::Failed) {
-        let commit = item.outcome.next.clone().filter(|next| next.verb == Verb::Commit && !next.has_operands());
-        take_outs.extend(commit.map(|commit| with_flags(commit, item)).filter(|line| !take_outs.contains(line)));
-    }
-    for commit in take_outs {
+    for commit in take_out_commands(totals, flags) {
         add("to revert failures", &commit);
     }
     let follow_ups: [(OutcomeFilter, _, _); 4] = [
@@ -271,6 +265,17 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         add("to check tomorrow", &line);
     }
     text
+}
+
+/// Only a run whose values are in git suggests `commit` when it fails, and the merge must wait for that.
+fn take_out_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> Vec<String> {
+    let mut lines = Vec::new();
+    for item in totals.items.iter().filter(|item| item.outcome.outcome == Outcome::Failed) {
+        let commit = item.outcome.next.clone().filter(|next| next.verb == Verb::Commit && !next.has_operands());
+        let line = commit.map(|commit| flags.for_member(item.member.context.as_deref()).show(commit));
+        lines.extend(line.filter(|line| !lines.contains(line)));
+    }
+    lines
 }
 
 /// One `status --verify` for each context in which lowered values are kept.

@@ -44,13 +44,12 @@ fn cause_of(reason: &GapReason) -> &str {
         GapReason::NoSeries(metric) if metric.starts_with("container_pressure_") => "no PSI",
         GapReason::NoPsi | GapReason::UnknownContention => "no PSI",
         GapReason::QuietNodes => "quiet nodes",
-        GapReason::NeedsMemoryShortage => "",
         GapReason::NoPrometheus(_) => "no Prometheus",
         GapReason::NoSeriesAtAll | GapReason::NoSeries(_) | GapReason::NoBuckets(_) => NO_METRICS,
         GapReason::AppliedToNoPod => "too little data",
         GapReason::NoNodeForTrial | GapReason::NoRoomForTrial => "no room; see --verify-startup=replace",
         GapReason::Other(text) if text::width(text) <= MAX_WIDTH => text,
-        GapReason::Other(_) => "",
+        GapReason::NeedsMemoryShortage | GapReason::Other(_) => "",
     }
 }
 

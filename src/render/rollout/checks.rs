@@ -115,15 +115,18 @@ pub(crate) fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>)
     grouped_by_text(warnings)
 }
 
-/// `api, web: TEXT` for each distinct text, the most common first.
+/// `deployment/api, deployment/web: TEXT` for each distinct text, the most common first.
 pub(crate) fn grouped_by_text<'a>(notes: impl Iterator<Item = (&'a FleetMember, String)>) -> Vec<String> {
-    let mut groups = BTreeMap::<String, Vec<&str>>::new();
+    let mut groups = BTreeMap::<String, Vec<String>>::new();
     for (member, note) in notes {
-        groups.entry(note).or_default().push(&member.workload.name);
+        groups.entry(note).or_default().push(member.workload.to_string());
     }
     let mut groups = groups.into_iter().collect::<Vec<_>>();
     groups.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));
-    groups.into_iter().map(|(note, names)| format!("{}: {note}", text::list(names, MAX_NAMES))).collect()
+    groups
+        .into_iter()
+        .map(|(note, names)| format!("{}: {note}", text::list(names.iter().map(String::as_str), MAX_NAMES)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -390,12 +390,12 @@ pub(crate) fn short_state(state: &'static str) -> &'static str {
     }
 }
 
-/// The short label of a run in the history, distinguishing a failure from a requested rollback.
+/// The state that `status` shows. A rollback also says if it was requested or has denied the values.
 pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
     match &entry.summary.outcome {
         _ if entry.ended.is_none() => short_state(entry.state),
-        RunOutcome::RolledBack { cause: Cause::Requested { .. } } => "Undone",
-        RunOutcome::RolledBack { cause } if cause.denies_revision() => "Failed",
+        RunOutcome::RolledBack { cause: Cause::Requested { .. } } => "RolledBack (by hand)",
+        RunOutcome::RolledBack { cause } if cause.denies_revision() => "RolledBack (denied)",
         _ => short_state(entry.state),
     }
 }

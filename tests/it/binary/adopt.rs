@@ -123,8 +123,8 @@ async fn no_command_keeps_the_values_of_an_overtaken_run() {
     assert_eq!(output.code, Some(0), "{output:?}");
     assert!(workdir.dir.path().join("deployed").exists());
     let warnings = output.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(warnings.contains("(no validated run): deployment.apps/api"), "{warnings}");
-    assert!(warnings.contains("since run 1, and now sets app: requests.cpu 300m): deployment.apps/web"), "{warnings}");
+    assert!(warnings.contains("(no validated run): deployment/api"), "{warnings}");
+    assert!(warnings.contains("since run 1, and now sets app: requests.cpu 300m): deployment/web"), "{warnings}");
 }
 
 /// The new pod of `web` becomes unready with the values, so `api` is not held and the command is not run.
@@ -145,6 +145,7 @@ async fn several_workloads_end_with_one_summary() {
     let output = workdir.run(&["adopt", "deploy/api", "deploy/web", "-n", "shop", "--yes", "--", "touch", "deployed"]);
     assert_eq!(output.code, Some(8), "{output:?}");
     assert!(!workdir.dir.path().join("deployed").exists());
-    let summary = "✖ 2 workloads: 1 not adopted, 1 not tried\n  not adopted: deployment.apps/web\n  not tried: deployment.apps/api\n";
+    let summary = "WORKLOAD        OUTCOME\ndeployment/api  not tried\ndeployment/web  validated\n  not adopted; the workload is released\n\n\
+                   ✖ 0 of 2 workloads done\n";
     assert!(output.stdout.ends_with(summary), "{output:?}");
 }

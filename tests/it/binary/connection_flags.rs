@@ -42,7 +42,7 @@ async fn the_summary_status_and_adopt_repeat_the_context() {
         assert!(status.contains("kubectl kapr adopt ") && !status.contains("--context"), "{status}");
     }
 
-    assert_suggests(&run(&workdir, "adopt deploy/web --yes", CONTEXT_FLAG).stderr, "commit");
+    assert_suggests(&run(&workdir, "adopt deploy/web --yes", CONTEXT_FLAG).stdout, "commit");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +94,7 @@ async fn suggestions_repeat_the_kubeconfig_and_data_does_not() {
         let data = kapr(line).stdout;
         assert!(!data.is_empty() && !data.contains("--kubeconfig"), "{line}: {data}");
     }
-    assert_repeats(&kapr("adopt deploy/web --yes").stderr, "commit");
+    assert_repeats(&kapr("adopt deploy/web --yes").stdout, "commit");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -392,9 +392,9 @@ async fn adopt_takes_the_same_files_and_contexts() {
     assert_eq!(rollout_in_both(&workdir, &["--contexts=one,two"]).code, Some(0));
     // The command runs only once all four are held, although they start one at a time.
     let failed = adopt(&["--", "false"]);
-    assert_eq!((failed.code, failed.stdout.matches(") not adopted; ").count()), (Some(1), 4), "{failed:?}");
+    assert_eq!((failed.code, failed.stdout.matches("  not adopted; ").count()), (Some(1), 4), "{failed:?}");
     let output = adopt(&[]);
-    assert!(output.code == Some(0) && output.stdout.contains("w1 (context two) adopted"), "{output:?}");
+    assert!(output.code == Some(0) && output.stdout.contains("w1 (context two)  persisted"), "{output:?}");
     for cluster in &clusters {
         for name in ["w0", "w1"] {
             let view = cluster.sandbox.view();

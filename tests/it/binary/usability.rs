@@ -19,7 +19,7 @@ async fn kubectl_style_commands_inspect_a_run() {
 
     assert_eq!(stdout_of(run("rollout status deploy/web -o name")), "deployment.apps/web\n");
     assert_eq!(stdout_of(run("status deploy/web -o jsonpath={.workload.name}")), "web");
-    assert!(stdout_of(run("history deploy/web")).contains("Failed   cpu 100m→500  "));
+    assert!(stdout_of(run("history deploy/web")).contains("RolledBack  cpu 100m→500  "));
     let table = stdout_of(run("history"));
     assert!(table.starts_with("WORKLOAD        RUN  ") && table.contains("\ndeployment/web  1    "), "{table}");
     for list in ["status", "history", "history deploy/web", "denied deploy/web", "evict deploy/web --dry-run=client"] {

@@ -1,21 +1,18 @@
 //! The text output of `adopt`. Workloads are adopted concurrently, so each line starts with the workload's name.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod summary;
+
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::Timestamp;
 
+pub(crate) use self::summary::{Row, SharedNotes};
 use super::connection_flags::ConnectionFlags;
-use super::rollout::caveats::{Caveats, Detail};
-use super::rollout::state_style::{BAD, GOOD};
+use super::rollout::caveats::Detail;
 use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
-use crate::core::adopt::summary::label;
-use crate::core::evidence::Checks;
-use crate::core::evidence::scope::CheckScope;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::{Event, Level};
@@ -23,51 +20,9 @@ use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use crate::core::run::wait_reason::WaitReason;
 use crate::core::suggestion::{Suggestion, Verb, command, deploy_command};
 
-const COMMIT_ADVICE: &str =
-    "applying a manifest with the old values would replace the pods. If git does not have the new values yet:";
-
-/// What the reporters of a command with several workloads say only once.
-#[derive(Clone, Default)]
-pub(crate) struct SharedNotes(Arc<Mutex<Notes>>);
-
-#[derive(Default)]
-struct Notes {
-    /// Each with its sync command, which differs between contexts.
-    deployers: BTreeSet<(String, Option<String>)>,
-    caveats: BTreeSet<String>,
-    checks: Vec<(Checks, CheckScope, bool)>,
-    commits: Vec<(Suggestion, ConnectionFlags)>,
-}
-
-impl Notes {
-    fn add_commit(&mut self, commit: &Suggestion, flags: &ConnectionFlags) {
-        if !self.commits.iter_mut().any(|(known, own)| own == flags && known.merge(commit)) {
-            self.commits.push((commit.clone(), flags.clone()));
-        }
-    }
-}
-
-impl SharedNotes {
-    fn lock(&self) -> MutexGuard<'_, Notes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The caveats of the adopted workloads, and their next step.
-    pub(crate) fn text(&self, columns: usize) -> String {
-        let notes = self.lock();
-        let runs =
-            notes.checks.iter().map(|(checks, scope, is_single)| (*checks, scope, *is_single)).collect::<Vec<_>>();
-        let lines = notes.caveats.iter().cloned().chain(Caveats::of_runs(&runs).brief(columns));
-        let lines = lines.chain(notes.commits.first().map(|_| COMMIT_ADVICE.to_owned()));
-        let commits = notes.commits.iter().map(|(commit, flags)| format!("    {}", flags.show(commit.clone())));
-        lines.map(|line| text::wrap_hanging(&line, columns)).chain(commits).map(|line| line + "\n").collect()
-    }
-}
-
-/// The reporter of one workload. Results go to stdout, everything else to stderr.
+/// The reporter of one workload. It prints progress and problems to stderr, and keeps its result for the summary.
 pub(crate) struct AdoptReporter {
     workload: String,
-    stdout: Sink,
     stderr: Sink,
     /// The width of stderr.
     columns: usize,
@@ -76,23 +31,20 @@ pub(crate) struct AdoptReporter {
     has_reported_hold: bool,
     deployer: Option<Box<Deployer>>,
     is_single: bool,
-    /// `None` for a command's only workload.
-    shared: Option<SharedNotes>,
+    shared: SharedNotes,
 }
 
 impl AdoptReporter {
     pub(crate) fn new(
         workload: String,
         deployer: Option<Box<Deployer>>,
-        shared: Option<SharedNotes>,
+        shared: SharedNotes,
         streams: Streams,
         columns: usize,
     ) -> Self {
-        let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
         Self {
             workload,
-            stdout,
-            stderr,
+            stderr: Sink::new(streams.stderr),
             columns,
             flags: streams.flags,
             has_reported_hold: false,
@@ -121,7 +73,7 @@ impl AdoptReporter {
         self.has_reported_hold = true;
         let by = self.deployer.as_ref().map_or_else(String::new, |deployer| format!(" by {deployer}"));
         let sync = self.sync_command().map(|sync| self.flags.show(sync));
-        if self.shared.as_ref().is_some_and(|shared| !shared.lock().deployers.insert((by.clone(), sync.clone()))) {
+        if !self.shared.lock().deployers.insert((by.clone(), sync.clone())) {
             return self.log("held until its manifest is applied");
         }
         let left = left.map_or_else(String::new, |left| format!(" ({left})"));
@@ -132,17 +84,18 @@ impl AdoptReporter {
     }
 
     fn report_result(&mut self, result: &RunResult) {
-        self.stdout.write(&format!("{} {}\n", self.workload, self.flags.add_to(&result_line(result))));
-        let mut lines = wording::cause(result).into_iter().chain(wording::final_notes(result)).collect::<Vec<_>>();
-        match &self.shared {
-            // The checks are those of the run's own pods, and would contradict a failure on newer ones.
-            _ if result.outcome == Outcome::Partial(Goal::Validated) => {}
-            Some(shared) if result.outcome.is_success() => {
-                shared.lock().checks.push((result.checks, result.check_scope.clone(), self.is_single));
-            }
-            _ => lines.extend(checks::of_result(result, self.is_single, Detail::Brief(self.columns))),
+        if result.outcome != Outcome::Done(Goal::Persisted) {
+            self.shared.lock().reasons.insert(self.workload.clone(), self.flags.add_to(&result_line(result)));
         }
-        lines.extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
+        let mut lines = wording::cause(result).into_iter().chain(wording::final_notes(result)).collect::<Vec<_>>();
+        // The checks are those of the run's own pods, and would contradict a failure on newer ones.
+        let has_failed_on_new_pods = result.outcome == Outcome::Partial(Goal::Validated);
+        if result.outcome.is_success() {
+            self.shared.lock().checks.push((result.checks, result.check_scope.clone(), self.is_single));
+        } else if !has_failed_on_new_pods {
+            lines.extend(checks::of_result(result, self.is_single, Detail::Brief(self.columns)));
+        }
+        self.shared.lock().caveats.extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
         for line in lines {
             self.log(&line);
         }
@@ -158,11 +111,7 @@ impl AdoptReporter {
             );
         } else if let Some(commit) = result.next.iter().find(|next| next.verb == Verb::Commit) {
             // `result.next` includes `commit` only if the values did not come from a manifest.
-            if let Some(shared) = &self.shared {
-                return shared.lock().add_commit(commit, &self.flags);
-            }
-            self.log(COMMIT_ADVICE);
-            self.suggest(commit.clone());
+            self.shared.lock().add_commit(commit, &self.flags);
         }
     }
 }
@@ -172,10 +121,8 @@ impl Reporter for AdoptReporter {
         match event {
             Event::Started(started) => self.is_single = started.eligible == 1,
             Event::Notice { level: Level::Warning, message } => self.log(&format!("Warning: {message}")),
-            Event::Notice { level, message } => match &self.shared {
-                Some(shared) if *level == Level::Caveat => shared.lock().caveats.extend([message.clone()]),
-                _ => self.log(message),
-            },
+            Event::Notice { level: Level::Caveat, message } => self.shared.lock().caveats.extend([message.clone()]),
+            Event::Notice { message, .. } => self.log(message),
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {
                 self.report_hold(wording::time_left(on, at));
             }
@@ -185,33 +132,19 @@ impl Reporter for AdoptReporter {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        self.stderr.finish().and(self.stdout.finish())
+        self.stderr.finish()
     }
 }
 
-/// The last lines of a command with several workloads: a count of each outcome, and the workloads that need attention.
-pub(crate) fn summary(workloads: &[(String, Outcome)]) -> String {
-    let mut groups = BTreeMap::<_, Vec<&str>>::new();
-    for (name, outcome) in workloads {
-        groups.entry((!outcome.is_success(), label(outcome))).or_default().push(name);
-    }
-    let counts = groups.iter().map(|((_, label), names)| format!("{} {label}", names.len())).collect::<Vec<_>>();
-    let mark = if groups.keys().any(|(needs_attention, _)| *needs_attention) { BAD } else { GOOD };
-    let headline = format!("{mark} {}: {}\n", text::plural(workloads.len(), "workload"), counts.join(", "));
-    let failures = groups.iter().filter(|((needs_attention, _), _)| *needs_attention);
-    let lines = failures.map(|((_, label), names)| format!("  {label}: {}\n", text::sanitize(&names.join(", "))));
-    [headline].into_iter().chain(lines).collect()
-}
-
+/// Why the outcome is not a plain success.
 fn result_line(result: &RunResult) -> String {
     if let Some(headline) = wording::final_check_headline(result) {
         return format!("not confirmed: {headline}");
     }
     match &result.conclusion {
-        Conclusion::Ended(RunOutcome::Persisted) if !result.outcome.is_success() => {
-            "adopted with warnings: the template has the validated values".to_owned()
+        Conclusion::Ended(RunOutcome::Persisted) => {
+            "the template has the values, but see the warnings above".to_owned()
         }
-        Conclusion::Ended(RunOutcome::Persisted) => "adopted: the template has the validated values".to_owned(),
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
             "not adopted; the workload is released".to_owned()
         }
@@ -243,8 +176,7 @@ mod tests {
                 flags: ConnectionFlags::default().with_context(Some(context)),
             };
             let deployer = Deployer { tool: ManagedBy::Flux, kind: "Kustomization", name: None, namespace: None };
-            AdoptReporter::new("web".into(), Some(deployer.into()), Some(shared.clone()), streams, 80)
-                .report_hold(None);
+            AdoptReporter::new("web".into(), Some(deployer.into()), shared.clone(), streams, 80).report_hold(None);
         }
         let text = output.text();
         let syncs = text.lines().filter(|line| line.contains("to sync now")).collect::<Vec<_>>();

@@ -1,0 +1,93 @@
+//! The end of `adopt`: a row for each workload, each caveat once, and the next step.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::core::evidence::Checks;
+use crate::core::evidence::scope::CheckScope;
+use crate::core::outcome::Outcome;
+use crate::core::suggestion::Suggestion;
+use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::caveats::Caveats;
+use crate::render::rollout::state_style::{BAD, GOOD};
+use crate::render::rollout::wording::command_label;
+use crate::render::term::table::{Column, DETAIL_INDENT, Table};
+use crate::render::term::text;
+
+const COLUMNS: &[Column] = &[Column::new("WORKLOAD"), Column::new("OUTCOME")];
+
+const COMMIT_ADVICE: &str = "applying a manifest with the old values would replace the pods";
+
+pub(crate) struct Row {
+    /// The workload's name in the output.
+    pub label: String,
+    pub outcome: Outcome,
+}
+
+/// What the reporters of all workloads have collected.
+#[derive(Clone, Default)]
+pub(crate) struct SharedNotes(Arc<Mutex<Notes>>);
+
+#[derive(Default)]
+pub(super) struct Notes {
+    /// Each with its sync command, which differs between contexts.
+    pub deployers: BTreeSet<(String, Option<String>)>,
+    /// By label, for the outcomes that need one.
+    pub reasons: BTreeMap<String, String>,
+    pub caveats: BTreeSet<String>,
+    pub checks: Vec<(Checks, CheckScope, bool)>,
+    commits: Vec<(Suggestion, ConnectionFlags)>,
+}
+
+impl Notes {
+    pub(super) fn add_commit(&mut self, commit: &Suggestion, flags: &ConnectionFlags) {
+        if !self.commits.iter_mut().any(|(known, own)| own == flags && known.merge(commit)) {
+            self.commits.push((commit.clone(), flags.clone()));
+        }
+    }
+
+    fn table(&self, rows: &[&Row], columns: usize) -> String {
+        let mut table = Table::new(COLUMNS, false);
+        for row in rows {
+            table.row([row.label.clone(), row.outcome.label().to_owned()]);
+        }
+        let room = columns.saturating_sub(DETAIL_INDENT.len());
+        let reason_of = |row: &&Row| {
+            let Some(reason) = self.reasons.get(&row.label) else { return Vec::new() };
+            text::wrap(&text::sanitize(reason), room, usize::MAX).into_iter().map(String::from).collect()
+        };
+        table.with_details(rows.iter().map(reason_of))
+    }
+}
+
+impl SharedNotes {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Notes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The workloads that need attention come last, as in the result of `rollout`.
+    pub(crate) fn summary(&self, rows: &[Row], columns: usize) -> String {
+        let notes = self.lock();
+        let mut rows = rows.iter().collect::<Vec<_>>();
+        rows.sort_by_key(|row| !row.outcome.is_success());
+        let mut summary = notes.table(&rows, columns) + "\n";
+        let runs =
+            notes.checks.iter().map(|(checks, scope, is_single)| (*checks, scope, *is_single)).collect::<Vec<_>>();
+        let caveats = notes.caveats.iter().cloned().chain(Caveats::of_runs(&runs).brief(columns));
+        for line in caveats.chain(notes.commits.first().map(|_| COMMIT_ADVICE.to_owned())) {
+            let _ = writeln!(summary, "{}", text::wrap_hanging(&text::sanitize(&line), columns));
+        }
+        let _ = writeln!(summary, "{}", totals(&rows));
+        for (commit, flags) in &notes.commits {
+            let _ = writeln!(summary, "{}  {}", command_label(commit), flags.show(commit.clone()));
+        }
+        summary
+    }
+}
+
+fn totals(rows: &[&Row]) -> String {
+    let workloads = text::plural(rows.len(), "workload");
+    let done = rows.iter().filter(|row| row.outcome.is_success()).count();
+    if done == rows.len() { format!("{GOOD} {workloads} done") } else { format!("{BAD} {done} of {workloads} done") }
+}
