@@ -2,4 +2,5 @@
 
 mod commit_messages;
 mod records;
+mod release_0_4;
 mod wire_names;

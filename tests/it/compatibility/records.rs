@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Parses a stored value, and checks that writing it back loses and adds nothing.
-fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> T {
+pub(super) fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> T {
     let parsed = T::deserialize(stored).unwrap();
     assert_eq!(&serde_json::to_value(&parsed).unwrap(), stored);
     parsed
