@@ -62,3 +62,28 @@ jobs:
         done
     - run: tests/e2e-context.sh
       env: {KAPR_TEST_CONTEXT: kind-kapr}
+
+  # Every platform of krew-manifest.yaml, with the targets and runners of release.yml.
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+        - {os: linux, arch: amd64, target: x86_64-unknown-linux-musl, runner: ubuntu-24.04}
+        - {os: linux, arch: arm64, target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm}
+        # This runner is arm64, so the demo runs under Rosetta.
+        - {os: darwin, arch: amd64, target: x86_64-apple-darwin, runner: macos-15}
+        - {os: darwin, arch: arm64, target: aarch64-apple-darwin, runner: macos-15}
+        - {os: windows, arch: amd64, target: x86_64-pc-windows-msvc, runner: windows-2022}
+    name: ${{ matrix.os }}/${{ matrix.arch }}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+    - uses: actions/checkout@v5
+    # ring has a little C, which needs musl's headers.
+    - if: matrix.os == 'linux'
+      run: sudo apt-get update -q && sudo apt-get install -y -q musl-tools
+    - run: rustup target add ${{ matrix.target }}
+    - run: cargo build --locked --target ${{ matrix.target }}
+    - run: cargo run --locked --target ${{ matrix.target }} -- demo
+      timeout-minutes: 5
