@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -91,11 +92,18 @@ class Prometheus:
                 "server_heap_mb": total("go_memstats_heap_sys_bytes") / 1e6}
 
 
+def prometheus_binary() -> str:
+    """That of the cluster scripts, or without them the one on the PATH."""
+    scripts = os.environ.get("KAPR_KUBE_DIR")
+    if scripts:
+        return subprocess.check_output([f"{scripts}/cluster", "unpack", "prometheus"], text=True).strip() + "/prometheus"
+    return shutil.which("prometheus") or sys.exit("prometheus is not on the PATH: install tests/environment.yaml, as in CONTRIBUTING.md")
+
+
 @contextlib.contextmanager
 def prometheus(blocks):
     """A new server with default query limits. It scrapes nothing and does not compact."""
-    unpack = [f"{required_env('KAPR_KUBE_DIR')}/cluster", "unpack", "prometheus"]
-    binary = subprocess.check_output(unpack, text=True).strip() + "/prometheus"
+    binary = prometheus_binary()
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
     command = [binary, "--config.file=/dev/null", f"--storage.tsdb.path={blocks}", f"--web.listen-address={address}",
