@@ -157,3 +157,44 @@ async fn a_base_in_a_submodule_is_rendered_but_not_edited() {
     assert_eq!(done.code, Some(0), "{done:?}");
     assert_eq!(outer.git(&["show", "--format=", "--name-only"]), "prod/kustomization.yaml\nprod/web-resources.yaml\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs helm"]
+async fn two_workloads_cannot_get_different_amounts_from_one_value() {
+    let workdir = TestDir::new();
+    let cluster = validated_cluster(&workdir, &["api".to_owned(), "web".to_owned()]).await;
+    for name in ["api", "web"] {
+        let id = format!("shop:apps/Deployment:shop/{name}");
+        let patch = serde_json::json!({"metadata": {"annotations": {"argocd.argoproj.io/tracking-id": id}}});
+        let path = format!("/apis/apps/v1/namespaces/shop/deployments/{name}");
+        cluster
+            .sandbox
+            .request("PATCH", &path, "application/merge-patch+json", patch.to_string().into())
+            .await
+            .unwrap();
+    }
+    let template = |name| manifest(name).replace("100m # measured", "{{ .Values.cpu }}");
+    let recommendation = |name: &str, cpu: &str| {
+        format!(
+            "---\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: {name}}}\n  \
+             containers: [{{name: app, requests: {{cpu: {cpu}}}}}]\n"
+        )
+    };
+    let application = "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: shop}\nspec:\n  \
+                       destination: {namespace: shop}\n  source: {repoURL: 'https://git.invalid/shop', path: chart}\n";
+    let files = [
+        ("application.yaml", application),
+        ("chart/Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n"),
+        ("chart/values.yaml", "cpu: 100m\n"),
+        ("chart/templates/api.yaml", &template("api")),
+        ("chart/templates/web.yaml", &template("web")),
+    ];
+    let tree = Tree::new(&workdir, "shop", &files);
+    tree.git(&["remote", "add", "origin", "https://git.invalid/shop"]);
+    tree.git(&["switch", "--quiet", "--create", "resize"]);
+    let file = workdir.dir.path().join("new.yaml");
+    std::fs::write(&file, recommendation("api", "80m") + &recommendation("web", "300m")).unwrap();
+    let done = commit(&workdir, &tree.root, &["-f", file.to_str().unwrap(), "--allow-shared", "--offline", "--yes"]);
+    assert_eq!((done.code, tree.text("chart/values.yaml")), (Some(8), "cpu: 80m\n".to_owned()), "{done:?}");
+    assert!(done.stderr.contains("shares a value"), "{done:?}");
+}
