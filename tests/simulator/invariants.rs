@@ -76,7 +76,7 @@ impl Invariant {
             Self::NoPreemption => "no pod of another workload is preempted",
             Self::IntentRecorded => "a pod is patched only after the record lists it",
             Self::Restored => "after a rollback each pod has its old values, or is reported with a reason",
-            Self::NoPendingResize => "no resize is left pending when a run ends",
+            Self::NoPendingResize => "no resize is left pending when a run ends, except on an unready node",
             Self::Terminates => "a run ends, or reports what it is waiting for",
             Self::WaitDeadline => "no wait exceeds its reported deadline",
             Self::Validated => "after validation every pod has the values, or is reported with a non-zero exit code",
@@ -174,7 +174,11 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
     let pods = checker.owned().into_iter().map(|(uid, pod)| (uid.clone(), pod.clone())).collect::<Vec<_>>();
     let is_reported = |uid: &str| result.reported.contains(uid);
     let undisturbed = pods.iter().filter(|(_, pod)| is_undisturbed(pod)).collect::<Vec<_>>();
-    let pending = undisturbed.iter().filter(|(uid, pod)| has_pending_resize(&run, uid, pod, scenario));
+    // The patch of a pod on an unready node stays for the kubelet's return, and the result names the pod.
+    let is_unreachable = |uid: &str, pod: &Pod| !pod.ready && !pod.container_unready && is_reported(uid);
+    let pending = undisturbed
+        .iter()
+        .filter(|(uid, pod)| has_pending_resize(&run, uid, pod, scenario) && !is_unreachable(uid, pod));
     let describe = |pod: &Pod| format!("{}: status and spec differ: {}", pod.name, difference(&pod.status, &pod.spec));
     let mut violations = pending.map(|(_, pod)| (Invariant::NoPendingResize, describe(pod))).collect::<Vec<_>>();
     match result.outcome.as_str() {
