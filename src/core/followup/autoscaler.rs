@@ -22,10 +22,17 @@ struct Hour {
     pods: u64,
 }
 
+/// The usage by which hours are compared.
+#[derive(Clone, Copy)]
+struct Measure {
+    mean: Signal,
+    /// The usage of a pod at which the HPA scaled with the old request; `None` if it scales on another resource.
+    old_target: Option<u64>,
+}
+
 struct Scaling<'a> {
     hpa: &'a Hpa,
-    target: &'a UtilizationTarget,
-    old_request: u64,
+    measure: Measure,
     /// By rising total.
     before: Vec<Hour>,
 }
@@ -46,26 +53,39 @@ impl Scaling<'_> {
     fn pods_beyond_peak(&self, at_peak: u64, total: u64, peak: u64) -> u64 {
         let in_proportion = u128::from(at_peak) * u128::from(total) / u128::from(peak.max(1));
         let in_proportion = u64::try_from(in_proportion).unwrap_or(u64::MAX);
-        let per_pod = self.old_request.saturating_mul(self.target.percent) / 100;
+        let Some(per_pod) = self.measure.old_target else { return in_proportion };
         let needed = total.div_ceil(per_pod.max(1)).saturating_mul(WHOLE);
         let pods = needed.min(in_proportion.div_ceil(WHOLE).saturating_mul(WHOLE));
-        if self.target.key.is_cpu() { pods.max(in_proportion) } else { pods }
+        if self.measure.mean == Signal::CpuMean { pods.max(in_proportion) } else { pods }
     }
 }
 
 pub(super) fn evidence(hpa: &Hpa, target: &UtilizationTarget, cut: &Cut, timelines: &Timelines) -> Evidence {
-    let mean = if target.key.is_cpu() { Signal::CpuMean } else { Signal::MemoryMean };
-    let totals = total_usage(timelines, mean);
-    let hours = Sides::of(&totals, cut);
     let Some(old_request) = cut.old else { return Evidence::Absent };
-    if length(&hours.before) < MIN_HISTORY {
+    let mean = if target.key.is_cpu() { Signal::CpuMean } else { Signal::MemoryMean };
+    let own = Measure { mean, old_target: Some(old_request.saturating_mul(target.percent) / 100) };
+    if let Some(finding) = more_pods(hpa, own, cut, timelines) {
+        return Evidence::Harm(finding);
+    }
+    if target.key.is_cpu() {
         return Evidence::Absent;
+    }
+    // The memory of the added pods may be all that makes them look needed, so their work has to confirm it.
+    let work = Measure { mean: Signal::CpuMean, old_target: None };
+    more_pods(hpa, work, cut, timelines).map_or(Evidence::Absent, Evidence::Unexplained)
+}
+
+fn more_pods(hpa: &Hpa, measure: Measure, cut: &Cut, timelines: &Timelines) -> Option<Finding> {
+    let totals = total_usage(timelines, measure.mean);
+    let hours = Sides::of(&totals, cut);
+    if length(&hours.before) < MIN_HISTORY {
+        return None;
     }
     let pods_in = |hour: &Sample| timelines.hourly(Signal::Pods).get(&hour.at).copied().unwrap_or(0);
     let mut before =
         hours.before.iter().map(|hour| Hour { total: hour.value, pods: pods_in(hour) }).collect::<Vec<_>>();
     before.sort_by_key(|hour| hour.total);
-    let scaling = Scaling { hpa, target, old_request, before };
+    let scaling = Scaling { hpa, measure, before };
     let surplus = |hour: &Sample| {
         let usual = scaling.usual_pods(hour.value);
         let noise = (usual.saturating_mul(TOLERANCE_PERCENT) / 100).max(WHOLE / 2);
@@ -73,8 +93,11 @@ pub(super) fn evidence(hpa: &Hpa, target: &UtilizationTarget, cut: &Cut, timelin
     };
     let surpluses = hours.after.iter().map(surplus).collect::<Vec<_>>();
     // A release that surges has more pods for a while too.
-    let Some(highest) = worst(&surpluses).filter(|_| recurring_level(&surpluses) > 0) else { return Evidence::Absent };
-    Evidence::Harm(Finding {
+    if recurring_level(&surpluses) == 0 {
+        return None;
+    }
+    let highest = worst(&surpluses)?;
+    Some(Finding {
         symptom: Symptom::MorePods,
         at: highest.at,
         before: totals.get(&highest.at).map(|total| decimal(scaling.usual_pods(*total))),

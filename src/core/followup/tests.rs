@@ -315,6 +315,18 @@ fn the_memory_of_added_pods_does_not_excuse_them() {
     assert_eq!(week.with_hpa().follow_up().held(), Held::Regressed);
 }
 
+#[rstest]
+#[case::the_same_work(2, Held::Unconfirmed)]
+#[case::more_work(3, Held::Confirmed)]
+fn a_pod_that_only_its_own_memory_explains_confirms_nothing(#[case] work: u64, #[case] want: Held) {
+    let pods = |hour| if hour > RUN_HOUR { 3 } else { 2 };
+    let week = Week::after_cut(ResourceKey::RequestsMemory, 72)
+        .with(Signal::Pods, |hour| WHOLE * pods(hour))
+        .with(Signal::CpuMean, |hour| 300 * if hour > RUN_HOUR { work } else { 2 } / pods(hour))
+        .with(Signal::MemoryMean, |_| 600 * MIB);
+    assert_eq!(week.with_hpa().follow_up().held(), want);
+}
+
 fn request(millicores: &str) -> ContainerResources {
     containers(&[("app", &format!("requests.cpu={millicores}m"))])
 }

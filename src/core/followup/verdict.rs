@@ -103,7 +103,7 @@ pub enum Missing {
         above_request: Option<HoursAbove>,
     },
     History,
-    /// There are more OOM kills or evictions than before, and the value may or may not be the cause.
+    /// There are more OOM kills, evictions or pods than before, and the value may or may not be the cause.
     Cause,
     /// Symptoms of pods with another value say nothing about this one.
     PodsWithValue,
