@@ -6,7 +6,7 @@ use super::connection_flags::ConnectionFlags;
 use super::rollout::change::key_label;
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
-use crate::core::followup::{CheckedCut, Cut, CutVerdict, FollowUp, Held};
+use crate::core::followup::{CheckedCut, Cut, CutVerdict, FollowUp};
 use crate::core::model::workload::WorkloadRef;
 
 const COLUMNS: &[Column] = &[
@@ -62,7 +62,7 @@ pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &Conn
                 let room = columns.saturating_sub(DETAIL_INDENT.len());
                 lines.extend(text::wrap(&message, room, usize::MAX).into_iter().map(String::from));
             }
-            if next.is_none() && follow_up.held() == Held::Regressed {
+            if next.is_none() && follow_up.has_regressed() {
                 lines.push(match &follow_up.undo {
                     Some(undo) => format!("to undo it: {}", flags.for_member(context).show(undo.clone())),
                     None => "to undo it, deploy a manifest without the limit".to_owned(),

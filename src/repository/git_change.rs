@@ -1,4 +1,4 @@
-//! An edit on its way from memory to a commit, and what the user's hooks do to it. Nothing else writes to the work tree.
+//! Writes, stages, commits and undoes an edit, and finds the changes of git hooks. Nothing else writes to the work tree.
 
 use std::collections::BTreeSet;
 use std::io;

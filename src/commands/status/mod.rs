@@ -24,7 +24,7 @@ use crate::cluster::discovery::namespace_exists;
 use crate::core::eviction::pending::PendingEviction;
 use crate::core::exit::Exit;
 use crate::core::final_check::FinalCheck;
-use crate::core::followup::{FollowUp, Held, Purpose};
+use crate::core::followup::{FollowUp, Purpose};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::standing::{Standing, Todo};
@@ -98,7 +98,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         let mut followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
         follow_up = followed.pop().and_then(|followed| followed.follow_up);
     }
-    let has_regressed = follow_up.as_ref().is_some_and(|follow_up| follow_up.held() == Held::Regressed);
+    let has_regressed = follow_up.as_ref().is_some_and(FollowUp::has_regressed);
     if has_regressed && status.record.active().is_none() {
         // The follow-up check has the undo, and the values must not be kept.
         status.subcommands.clear();

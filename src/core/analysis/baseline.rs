@@ -45,9 +45,9 @@ impl Baseline {
         };
         let measured = || samples.iter().filter(|sample| sample.state.measured().is_some());
         let any_had_traffic = measured().any(|sample| !lacks_traffic(sample));
+        let any_is_measured = measured().next().is_some();
         // If even the busiest pod had barely enough, only those with too little are left out.
-        let had_less =
-            |sample: &PodSample| any_had_traffic || (sample.state.measured().is_none() && measured().count() > 0);
+        let had_less = |sample: &PodSample| any_had_traffic || (sample.state.measured().is_none() && any_is_measured);
         let idle = samples.iter().filter(|sample| lacks_traffic(sample) && had_less(sample));
         let without_traffic = idle.map(|sample| sample.uid.clone()).collect::<BTreeSet<_>>();
         let lacks_own = |sample: &PodSample| is_absent(&sample.state) && !without_traffic.contains(&sample.uid);
@@ -61,7 +61,7 @@ impl Baseline {
         Self { samples, without_traffic }
     }
 
-    /// Takes out the canary pods that still have no traffic, unless the little that they have proves harm. They can then
+    /// Excludes the pods that still have no traffic, unless the little that they have proves harm. They can then
     /// neither hold a step nor pass it.
     pub(super) fn exclude_pods_without_traffic(&self, rules: &EvaluatorRules, current: &mut [PodSample]) {
         if self.without_traffic.is_empty() {

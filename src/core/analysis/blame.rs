@@ -35,6 +35,6 @@ pub(crate) fn shows_shortage(policy: &AnalysisPolicy, measurement: &Measurement)
     measures_shortage && policy.has_chosen(evaluator) && measurement.shows_harm()
 }
 
-/// The end of the message for harm that nothing ties to the values.
+/// Why a measurement that nothing ties to the values is inconclusive.
 pub(crate) const UNKNOWN_CAUSE: &str =
-    "no control group, throttling or pressure ties it to the values, so the cause is unknown";
+    "it measured harm, but no control group, throttling or pressure ties it to the values, so the cause is unknown";

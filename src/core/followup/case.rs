@@ -13,6 +13,7 @@ use crate::core::model::pod::ContainerState;
 use crate::core::model::resources::ResourceKey;
 use crate::core::standing::is_on_pod;
 use crate::core::time::{after, elapsed};
+use crate::core::usage::metrics::{CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED};
 use crate::core::usage::{HOUR, MIN_HISTORY, Signal, Timeline, Timelines, WorkloadUsage};
 
 /// Load is near its earlier peak from this percentage of it.
@@ -33,11 +34,6 @@ const INCIDENT_DELAY: Duration = Duration::from_mins(10);
 /// For this long after a start, the rates of the last minutes may include it.
 const STARTING: Duration = Duration::from_mins(15);
 
-const WORKING_SET: &str = "container_memory_working_set_bytes";
-const CPU_USAGE: &str = "container_cpu_usage_seconds_total";
-const CPU_WAITING: &str = "container_pressure_cpu_waiting_seconds_total";
-const MEMORY_STALLED: &str = "container_pressure_memory_stalled_seconds_total";
-const CFS_PERIODS: &str = "container_cpu_cfs_periods_total";
 const RESTARTS: &str = "kube_pod_container_status_restarts_total";
 
 pub(super) struct Case<'a> {
@@ -164,7 +160,7 @@ impl Case<'_> {
             let peaks = self.timelines.hourly(Signal::MemoryPeak).range(..after(at, HOUR)).rev().take(2);
             worst(&samples(peaks)).is_some_and(|peak| percent(peak.value, self.cut.new) >= NEAR_MEMORY_PEAK)
         };
-        let seen = self.usage.timelines("").distinct_incidents().into_iter();
+        let seen = self.usage.evictions().into_iter();
         let deleted = seen.filter(|(name, at)| evicted().all(|pod| *pod.name != **name) && was_near_request(*at));
         let existing = evicted().filter_map(|pod| {
             let eviction = pod.eviction.as_ref()?;
@@ -195,7 +191,7 @@ impl Case<'_> {
         let is_old_enough = elapsed(self.cut.completed, self.usage.period.end) >= MIN_HISTORY;
         let has_no_hour = self.timelines.hourly(Signal::Pods).is_empty();
         if has_no_hour && is_old_enough {
-            missing.push(Missing::Series { metric: WORKING_SET });
+            missing.push(Missing::Series { metric: MEMORY });
             return missing;
         }
         // Young pods may have no whole hour yet, but they have minutes. Otherwise the server or a label may be wrong.
@@ -257,7 +253,7 @@ impl Case<'_> {
             });
         }
         if !is_covered(&self.hours(Signal::CpuMean).after) {
-            missing.push(Missing::Series { metric: CPU_USAGE });
+            missing.push(Missing::Series { metric: CPU });
         }
         let may_kill = key == ResourceKey::LimitsMemory || (key == ResourceKey::RequestsMemory && hours_above > 0);
         if may_kill && self.usage.summary(&self.cut.slot.container).oom_kills.is_none() {

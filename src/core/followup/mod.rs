@@ -216,6 +216,10 @@ impl FollowUp {
         self.values.iter().map(CheckedCut::held).max().unwrap_or(Held::Unconfirmed)
     }
 
+    pub(crate) fn has_regressed(&self) -> bool {
+        self.held() == Held::Regressed
+    }
+
     pub(crate) fn regressed(&self) -> impl Iterator<Item = &CheckedCut> {
         self.values.iter().filter(|value| value.held() == Held::Regressed)
     }

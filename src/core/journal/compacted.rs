@@ -56,6 +56,11 @@ impl RunSummary {
         self.keeps_validation || self.outcome.is_validated()
     }
 
+    /// Whether a user has rolled it back, or may have reverted its values in git.
+    pub(crate) fn may_be_withdrawn(&self) -> bool {
+        self.is_validated() || matches!(self.outcome.cause(), Some(Cause::Requested { .. }))
+    }
+
     /// Whether the pods keep its values after its end.
     pub(crate) const fn leaves_values(&self) -> bool {
         self.outcome.is_validated() || matches!(self.outcome, RunOutcome::Aborted { .. })

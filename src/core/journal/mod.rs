@@ -221,9 +221,8 @@ impl Record {
 
     fn apply_allowed(&mut self, revision: &Revision) {
         self.compacted.denied.remove(revision.full());
-        let may_be_withdrawn =
-            |run: &RunSummary| run.is_validated() || matches!(run.outcome.cause(), Some(Cause::Requested { .. }));
-        let runs = self.all_runs().into_iter().filter(|run| run.started.revision == *revision && may_be_withdrawn(run));
+        let runs =
+            self.all_runs().into_iter().filter(|run| run.started.revision == *revision && run.may_be_withdrawn());
         self.compacted.allowed_runs.extend(runs.map(|run| run.started.run));
     }
 

@@ -64,7 +64,7 @@ pub(super) fn minimums(
         let is_measured = |name: &&String| target.applies_to(name);
         let needed = |name: &String| {
             let usage = usage.get(name)?;
-            let demand = if key.is_cpu() { Demand::of_cpu(usage) } else { Demand::of_memory(usage) }?;
+            let demand = Demand::of(key, usage)?;
             let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
             // The total shows that the load was reached, and the level of the pods that it was no burst.
             let per_pod = total.div_ceil(replicas).min(demand.steady.value);

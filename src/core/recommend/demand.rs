@@ -89,6 +89,11 @@ const fn earlier_level(last_week: LastWeek, highest: Option<u64>) -> Option<u64>
 }
 
 impl Demand {
+    /// The demand for the resource of `key`.
+    pub(super) fn of(key: ResourceKey, usage: &UsageSummary) -> Option<Self> {
+        if key.is_cpu() { Self::of_cpu(usage) } else { Self::of_memory(usage) }
+    }
+
     pub(super) fn of_cpu(usage: &UsageSummary) -> Option<Self> {
         let p95 = Usage { label: "p95 usage", value: usage.cpu_last_week.level(usage.cpu_p95?), with_cache: None };
         let starvation = Starvation { label: "throttled", limit: usage.throttled_limit };

@@ -141,7 +141,7 @@ impl WorkloadRecommendation {
         let Some(container) = self.containers.iter().find(|one| one.name == change.slot.container) else {
             return false;
         };
-        let demand = if key.is_cpu() { Demand::of_cpu(&container.usage) } else { Demand::of_memory(&container.usage) };
+        let demand = Demand::of(key, &container.usage);
         let is_covered = demand.is_none_or(|demand| {
             let usage = if key.is_limit() { demand.highest } else { demand.steady };
             demand.starvation.is_none() && usage.value <= validated

@@ -198,7 +198,7 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
         }
         AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure_cause(progress, evaluator)),
         AnalysisDecision::UnknownCause { evaluator } => {
-            let why = format!("it measured harm, but {UNKNOWN_CAUSE}");
+            let why = UNKNOWN_CAUSE.to_owned();
             let message = std::iter::once(why).chain(evidence(&progress.state)).collect::<Vec<_>>().join("; ");
             AnalysisStep::Fail(Cause::Inconclusive { evaluator, message, cause_unknown: true })
         }

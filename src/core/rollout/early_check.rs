@@ -159,7 +159,7 @@ impl Rollout {
         let cause = if is_certain || measurement.control.mean.is_some() {
             Cause::Analysis { evaluator, message, query, seen: vec![end], oom_containers: measurement.oom_containers() }
         } else {
-            let message = format!("it measured harm, but {UNKNOWN_CAUSE}; {message}");
+            let message = format!("{UNKNOWN_CAUSE}; {message}");
             Cause::Inconclusive { evaluator, message, cause_unknown: true }
         };
         self.record(out, Entry::Measured { step, measurements: vec![measurement.for_record()] });

@@ -112,7 +112,7 @@ pub enum Cause {
 
 impl Cause {
     /// A failure of pod status that may have another cause than the values. `doubt` says why.
-    pub(crate) fn of_doubtful_health(failure: &Self, doubt: &str) -> Self {
+    pub(crate) fn inconclusive_health(failure: &Self, doubt: &str) -> Self {
         let message = format!("{failure}; {doubt}, so the cause is unknown");
         Self::Inconclusive { evaluator: HEALTH_CHECK.to_owned(), message, cause_unknown: true }
     }

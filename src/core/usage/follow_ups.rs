@@ -77,7 +77,7 @@ fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> 
         (UsageQuery::Timeline(Signal::Throttling), may_be_throttled),
         (UsageQuery::RecentTimeline(Signal::Throttling), may_be_throttled),
         (UsageQuery::Timeline(Signal::CpuPeak), lowers(ResourceKey::RequestsCpu) && lacks_psi),
-        (UsageQuery::Timeline(Signal::MemoryPeak), !usage.timelines("").incidents.is_empty()),
+        (UsageQuery::Timeline(Signal::MemoryPeak), !usage.evictions().is_empty()),
         (UsageQuery::Incidents(Incident::OomKill), lowers_memory && any(&|one| one.has_oom_reason)),
         (UsageQuery::Incidents(Incident::ChildOomKill), limits_memory && any(&|one| one.child_oom_kills > Some(0))),
         (UsageQuery::RunningPods, usage.lacks_pods_of(target)),

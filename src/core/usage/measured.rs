@@ -249,7 +249,11 @@ impl WorkloadUsage {
         self.containers.values().any(|usage| usage.memory.peak().is_some() || has_timeline(usage))
     }
 
-    /// The evictions of the pods are those of the container without a name.
+    /// Each eviction with its pod. Their series have no container label.
+    pub(crate) fn evictions(&self) -> Vec<(&str, Timestamp)> {
+        self.timelines("").distinct_incidents()
+    }
+
     pub(crate) fn timelines(&self, container: &str) -> &Timelines {
         static NONE: Timelines =
             Timelines { hourly: BTreeMap::new(), recent: BTreeMap::new(), incidents: BTreeMap::new() };

@@ -8,6 +8,7 @@ mod follow_ups;
 mod history;
 mod levels;
 mod measured;
+pub(crate) mod metrics;
 mod patterns;
 mod peaks;
 mod period;

@@ -11,20 +11,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::metrics::{ACTIVE_FILE, CACHE, CFS_PERIODS, CPU, MEMORY, OOM_EVENTS, RSS, THROTTLED_CFS_PERIODS};
 use super::{Batch, CPU_RATE_WINDOW, HEAVY_THROTTLING, Period, RECENT, UsageQuery, UsageTarget};
 use crate::core::analysis::pod_names::escape_regex;
 use crate::core::analysis::selector::{extra_matchers, label, quoted};
 use crate::core::analysis::series::WORKLOAD_LABEL;
 use crate::core::analysis::source::{LabelNames, PrometheusSource};
-
-const CPU: &str = "container_cpu_usage_seconds_total";
-const MEMORY: &str = "container_memory_working_set_bytes";
-const RSS: &str = "container_memory_rss";
-const CACHE: &str = "container_memory_cache";
-const ACTIVE_FILE: &str = "container_memory_total_active_file_bytes";
-const OOM_EVENTS: &str = "container_oom_events_total";
-const CFS_PERIODS: &str = "container_cpu_cfs_periods_total";
-const THROTTLED_CFS_PERIODS: &str = "container_cpu_cfs_throttled_periods_total";
 
 /// The prefixes of the container metrics of kube-state-metrics. A native sidecar is an init container.
 const STATE_FAMILIES: [&str; 2] = ["kube_pod_container", "kube_pod_init_container"];

@@ -35,7 +35,7 @@ pub(crate) struct StatusRow {
 
 impl StatusRow {
     pub(crate) fn has_regressed(&self) -> bool {
-        self.follow_up.as_ref().is_some_and(|follow_up| follow_up.held() == Held::Regressed)
+        self.follow_up.as_ref().is_some_and(FollowUp::has_regressed)
     }
 
     /// The subcommands to suggest, most likely first.

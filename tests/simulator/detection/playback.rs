@@ -9,7 +9,7 @@ pub type Labels = BTreeMap<String, String>;
 /// The recordings' scrape interval.
 pub const TICK_MS: i64 = 10_000;
 
-/// The metrics that an evaluator or preflight reads. The others only cost time.
+/// Parts of the names of metrics that neither an evaluator nor preflight reads.
 const SKIPPED_METRICS: [&str; 3] = ["burst", "throttled_seconds", "pressure_io"];
 
 /// What one recorded pod did in each tick: the increase of each counter, and the value of each gauge.

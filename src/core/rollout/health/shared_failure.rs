@@ -36,7 +36,7 @@ impl Rollout {
         let failed = self.control_pods().filter(has_failed).count();
         let total = self.control_pods().count();
         let doubt = format!("{failed} of {total} pods with the old values failed too");
-        (failed > 0 && failed * 2 >= total).then(|| Cause::of_doubtful_health(cause, &doubt))
+        (failed > 0 && failed * 2 >= total).then(|| Cause::inconclusive_health(cause, &doubt))
     }
 
     /// The cause with which a finished rollback ends; `None` while the control pods may still fail. Their failure lifts
@@ -48,16 +48,16 @@ impl Rollout {
         out: &mut PendingOutput,
     ) -> Option<Cause> {
         let Stage::RollingBack { since, .. } = self.run.stage else { return Some(cause) };
+        if !may_be_shared(&cause) || self.control_pods().next().is_none() {
+            return Some(cause);
+        }
         let revision = self.run.started.revision.clone();
         let is_denied_by_other_run =
             self.denied.get(revision.full()).is_some_and(|denial| denial.run != self.run.started.run);
         // `Allowed` would also lift their rollback or revert.
-        let may_be_withdrawn = self.history.iter().any(|run| {
-            let was_undone = matches!(run.outcome.cause(), Some(Cause::Requested { .. }));
-            run.started.revision == revision && (run.is_validated() || was_undone)
-        });
-        if !may_be_shared(&cause) || is_denied_by_other_run || may_be_withdrawn || self.control_pods().next().is_none()
-        {
+        let may_be_withdrawn =
+            self.history.iter().any(|run| run.started.revision == revision && run.may_be_withdrawn());
+        if is_denied_by_other_run || may_be_withdrawn {
             return Some(cause);
         }
         if let Some(shared) = self.shared_failure(&cause, observation) {

@@ -88,7 +88,7 @@ pub(crate) fn next_patches(
             break;
         }
         let is_resend = pod.observed.resize_outstanding;
-        // Its kubelet would apply the values when nobody watches any more.
+        // The kubelet of an unready node could apply the resize after the run has ended.
         let is_unreachable = pod.goal == PodGoal::Target && pod.observed.is_node_unready;
         if is_unreachable || (pod.is_unpatched() && first_patches_left == 0) {
             continue;

@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use super::{
-    CFS_PERIODS, GAP, MEMORY, OOM_EVENTS, QueryWriter, RESTART_STEP, STARTUP, THROTTLED_CFS_PERIODS, both, seconds,
+use super::{GAP, QueryWriter, RESTART_STEP, STARTUP, both, seconds};
+use crate::core::usage::metrics::{
+    CFS_PERIODS, CPU_WAITING, MEMORY, MEMORY_STALLED, OOM_EVENTS, POD_STATUS_REASON, THROTTLED_CFS_PERIODS,
 };
 use crate::core::usage::timeline::HOUR;
 use crate::core::usage::{CPU_RATE_WINDOW, Incident, Signal};
-
-const CPU_WAITING: &str = "container_pressure_cpu_waiting_seconds_total";
-const MEMORY_STALLED: &str = "container_pressure_memory_stalled_seconds_total";
-const POD_STATUS_REASON: &str = "kube_pod_status_reason";
 
 /// A symptom is averaged over this time. A shorter window would make every start and burst one.
 const QUARTER: Duration = Duration::from_mins(15);

@@ -110,7 +110,7 @@ impl PodReconciler<'_> {
             if pod.had_unready_node && matches!(cause, Cause::Unhealthy { oom_killed: false, .. }) {
                 return PodTransition::failed(
                     PodState::Unhealthy,
-                    Cause::of_doubtful_health(&cause, "its node was not ready"),
+                    Cause::inconclusive_health(&cause, "its node was not ready"),
                 );
             }
             return PodTransition::failed(PodState::Unhealthy, cause);
