@@ -9,14 +9,17 @@ use super::args::workload::{WorkloadArg, parse};
 use super::session::{Session, print, write_stderr};
 use super::status::history::{WorkloadRecord, read_workload_record};
 use super::ui::printer::{show, stdout_columns};
+use super::validated_values::Present;
 use crate::clock::Clock;
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::revision::{Revision, SHORT_LENGTH};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::withdrawal::{Withdrawal, withdrawals};
+use crate::core::standing::Standing;
+use crate::core::standing::timeline::ValueTimelines;
 use crate::core::suggestion::{command, hint};
 use crate::error::{CommandError, CommandResult};
+use crate::render::status::withdrawn::Liftable;
 use crate::render::status::{history, withdrawn};
 
 /// The number of hex digits that `allow` accepts as a revision: from a short prefix to the full hash.
@@ -25,7 +28,8 @@ const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;
 /// List the recommendations that failed on a workload
 ///
 /// A recommendation whose run failed is denied on that workload until you allow it. Values that were rolled back
-/// by hand or reverted are listed apart: only `--from git` refuses them. This command changes nothing.
+/// by hand or reverted are listed apart: only `--from git` refuses them. So are those that `recommend` does not
+/// lower, because they were raised after a cut. This command changes nothing.
 #[derive(Args, Clone, Debug)]
 pub struct DeniedArgs {
     #[command(flatten)]
@@ -47,21 +51,21 @@ pub(crate) async fn denied(args: &DeniedArgs, session: &Session) -> CommandResul
     formats::validate(&session.output.output, "denied")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let list = DenyList::read(session, &reference).await?;
-    let json = || history::denied_json(&reference, &list.record, &list.withdrawn);
+    let json = || history::denied_json(&reference, &list.record, &Liftable::of(&list.timelines, session.clock.now()));
     show(session, json, |wide, columns| list.text(session, &reference, wide, columns))
 }
 
 /// A workload's denials and withdrawals.
 struct DenyList {
     record: Record,
-    withdrawn: Vec<Withdrawal>,
+    timelines: ValueTimelines,
 }
 
 impl DenyList {
     async fn read(session: &Session, reference: &WorkloadRef) -> CommandResult<Self> {
         let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
-        let template = session.find_workload(reference).await?.map(|workload| workload.template).unwrap_or_default();
-        Ok(Self { withdrawn: withdrawals(&record, &template), record })
+        let Present { record, standing, .. } = Present::read(session, reference, record, false).await?;
+        Ok(Self { record, timelines: standing.timelines })
     }
 
     /// A table for each part that is not empty.
@@ -71,8 +75,12 @@ impl DenyList {
         if !self.record.compacted.denied.is_empty() {
             tables.push(history::denied_table(&self.record, wide, columns, now));
         }
-        if !self.withdrawn.is_empty() {
-            tables.push(withdrawn::table(&self.record, &self.withdrawn, wide, columns, now));
+        let Liftable { withdrawn, held } = Liftable::of(&self.timelines, now);
+        if !withdrawn.is_empty() {
+            tables.push(withdrawn::table(&self.record, &withdrawn, wide, columns, now));
+        }
+        if !held.is_empty() {
+            tables.push(withdrawn::held_table(&held, wide));
         }
         if tables.is_empty() {
             write_stderr(&format!("no revision is denied on {reference}\n"));
@@ -82,12 +90,13 @@ impl DenyList {
 }
 
 /// The revisions that `allow` can lift, denials first.
-fn listed_revisions(record: &Record, withdrawn: &[Withdrawal]) -> Vec<Revision> {
+fn listed_revisions(record: &Record, liftable: &Liftable<'_>) -> Vec<Revision> {
     let denied = record.compacted.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
     let mut revisions = denied.collect::<Vec<_>>();
-    for withdrawal in withdrawn {
-        if !revisions.contains(&withdrawal.revision) {
-            revisions.push(withdrawal.revision.clone());
+    let withdrawn = liftable.withdrawn.iter().map(|withdrawal| &withdrawal.run);
+    for run in withdrawn.chain(liftable.held.iter().map(|(_, hold)| &hold.run)) {
+        if !revisions.contains(&run.revision) {
+            revisions.push(run.revision.clone());
         }
     }
     revisions
@@ -110,12 +119,15 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
         .hint(command("denied", &reference)));
     }
     let workload = session.workload(&reference).await?;
+    // Only a resize by another client needs them.
+    let pods = session.cluster.cached_pods(&workload).await.unwrap_or_default();
     let mut allowed = String::new();
     let entry = |record: &Record| {
-        let listed = listed_revisions(record, &withdrawals(record, &workload.template));
+        let timelines = Standing::of(record, Some(&workload), pods.iter()).timelines;
+        let listed = listed_revisions(record, &Liftable::of(&timelines, session.clock.now()));
         let revision = find_revision(&listed, prefix, &reference)?;
         allowed = revision.to_string();
-        Ok(Some(Entry::Allowed { revision }))
+        Ok(Some(Entry::Allowed { revision, amounts: Some(timelines.amounts()) }))
     };
     session.append_entry(&workload, entry).await?;
     print(&format!("{reference} revision {allowed} allowed\n"))?;
@@ -127,7 +139,9 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
     let list = DenyList::read(session, reference).await?;
     let wide = false;
     print(&list.text(session, reference, wide, stdout_columns()))?;
-    let Some(example) = listed_revisions(&list.record, &list.withdrawn).into_iter().next() else {
+    let Some(example) =
+        listed_revisions(&list.record, &Liftable::of(&list.timelines, session.clock.now())).into_iter().next()
+    else {
         return Ok(Exit::Done);
     };
     write_stderr("\n");
@@ -189,7 +203,7 @@ mod tests {
     #[case(&[], "ffff", "no revision is denied on deployment/web (exit 7)")]
     fn resolves_a_revision_prefix(#[case] denied: &[&str], #[case] prefix: &str, #[case] want: &str) {
         let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-        let got = find_revision(&listed_revisions(&record(denied), &[]), prefix, &web);
+        let got = find_revision(&listed_revisions(&record(denied), &Liftable::default()), prefix, &web);
         let got =
             got.map_or_else(|e| format!("{} (exit {})", e.error, e.exit().code()), |revision| revision.to_string());
         assert_eq!(got, want);

@@ -10,12 +10,15 @@ use super::args::global::{KubeFlags, OutputFlags};
 use super::args::prometheus::PrometheusFlags;
 use super::args::recommendation::{Fitting, SourceArgs, fit_to_workload};
 use super::args::workload::{parse, parse_all};
+use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
-use super::{early_deploy, fleet};
-use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
+use crate::core::control::{
+    ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, with_edits_undone,
+};
+use crate::core::early_deploy::EarlyDeploy;
 use crate::core::final_check::rollback;
 use crate::core::intent::{Declined, RunIntent};
 use crate::core::journal::{Record, Run};
@@ -23,6 +26,7 @@ use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::ConsentFlags;
+use crate::core::standing::Standing;
 use crate::engine::RunRequest;
 use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
@@ -212,8 +216,7 @@ impl<'a> ControlRequest<'a> {
             |error: ControlError| CommandError::declined(&workload.reference, Declined::Control(self.action, error));
         if self.action == ControlAction::RollBack
             && let Some(loaded) = &target.recommendation
-            && let Some(deploy) =
-                early_deploy::find(session, workload, record, loaded.recommendation.containers()).await
+            && let Some(deploy) = EarlyDeploy::find(workload, record, loaded.recommendation.containers())
         {
             return Err(refuse(ControlError::DeployedEarly(deploy)));
         }
@@ -225,7 +228,7 @@ impl<'a> ControlRequest<'a> {
         }
         let pods = if to_roll_back.is_some() { session.cluster.cached_pods(workload).await? } else { Vec::new() };
         let has_pods_to_restore = to_roll_back.is_some_and(|run| rollback::has_pods_to_restore(run, workload, &pods));
-        let (run, intent) = match self.action.select_given_pods(record, self.skip_analysis, has_pods_to_restore) {
+        let (run, mut intent) = match self.action.select_given_pods(record, self.skip_analysis, has_pods_to_restore) {
             Err(error) if error.is_noop() => return Ok(Err(refuse(error))),
             selected => selected.map_err(refuse)?,
         };
@@ -239,9 +242,13 @@ impl<'a> ControlRequest<'a> {
             let guard = CredentialGuard { session, trusted_source: from_flags.as_ref(), yes: self.args.yes, warn };
             metrics = guard.metrics(&analysis, &workload.reference)?;
         }
-        let run = to_roll_back.map_or_else(|| run.clone(), |run| rollback::with_current_pods(run, workload, &pods));
+        let mut run = run.clone();
         let mut warnings = Vec::new();
         if self.action == ControlAction::RollBack {
+            let timelines = Standing::of(record, Some(workload), pods.iter()).timelines;
+            intent = intent.undoing_edits(&run, &timelines);
+            run = rollback::with_current_pods(&with_edits_undone(&run, &timelines), workload, &pods);
+            warnings.extend(control::rollback_warnings(&run));
             let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
             check_preemption(&capacity, &run, self.allow_preemption).map_err(refuse)?;
             warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));

@@ -10,7 +10,6 @@ pub(crate) mod commit;
 pub(crate) mod completion;
 pub(crate) mod control;
 pub(crate) mod demo;
-mod early_deploy;
 pub mod environment;
 pub(crate) mod eviction;
 pub(crate) mod export;

@@ -2,12 +2,14 @@
 
 use super::early_deploy::EarlyDeploy;
 use super::journal::{Entry, PodDisposition, Record, Run, Stage};
-use super::model::resources::contains_values;
+use super::model::resources::{ContainerResources, contains_values, restrict_to_keys};
 use super::model::workload::WorkloadView;
 use super::preflight::capacity::preemption::RollbackCapacity;
 use super::preflight::start_decision::can_roll_back;
 use super::run::cause::Cause;
 use super::run::outcome::RunOutcome;
+use super::standing::lowered;
+use super::standing::timeline::{ReplacedEdits, ValueTimelines};
 
 /// An action on a recorded run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,7 +20,7 @@ pub enum ControlAction {
 }
 
 /// The run and step that the user confirmed. The record may change while the prompt is open.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct ControlIntent {
     pub action: ControlAction,
     /// The run number.
@@ -29,6 +31,8 @@ pub struct ControlIntent {
     approved_step: Option<usize>,
     /// Pods had the run's values at the prompt.
     has_pods_to_restore: bool,
+    /// What a rollback undoes besides the run.
+    replaced_edits: Option<ReplacedEdits>,
 }
 
 /// Why an action does not apply.
@@ -116,7 +120,17 @@ impl ControlAction {
             return Err(ControlError::NotAnalyzing { run: number });
         };
         let approved_step = run.awaited_approval().filter(|_| self == Self::Resume);
-        Ok((run, ControlIntent { action: self, run: number, skipped_step, approved_step, has_pods_to_restore }))
+        Ok((
+            run,
+            ControlIntent {
+                action: self,
+                run: number,
+                skipped_step,
+                approved_step,
+                has_pods_to_restore,
+                replaced_edits: None,
+            },
+        ))
     }
 
     /// The entry that records a rollback or abort, so that `resume` continues it however early this process stops. It
@@ -153,8 +167,13 @@ impl ControlAction {
 }
 
 impl ControlIntent {
+    /// Extends a rollback to the earlier runs of the same change.
+    pub(crate) fn undoing_edits(self, run: &Run, timelines: &ValueTimelines) -> Self {
+        Self { replaced_edits: edits_to_undo(run, timelines), ..self }
+    }
+
     /// The entries to record before the first reconcile. Repeats the checks of `select`, now that the lease is held.
-    pub fn first_entries(self, record: &Record, by: &str) -> Result<Vec<Entry>, ControlError> {
+    pub fn first_entries(&self, record: &Record, by: &str) -> Result<Vec<Entry>, ControlError> {
         if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
             return Err(ControlError::RunChanged { confirmed: self.run, current: run.started.run, by: run.by.clone() });
         }
@@ -170,7 +189,10 @@ impl ControlIntent {
         match self.skipped_step.zip(rechecked.skipped_step) {
             Some((confirmed, step)) if confirmed == step => Ok(vec![Entry::Passed { step }]),
             Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
-            None => Ok(self.action.request_entry(run, by).into_iter().collect()),
+            None => {
+                let Some(request) = self.action.request_entry(run, by) else { return Ok(Vec::new()) };
+                Ok([request].into_iter().chain(self.replaced_edits.clone().map(Entry::EditsUndone)).collect())
+            }
         }
     }
 }
@@ -180,6 +202,31 @@ impl ControlError {
     pub(crate) const fn is_noop(&self) -> bool {
         matches!(self, Self::NoRun | Self::Ended { .. } | Self::RolledBack { .. } | Self::OtherValues { .. })
     }
+}
+
+/// A rollback that has begun keeps its goal, so a failed canary returns to the edit before it.
+fn edits_to_undo(run: &Run, timelines: &ValueTimelines) -> Option<ReplacedEdits> {
+    let has_begun =
+        ControlAction::Resume.restores(run) || run.outcome().is_some_and(|outcome| outcome.cause().is_some());
+    if has_begun || run.pods.is_empty() { None } else { timelines.edits_replaced_by(&run.started) }
+}
+
+/// The run with the baselines that `rollback` would restore.
+pub(crate) fn with_edits_undone(run: &Run, timelines: &ValueTimelines) -> Run {
+    let mut undone = run.clone();
+    if let Some(replaced) = edits_to_undo(run, timelines) {
+        undone.undo_edits(replaced);
+    }
+    undone
+}
+
+/// The restored values that are below those of the run.
+pub(crate) fn lowered_by_rollback(run: &Run) -> ContainerResources {
+    let target = &run.started.target;
+    let baselines = run.distinct_baselines();
+    let cuts =
+        baselines.iter().map(|baseline| lowered(&restrict_to_keys(baseline, target), [target])).collect::<Vec<_>>();
+    cuts.iter().rev().flat_map(ContainerResources::settings).collect()
 }
 
 /// The number of pods that the run has patched and no other client has changed since.
@@ -235,6 +282,7 @@ pub(crate) mod tests {
             reference: None,
             has_pod_level_resources: false,
             job: None,
+            template_revisions: Vec::new(),
             not_checked: Vec::new(),
             template: [].into(),
             version: "0".into(),
@@ -271,6 +319,7 @@ pub(crate) mod tests {
             skipped_step,
             approved_step: None,
             has_pods_to_restore: false,
+            replaced_edits: None,
         };
         assert_eq!(intent.first_entries(&record, "bob@desk"), want);
     }
@@ -310,6 +359,7 @@ pub(crate) mod tests {
             skipped_step: None,
             approved_step,
             has_pods_to_restore: false,
+            replaced_edits: None,
         };
         assert_eq!(intent.first_entries(&record, "bob@desk"), expected);
     }

@@ -7,9 +7,10 @@ use std::fmt;
 
 use super::journal::{Record, RunSummary};
 use super::model::resources::{ContainerResources, Setting, contains_values, format_values};
+use super::model::workload::WorkloadView;
 
 /// The templates that a workload had before its current one, newest first. `None` if they cannot be read or were pruned.
-pub(crate) type EarlierTemplates = Option<Vec<ContainerResources>>;
+type EarlierTemplates = Option<Vec<ContainerResources>>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EarlyDeploy {
@@ -18,11 +19,7 @@ pub struct EarlyDeploy {
 }
 
 /// The values of a file that no run accounts for, if the template has the whole file.
-pub(crate) fn unexplained(
-    record: &Record,
-    template: &ContainerResources,
-    file: &ContainerResources,
-) -> ContainerResources {
+fn unexplained(record: &Record, template: &ContainerResources, file: &ContainerResources) -> ContainerResources {
     let mut file = file.clone();
     // An injected container is in no template.
     file.retain(|name, _| template.contains_key(name));
@@ -44,9 +41,28 @@ fn explains(run: &RunSummary, setting: &Setting) -> bool {
     !only_accepts
 }
 
+fn earlier_templates(workload: &WorkloadView) -> EarlierTemplates {
+    let mut revisions = workload.revisions.clone()?;
+    // The controller may not have made a revision of the current template yet.
+    let current = revisions.pop_if(|newest| newest.template == workload.template);
+    if revisions.is_empty() && current.is_some_and(|current| current.number > 1) {
+        return None;
+    }
+    Some(revisions.into_iter().rev().map(|revision| revision.template).collect())
+}
+
 impl EarlyDeploy {
+    /// `None` unless the template has the `file`'s values, and no run accounts for them.
+    pub(crate) fn find(workload: &WorkloadView, record: &Record, file: &ContainerResources) -> Option<Self> {
+        let values = unexplained(record, &workload.template, file);
+        if values.is_empty() {
+            return None;
+        }
+        Self::of(&values, &earlier_templates(workload))
+    }
+
     /// `None` if the workload has had the `unexplained` values for as long as its revisions go back.
-    pub(crate) fn of(unexplained: &ContainerResources, earlier: &EarlierTemplates) -> Option<Self> {
+    fn of(unexplained: &ContainerResources, earlier: &EarlierTemplates) -> Option<Self> {
         let Some(earlier) = earlier else { return Some(Self { replaced: ContainerResources::new() }) };
         let before = earlier.iter().find(|template| !contains_values(template, unexplained))?;
         let changed = unexplained.settings().filter(|setting| !before.has(setting));

@@ -39,7 +39,6 @@ pub mod respond;
 pub mod review;
 pub mod rollout;
 pub mod run;
-pub(crate) mod source_history;
 pub mod standing;
 pub mod startup;
 pub mod status;

@@ -83,6 +83,7 @@ pub(crate) fn run_started() -> RunStarted {
         reference: None,
         has_pod_level_resources: false,
         job: None,
+        template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: ContainerResources::new(),
         version: "0".into(),
@@ -105,6 +106,7 @@ pub(crate) fn validated_run(before: ContainerResources, target: ContainerResourc
         preempted: Vec::new(),
         startup: None,
         keeps_validation: false,
+        undone_edits: ContainerResources::new(),
     }
 }
 
@@ -125,6 +127,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         conflicting_controllers: Vec::new(),
         related: Vec::new(),
         required_collision_count: None,
+        revisions: Some(Vec::new()),
         is_paused: false,
         update_scope: UpdateScope::All,
         managed_by: None,

@@ -187,7 +187,7 @@ impl CommitEvidence {
         let reason = run.started.reason.as_ref().map(|reason| format!("Reason: {reason}"));
         let reason = reason.unwrap_or_else(|| format!("The values come from {}.", run.started.origin));
         let validated = format!("Validated by {} on {pods}{cluster}, at {at} by {}:", run_marker(&run.started), run.by);
-        let (results, scope) = (Checks::of(run).rechecked(&self.unhealthy), CheckScope::of(&run.started, &run.steps));
+        let (results, scope) = (Checks::of(run).rechecked(&self.unhealthy), CheckScope::of_summary(run));
         let checks = checks::of_run(results, &scope, run.started.eligible == 1, Detail::Brief(usize::MAX));
         let lines = [reason, validated].map(|line| text::sanitize(&line).into_owned());
         lines.into_iter().chain(checks.iter().map(|line| format!("- {line}"))).collect()

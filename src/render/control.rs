@@ -3,9 +3,10 @@
 use super::prompt::Prompt;
 use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
+use crate::core::model::resources::format_values;
 use std::collections::BTreeSet;
 
-use crate::core::control::{ControlAction, ControlError, resized_pods};
+use crate::core::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
 use crate::core::fleet::approval::Incomplete;
 use crate::core::journal::Run;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -51,6 +52,20 @@ pub(crate) fn short_changes(action: ControlAction, run: &Run, has_several_contai
         }
     });
     texts.collect()
+}
+
+/// What a user may not expect of this run's rollback.
+pub(crate) fn rollback_warnings(run: &Run) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let lowered = lowered_by_rollback(run);
+    if !lowered.is_empty() {
+        warnings.push(format!("the rollback lowers values, on all pods at once, to {}", format_values(&lowered)));
+    }
+    if !run.undone_edits.is_empty() {
+        warnings
+            .push(format!("the rollback also undoes the branch's earlier runs ({})", format_values(&run.undone_edits)));
+    }
+    warnings
 }
 
 /// What confirming the action does to the pods.

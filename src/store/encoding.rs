@@ -90,7 +90,12 @@ mod tests {
 
     fn append(schema: u32) -> Append {
         let revision = "ab".repeat(32).try_into().unwrap();
-        Append { schema, at: Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries: vec![Entry::Allowed { revision }] }
+        Append {
+            schema,
+            at: Timestamp::UNIX_EPOCH,
+            by: "ann@desk".into(),
+            entries: vec![Entry::Allowed { revision, amounts: None }],
+        }
     }
 
     #[test]

@@ -62,6 +62,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         reference: None,
         has_pod_level_resources: false,
         job: None,
+        template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: ContainerResources::new(),
         version: "0.1.0".into(),

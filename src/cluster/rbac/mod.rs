@@ -136,7 +136,7 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("namespaces", &["get"], "read the namespace's kapr.dev annotations"),
     optional("events", &["create"], "emit Events when a run starts or ends"),
     optional("limitranges", LIST, "fit a VPA recommendation to the namespace's limits"),
-    optional("controllerrevisions.apps", LIST, "identify the pods of a DaemonSet's current template"),
+    optional("controllerrevisions.apps", LIST, "date releases, and identify a DaemonSet's current pods"),
     optional("resourcequotas", LIST, "check that quotas allow resizing all pods"),
     optional("deployments.apps", LIST_WATCH, "select workloads, and share one watch across a fleet"),
     optional("statefulsets.apps", LIST, "select workloads by namespace or label"),

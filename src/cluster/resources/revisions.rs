@@ -1,64 +1,96 @@
-//! The earlier pod templates of a workload, from its ReplicaSets or `ControllerRevision`s.
+//! The pod templates that a workload has had, from its ReplicaSets or `ControllerRevision`s.
 
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::api::ListParams;
+use kube::api::{ListParams, ObjectMeta};
 use kube::{Api, Client};
 use serde::Deserialize as _;
 
 use super::workloads::{is_owned_by, revision_number};
-use crate::cluster::KubeCluster;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::Spec;
-use crate::cluster::wire::partial_workload::{Status, api};
-use crate::core::early_deploy::EarlierTemplates;
+use crate::cluster::wire::partial_workload::PartialWorkload;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::workload::WorkloadView;
 
 /// Argo Rollouts numbers its ReplicaSets with this annotation.
 const ROLLOUT_REVISION: &str = "rollout.argoproj.io/revision";
 
-struct Revision {
+/// A ReplicaSet or a `ControllerRevision`.
+#[derive(Clone)]
+pub(super) struct StoredTemplate {
     number: u64,
     template: ContainerResources,
+    created: Option<Timestamp>,
+    last_written: Option<Timestamp>,
+    is_replica_set: bool,
 }
 
-impl KubeCluster {
-    pub(crate) async fn earlier_templates(&self, workload: &WorkloadView) -> EarlierTemplates {
-        let mut revisions = match workload.reference.kind {
-            WorkloadKind::Deployment | WorkloadKind::Rollout => of_replica_sets(&self.read, workload).await?,
-            WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => of_controller(&self.read, workload).await?,
-            // A deploy does not replace their pods.
-            WorkloadKind::ReplicaSet | WorkloadKind::Job => return Some(Vec::new()),
-        };
-        revisions.sort_by_key(|revision| revision.number);
-        // The controller may not have made a revision of the current template yet.
-        let current = revisions.pop_if(|newest| newest.template == workload.template);
-        if revisions.is_empty() && current.is_some_and(|current| current.number > 1) {
-            return None;
+impl StoredTemplate {
+    fn new(meta: &ObjectMeta, number: u64, spec: &Spec, is_replica_set: bool) -> Self {
+        let writes = meta.managed_fields.iter().flatten().filter_map(|entry| Some(entry.time.as_ref()?.0));
+        let created = meta.creation_timestamp.as_ref().map(|time| time.0);
+        Self { number, template: template_resources(spec), created, last_written: writes.max(), is_replica_set }
+    }
+
+    pub(super) fn of_replica_set(set: &PartialWorkload) -> Option<Self> {
+        let annotation = set.metadata.annotations.as_ref().and_then(|all| all.get(ROLLOUT_REVISION));
+        let number = annotation.and_then(|text| text.parse().ok()).unwrap_or_else(|| revision_number(&set.metadata));
+        Some(Self::new(&set.metadata, number, set.spec.template.as_ref()?.spec.as_ref()?, true))
+    }
+
+    pub(super) fn of_controller_revision(revision: &ControllerRevision) -> Option<Self> {
+        let spec = Spec::deserialize(&revision.data.0["spec"]["template"]["spec"]).ok()?;
+        Some(Self::new(&revision.metadata, u64::try_from(revision.revision?).ok()?, &spec, false))
+    }
+
+    /// A return to an earlier template reuses its object, and gives it a new number. A `ControllerRevision` is written
+    /// only for that. A ReplicaSet is also written when it scales, but its predecessor was last written as it scaled down.
+    fn released(&self, earlier: &[Self]) -> Option<Timestamp> {
+        if !self.is_replica_set {
+            return self.last_written.or(self.created);
         }
-        Some(revisions.into_iter().rev().map(|revision| revision.template).collect())
+        let is_reused = earlier.iter().any(|other| other.created > self.created);
+        if is_reused { earlier.last()?.last_written } else { self.created }
     }
 }
 
-async fn of_replica_sets(client: &Client, workload: &WorkloadView) -> Option<Vec<Revision>> {
-    let api = api::<Status>(client, WorkloadKind::ReplicaSet, &workload.reference.namespace);
-    let sets = api.list(&ListParams::default().labels(&workload.selector)).await.ok()?;
-    let owned = sets.items.iter().filter(|set| is_owned_by(&set.metadata, &workload.uid));
-    let revisions = owned.map(|set| {
-        let annotation = set.metadata.annotations.as_ref().and_then(|all| all.get(ROLLOUT_REVISION));
-        let number = annotation.and_then(|text| text.parse().ok()).unwrap_or_else(|| revision_number(&set.metadata));
-        Some(Revision { number, template: template_resources(set.spec.template.as_ref()?.spec.as_ref()?) })
+/// Oldest first. `None` if one of them could not be read.
+pub(super) fn in_order(stored: impl Iterator<Item = Option<StoredTemplate>>) -> Option<Vec<TemplateRevision>> {
+    let mut stored = stored.collect::<Option<Vec<_>>>()?;
+    stored.sort_by_key(|one| one.number);
+    let revisions = stored.iter().enumerate().map(|(index, one)| TemplateRevision {
+        number: one.number,
+        since: one.released(&stored[..index]),
+        template: one.template.clone(),
     });
-    revisions.collect()
+    Some(revisions.collect())
 }
 
-async fn of_controller(client: &Client, workload: &WorkloadView) -> Option<Vec<Revision>> {
+/// Those of a StatefulSet or DaemonSet. `None` if they cannot be listed.
+pub(super) async fn controller_revisions(client: &Client, workload: &WorkloadView) -> Option<Vec<ControllerRevision>> {
     let api = Api::<ControllerRevision>::namespaced(client.clone(), &workload.reference.namespace);
-    let listed = api.list(&ListParams::default().labels(&workload.selector)).await.ok()?;
-    let owned = listed.items.iter().filter(|revision| is_owned_by(&revision.metadata, &workload.uid));
-    let revisions = owned.map(|revision| {
-        let spec = Spec::deserialize(&revision.data.0["spec"]["template"]["spec"]).ok()?;
-        Some(Revision { number: u64::try_from(revision.revision?).ok()?, template: template_resources(&spec) })
-    });
-    revisions.collect()
+    let mut listed = api.list(&ListParams::default().labels(&workload.selector)).await.ok()?.items;
+    listed.retain(|revision| is_owned_by(&revision.metadata, &workload.uid));
+    Some(listed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reused_replica_set_is_dated_by_the_end_of_its_predecessor() {
+        let at = |second| Timestamp::from_second(second).ok();
+        let set = |number, created, last_written| StoredTemplate {
+            number,
+            template: ContainerResources::new(),
+            created: at(created),
+            last_written: at(last_written),
+            is_replica_set: true,
+        };
+        let revisions = in_order([set(3, 10, 90), set(2, 20, 30)].into_iter().map(Some)).unwrap();
+        assert_eq!(revisions.iter().map(|revision| revision.since).collect::<Vec<_>>(), [at(20), at(30)]);
+    }
 }

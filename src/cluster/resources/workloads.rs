@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
 use kube::core::{Selector, SelectorExt};
@@ -11,6 +10,7 @@ use serde_json::json;
 
 use super::argo;
 use super::hpas::list_hpas;
+use super::revisions::{StoredTemplate, controller_revisions, in_order};
 use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
@@ -45,12 +45,11 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
         WorkloadKind::StatefulSet => {
             let is_paused = partition_holds_pods(&object);
             let template_hash = object.status.and_then(|status| status.update_revision);
-            WorkloadView { template_hash, is_paused, ..view }
+            WorkloadView { template_hash, is_paused, ..with_controller_revisions(client, view).await }
         }
         WorkloadKind::DaemonSet => {
             let desired = object.status.and_then(|status| u64::try_from(status.desired_number_scheduled?).ok());
-            let template_hash = newest_revision_hash(client, &view).await;
-            WorkloadView { replicas: desired.unwrap_or(1), template_hash, ..view }
+            WorkloadView { replicas: desired.unwrap_or(1), ..with_controller_revisions(client, view).await }
         }
         WorkloadKind::ReplicaSet => with_owner(client, view, &object.metadata).await,
         WorkloadKind::Job => view,
@@ -172,6 +171,7 @@ pub(crate) struct ReplicaSetInfo {
     name: String,
     is_scaled_up: bool,
     revision: u64,
+    template: Option<StoredTemplate>,
     pub template_hash: Option<String>,
     /// Only for a ReplicaSet of an Argo Rollout; see [`argo::min_collision_count`].
     pub min_collision_count: Option<i64>,
@@ -187,6 +187,7 @@ impl ReplicaSetInfo {
             name: meta.name.clone()?,
             is_scaled_up: set.spec.replicas != Some(0),
             revision: revision_number(meta),
+            template: StoredTemplate::of_replica_set(set),
             min_collision_count: WorkloadKind::from_kind(&owner.kind)
                 .filter(|kind| kind.is_argo_rollout())
                 .and_then(|_| argo::min_collision_count(meta)),
@@ -199,11 +200,12 @@ pub(crate) fn with_replica_sets(view: WorkloadView, sets: Vec<ReplicaSetInfo>) -
     let newest = sets.iter().max_by_key(|set| set.revision);
     let template_hash = newest.and_then(|set| set.template_hash.clone());
     let pod_owners = sets.iter().map(|set| set.uid.clone()).collect();
+    let revisions = in_order(sets.iter().map(|set| set.template.clone()));
     let scaled_up = sets.into_iter().filter(|set| set.is_scaled_up);
     let to_related =
         |set: ReplicaSetInfo| related_workload(&view.reference, WorkloadKind::ReplicaSet, set.name, set.uid);
     let related = scaled_up.map(to_related).collect();
-    WorkloadView { template_hash, pod_owners, related, ..view }
+    WorkloadView { revisions, template_hash, pod_owners, related, ..view }
 }
 
 fn related_workload(workload: &WorkloadRef, kind: WorkloadKind, name: String, uid: String) -> RelatedWorkload {
@@ -245,12 +247,17 @@ pub(super) fn revision_number(meta: &ObjectMeta) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// The hash of a DaemonSet's latest revision. `None` if unreadable, which affects only `--only-current`.
-async fn newest_revision_hash(client: &Client, view: &WorkloadView) -> Option<String> {
-    let api = Api::<ControllerRevision>::namespaced(client.clone(), &view.reference.namespace);
-    let revisions = api.list(&ListParams::default().labels(&view.selector)).await.ok()?;
-    let owned = revisions.items.into_iter().filter(|revision| is_owned_by(&revision.metadata, &view.uid));
-    owned.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH_LABEL).cloned()
+/// Adds the revisions, and the hash of the latest. Without them, `--only-current` cannot tell a DaemonSet's current pods,
+/// and releases have no date.
+async fn with_controller_revisions(client: &Client, view: WorkloadView) -> WorkloadView {
+    let Some(stored) = controller_revisions(client, &view).await else {
+        return WorkloadView { revisions: None, template_hash: None, ..view };
+    };
+    let newest = stored.iter().max_by_key(|revision| revision.revision);
+    let template_hash =
+        newest.and_then(|revision| revision.metadata.labels.as_ref()?.get(REVISION_HASH_LABEL).cloned());
+    let revisions = in_order(stored.iter().map(StoredTemplate::of_controller_revision));
+    WorkloadView { revisions, template_hash, ..view }
 }
 
 /// Converts the fields that all workload kinds share. The caller adds those that depend on the kind.
@@ -280,6 +287,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         conflicting_controllers: operator_conflicts(meta),
         related: Vec::new(),
         required_collision_count: None,
+        revisions: Some(Vec::new()),
         is_paused: spec.paused == Some(true),
         update_scope: update_scope(object),
         managed_by: deployer.as_ref().map(|deployer| deployer.tool),

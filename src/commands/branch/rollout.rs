@@ -7,9 +7,9 @@ use crate::commands::args::recommendation::RecommendationArgs;
 use crate::commands::args::workload::parse_all;
 use crate::commands::session::Session;
 use crate::commands::validated_values::recommendation_of;
+use crate::core::journal::GIT_ORIGIN;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
-use crate::core::review::GIT_ORIGIN;
 use crate::core::run::policy::PolicyPatch;
 use crate::error::{CommandError, CommandResult};
 

@@ -8,7 +8,6 @@ use crate::commands::session::Session;
 use crate::core::model::resources::{contains_values, format_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
-use crate::core::review::is_from_git;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::suggestion::command;
 use crate::error::CommandResult;
@@ -63,7 +62,7 @@ impl Survey {
         for (owner, stored) in session.store.list(Some(&session.connection.namespace)).await.unwrap_or_default() {
             let Some(run) = stored.ok().and_then(|stored| stored.record.run) else { continue };
             let is_kept_on_pods = run.outcome() == Some(&RunOutcome::ValidatedWithoutPersistence);
-            if !is_kept_on_pods || !is_from_git(&run.started) || !is_unchanged(&owner.workload) {
+            if !is_kept_on_pods || !run.started.is_from_git() || !is_unchanged(&owner.workload) {
                 continue;
             }
             let live = session.find_workload(&owner.workload).await?;

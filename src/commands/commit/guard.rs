@@ -173,7 +173,7 @@ async fn unvalidated(
         let Some(live) = &present.workload else { continue };
         let own = proposals.iter().filter(|proposal| proposal.workload == *workload).collect::<Vec<_>>();
         for (age, proposal) in own.iter().enumerate() {
-            let reason = match present.standing.verdict(&present.record, &live.template, &proposal.values) {
+            let reason = match present.standing.verdict(&live.template, &proposal.values) {
                 Verdict::Accepted => continue,
                 Verdict::Open => "no run has validated the values".to_owned(),
                 Verdict::Failed(reason) => reason,

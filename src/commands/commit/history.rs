@@ -1,4 +1,4 @@
-//! What the history of a workload's source says about its runs. The earlier contents decide (`core::source_history`).
+//! What the history of a workload's source says about its runs. The earlier contents decide (`core::standing::source_history`).
 //! The markers and trailers of commit messages only add to that, for commits that are older or no longer in the history.
 
 use jiff::Timestamp;
@@ -9,7 +9,7 @@ use super::proposal::Proposal;
 use crate::commands::validated_values::Present;
 use crate::core::journal::{RunStarted, RunSummary};
 use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_values, restrict_to_keys};
-use crate::core::source_history::{SourceChange, SourceHistory};
+use crate::core::standing::source_history::{SourceChange, SourceHistory};
 use crate::core::standing::{Restored, foreign_values};
 use crate::error::CommandResult;
 use crate::render::commit_message::{run_marker, undo_marker};

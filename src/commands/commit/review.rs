@@ -63,7 +63,7 @@ impl Chooser<'_> {
             present.drop_injected(&mut values)?;
         }
         let (mut review, mut left_out) = (Review::default(), None);
-        match present.standing.verdict(&present.record, &live.template, &values) {
+        match present.standing.verdict(&live.template, &values) {
             Verdict::Failed(reason) => (values, left_out) = (ContainerResources::new(), Some(reason)),
             verdict => review.is_proposal = verdict == Verdict::Open,
         }
@@ -136,7 +136,7 @@ impl Chooser<'_> {
         let Some(live) = &present.workload else { return Ok((old, file)) };
         for proposal in proposed.earlier.iter().filter(|proposal| proposal.workload == present.reference) {
             let is_from_these_files = proposed.loaded.iter().any(|loaded| file_name(loaded) == proposal.from);
-            let reason = match present.standing.verdict(&present.record, &live.template, &proposal.values) {
+            let reason = match present.standing.verdict(&live.template, &proposal.values) {
                 Verdict::Failed(reason) => reason,
                 Verdict::Open if is_from_these_files => format!("{} no longer has them", proposal.from),
                 Verdict::Open | Verdict::Accepted => continue,

@@ -8,7 +8,6 @@ use crate::commands::branch::Reading;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
-use crate::core::review::withdrawal::withdrawals;
 use crate::core::review::{Objection, Review};
 use crate::core::standing::Standing;
 use crate::error::{CommandError, CommandResult};
@@ -78,7 +77,7 @@ impl Chooser<'_> {
     /// Reads the branch only if the record rejects any values.
     async fn rejected_on_branch(&self, present: &Present, live: &WorkloadView) -> CommandResult<Option<Rejected>> {
         let record = &present.record;
-        if record.compacted.denied.is_empty() && withdrawals(record, &live.template).is_empty() {
+        if present.standing.timelines.rejections().is_empty() {
             return Ok(None);
         }
         let Reading::Read(source) = Box::pin(self.reader.read(&present.reference)).await? else { return Ok(None) };

@@ -185,7 +185,7 @@ async fn survey_rollout(
             // A plan only tells whether there is something to change.
             Some(problem) if !session.is_read_only => unhealthy(problem),
             _ => {
-                let note = args.early_deploy_note(session, spec, &report).await;
+                let note = args.early_deploy_note(spec, &report);
                 WorkloadOutcome::new(Outcome::Unchanged, note.unwrap_or_default())
             }
         })),
@@ -211,6 +211,12 @@ async fn survey_control(
         Ok(selected) => selected.run,
         Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
     };
+    if request.action == ControlAction::RollBack && !request.args.yes {
+        // These belong before the prompt too.
+        let named =
+            control::rollback_warnings(&run).into_iter().map(|warning| format!("{}: {warning}", member.workload));
+        session.warn(&named.collect::<Vec<_>>());
+    }
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
     member.is_single = run.started.eligible == 1;
     member.pods = request.action.affected_pods(&run);

@@ -14,7 +14,8 @@ use super::pipeline::{
 };
 use super::session::{Session, inform, warn};
 use super::ui::progress;
-use super::{early_deploy, environment, fleet, plan};
+use super::{environment, fleet, plan};
+use crate::core::early_deploy::EarlyDeploy;
 use crate::core::exit::Exit;
 use crate::core::intent::RunIntent;
 use crate::core::journal::RunStarted;
@@ -133,17 +134,12 @@ impl RolloutArgs {
     }
 
     /// Says so if the values of a file were deployed before this rollout could validate them.
-    pub(crate) async fn early_deploy_note(
-        &self,
-        session: &Session,
-        spec: &RunSpec,
-        report: &PreflightReport,
-    ) -> Option<String> {
+    pub(crate) fn early_deploy_note(&self, spec: &RunSpec, report: &PreflightReport) -> Option<String> {
         if self.recommendation.source.filename.is_empty() {
             return None;
         }
         let values = spec.recommendation.containers();
-        Some(early_deploy::find(session, &report.workload, &report.record, values).await?.to_string())
+        Some(EarlyDeploy::find(&report.workload, &report.record, values)?.to_string())
     }
 
     pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
@@ -223,7 +219,7 @@ pub(crate) async fn preflight(
     if let Some(first) = report.errors(spec).into_iter().next() {
         return Err(first.into());
     }
-    if let Some(note) = args.early_deploy_note(session, spec, &report).await {
+    if let Some(note) = args.early_deploy_note(spec, &report) {
         warn(&[format!("{}: {note}", spec.recommendation.workload)]);
     }
     if !report.has_work(spec) {

@@ -96,6 +96,7 @@ impl AdoptableValues {
             reference: None,
             has_pod_level_resources: false,
             job: None,
+            template_revisions: record.new_revisions_of(workload),
             not_checked: Vec::new(),
             ..run.started.clone()
         };

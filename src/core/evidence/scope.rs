@@ -11,9 +11,10 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, memory_headroom};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
-use crate::core::journal::{RunStarted, StepRecord};
-use crate::core::model::resources::{ResourceKey, Setting};
+use crate::core::journal::{Run, RunStarted, RunSummary, StepRecord};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
+use crate::core::standing::lowered;
 
 /// The checks that depend on the workload and the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -63,7 +64,15 @@ pub struct CheckScope {
 }
 
 impl CheckScope {
-    pub fn of(started: &RunStarted, steps: &[StepRecord]) -> Self {
+    pub fn of_run(run: &Run) -> Self {
+        Self::of(&run.started, &run.steps, &run.baselines())
+    }
+
+    pub(crate) fn of_summary(run: &RunSummary) -> Self {
+        Self::of(&run.started, &run.steps, &run.baselines)
+    }
+
+    fn of(started: &RunStarted, steps: &[StepRecord], baselines: &[(ContainerResources, usize)]) -> Self {
         let (mut last_passes, mut skipped) = (BTreeMap::new(), BTreeMap::new());
         for measurement in steps.iter().flat_map(|step| &step.measurements) {
             match measurement.outcome {
@@ -79,7 +88,9 @@ impl CheckScope {
         if !lists_contention && let Some(reason) = untested_cpu_contention(steps) {
             not_checked.push(Gap::of_metrics(CPU_CONTENTION, reason));
         }
-        if !last_passes.is_empty() && lowers_memory_request(started) {
+        // The template counts too, because new pods have its values until the run's are deployed.
+        let cuts = lowered(&started.target, baselines.iter().map(|(baseline, _)| baseline).chain([&started.template]));
+        if !last_passes.is_empty() && cuts.settings().any(|cut| cut.slot.key == ResourceKey::RequestsMemory) {
             not_checked.push(Gap::of_metrics(MEMORY_CONTENTION, GapReason::NeedsMemoryShortage));
         }
         Self {
@@ -121,11 +132,6 @@ fn untested_cpu_contention(steps: &[StepRecord]) -> Option<GapReason> {
         return None;
     }
     passes_of(cpu_pressure::NAME).chain(passes_of(cpu_starvation::NAME)).find_map(reason_of)
-}
-
-fn lowers_memory_request(started: &RunStarted) -> bool {
-    let is_lower = |setting: &Setting| Some(setting.amount) < started.template.amount(&setting.slot);
-    started.target.settings().any(|setting| setting.slot.key == ResourceKey::RequestsMemory && is_lower(&setting))
 }
 
 /// Everything that qualifies a pass.
@@ -197,7 +203,7 @@ mod tests {
     #[test]
     fn a_pass_keeps_everything_that_qualifies_it() {
         let step = step(memory_headroom::NAME, vec!["first".into(), "second".into()]);
-        let scope = CheckScope::of(&testing::run_started(), &[step]);
+        let scope = CheckScope::of(&testing::run_started(), &[step], &[]);
         assert_eq!(scope.remarks, [Remark::KillsOnly, "first".into(), "second".into()]);
     }
 
@@ -205,19 +211,22 @@ mod tests {
     fn a_cpu_request_is_not_checked_unless_a_step_has_met_contention() {
         let quiet = step(cpu_pressure::NAME, vec![Remark::QuietNodes]);
         let busy = step(cpu_pressure::NAME, Vec::new());
-        let not_checked = |steps: &[StepRecord]| CheckScope::of(&testing::run_started(), steps).not_checked;
+        let not_checked = |steps: &[StepRecord]| CheckScope::of(&testing::run_started(), steps, &[]).not_checked;
         assert_eq!(not_checked(std::slice::from_ref(&quiet)), [Gap::of_metrics(CPU_CONTENTION, GapReason::QuietNodes)]);
         assert_eq!(not_checked(&[busy, quiet]), []);
         let without_psi = step(cpu_starvation::NAME, vec![Remark::UnknownContention]);
         assert_eq!(not_checked(&[without_psi]), [Gap::of_metrics(CPU_CONTENTION, GapReason::UnknownContention)]);
     }
 
-    #[test]
-    fn a_lower_memory_request_is_never_checked() {
-        let template = testing::containers(&[("app", "requests.memory=1Gi")]);
+    #[rstest::rstest]
+    #[case::below_the_template("1Gi", "128Mi")]
+    #[case::below_the_pods("128Mi", "1Gi")]
+    fn a_lower_memory_request_is_never_checked(#[case] in_template: &str, #[case] on_pods: &str) {
+        let request = |amount| testing::containers(&[("app", &format!("requests.memory={amount}"))]);
+        let template = request(in_template);
         let target = testing::containers(&[("app", "requests.memory=256Mi")]);
         let started = RunStarted { target, template, ..testing::run_started() };
-        let scope = CheckScope::of(&started, &[step(memory_headroom::NAME, Vec::new())]);
+        let scope = CheckScope::of(&started, &[step(memory_headroom::NAME, Vec::new())], &[(request(on_pods), 1)]);
         assert_eq!(scope.not_checked, [Gap::of_metrics(MEMORY_CONTENTION, GapReason::NeedsMemoryShortage)]);
     }
 }

@@ -14,7 +14,6 @@ pub(crate) use self::again::check_again;
 pub use self::problem::{NamedPod, Problem};
 use self::rollback::ChangedValues;
 use super::evidence::recheck::{self, UnhealthyPod};
-use super::followup::standing_cuts;
 use super::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage, StepRecord};
 use super::model::pod::{ContainerView, PodView};
 use super::model::resize;
@@ -283,7 +282,8 @@ impl Live<'_> {
         if ended.is_empty() {
             return None;
         }
-        let cuts = standing_cuts(record, &Standing::of(record, Some(self.workload), self.pods.iter().copied()));
+        let mut cuts = Standing::of(record, Some(self.workload), self.pods.iter().copied()).cuts();
+        cuts.retain(|cut| cut.stands);
         ended.retain(|pod| cuts.iter().any(|cut| cut.has_evicted(pod)));
         ended.sort_by_key(|pod| &pod.name);
         let run = cuts.iter().filter(|cut| ended.iter().any(|pod| cut.has_evicted(pod))).map(|cut| cut.run).max()?;

@@ -45,7 +45,8 @@ impl<'a> ChangedValues<'a> {
         baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline))
     }
 
-    /// The run's values that the pod was created with, and still has.
+    /// The run's values that the pod was created with, and still has. So too the undone edits on a pod that the run has not
+    /// reached.
     fn inherited(&self, pod: &PodView) -> Vec<Change<'_>> {
         let is_inherited = |change @ (name, key, value, _): &Change<'_>| {
             let recorded = self.run.pods.get(&pod.uid).map(|pod| pod.baseline.get(*name).and_then(|old| old.get(*key)));
@@ -54,7 +55,10 @@ impl<'a> ChangedValues<'a> {
         if self.keeps_some_on_purpose(pod) {
             return Vec::new();
         }
-        self.usual_changes(pod).filter(is_inherited).collect()
+        self.usual_changes(pod)
+            .chain(changes(&self.run.undone_edits, &self.usual_baseline))
+            .filter(is_inherited)
+            .collect()
     }
 
     /// Whether the run selected the pod and changed a value.

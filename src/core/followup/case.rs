@@ -7,14 +7,14 @@ use jiff::Timestamp;
 
 use super::autoscaler::{self, total_usage};
 use super::symptoms::{Evidence, Share, of_incidents};
-use super::windows::{Sample, Sides, length, recurring_level, samples, worst};
+use super::windows::{OtherTimes, Sample, Sides, length, recurring_level, samples, worst};
 use super::{ChangedWorkload, Cut, CutVerdict, Finding, HoursAbove, Missing, Symptom};
 use crate::core::model::pod::ContainerState;
 use crate::core::model::resources::ResourceKey;
 use crate::core::standing::is_on_pod;
 use crate::core::time::{after, elapsed};
 use crate::core::usage::metrics::{CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED};
-use crate::core::usage::{HOUR, MIN_HISTORY, Signal, Timeline, Timelines, WorkloadUsage};
+use crate::core::usage::{HOUR, INCIDENT_DELAY, MIN_HISTORY, Signal, Timeline, Timelines, WorkloadUsage};
 
 /// Load is near its earlier peak from this percentage of it.
 const NEAR_CPU_PEAK: u64 = 80;
@@ -28,19 +28,18 @@ const IDLE_MILLICORES: u64 = 10;
 /// The percentage of the hours that needs data.
 const MIN_COVERAGE: u64 = 75;
 
-/// A query shows an incident up to this long after pod status does.
-const INCIDENT_DELAY: Duration = Duration::from_mins(10);
-
 /// For this long after a start, the rates of the last minutes may include it.
 const STARTING: Duration = Duration::from_mins(15);
 
 const RESTARTS: &str = "kube_pod_container_status_restarts_total";
 
 pub(super) struct Case<'a> {
-    pub workload: &'a ChangedWorkload,
-    pub cut: &'a Cut,
-    pub usage: &'a WorkloadUsage,
-    pub timelines: &'a Timelines,
+    workload: &'a ChangedWorkload,
+    cut: &'a Cut,
+    usage: &'a WorkloadUsage,
+    other_times: OtherTimes,
+    /// Without the other times.
+    timelines: Timelines,
 }
 
 fn percent(part: u64, whole: u64) -> u64 {
@@ -54,7 +53,22 @@ fn without_new_throttling(pressure: &Timeline, throttling: &Timeline, usual: u64
     pressure.iter().map(|(at, share)| (*at, share.saturating_sub(rise(at)))).collect()
 }
 
-impl Case<'_> {
+impl<'a> Case<'a> {
+    pub(super) fn new(workload: &'a ChangedWorkload, cut: &'a Cut, usage: &'a WorkloadUsage) -> Self {
+        let other_times = workload.times_below(cut);
+        let timelines = usage.timelines(&cut.slot.container).filtered(|at, window| other_times.spare(at, window));
+        Self { workload, cut, usage, other_times, timelines }
+    }
+
+    /// Whether the amount has met the earlier load for a day, and had no symptom.
+    pub(super) fn has_held_up(&self) -> bool {
+        let hours = Sides::around(self.timelines.hourly(Signal::Pods), self.cut.started, self.cut.completed).after;
+        let is_serious = |evidence: &Evidence| matches!(evidence, Evidence::Harm(_) | Evidence::Unexplained(_));
+        length(&hours) >= MIN_HISTORY
+            && self.missing_load(&hours, None).is_none()
+            && !self.evidence().iter().any(is_serious)
+    }
+
     pub(super) fn verdict(&self) -> CutVerdict {
         let unread = self.usage.incomplete.iter().map(|reason| Missing::Read { reason: reason.clone() });
         let mut missing = unread.collect::<Vec<_>>();
@@ -83,7 +97,7 @@ impl Case<'_> {
     }
 
     fn evidence(&self) -> Vec<Evidence> {
-        let timelines = self.timelines;
+        let timelines = &self.timelines;
         let now = self.usage.period.end;
         let is_starting = self.is_starting();
         let share = |symptom, signal| {
@@ -150,6 +164,7 @@ impl Case<'_> {
                 kills.insert((&pod.name, at));
             }
         }
+        kills.retain(|(_, at)| self.other_times.spare(*at, Duration::ZERO));
         kills
     }
 
@@ -160,12 +175,12 @@ impl Case<'_> {
             let peaks = self.timelines.hourly(Signal::MemoryPeak).range(..after(at, HOUR)).rev().take(2);
             worst(&samples(peaks)).is_some_and(|peak| percent(peak.value, self.cut.new) >= NEAR_MEMORY_PEAK)
         };
-        let seen = self.usage.evictions().into_iter();
+        let seen = self.usage.evictions().into_iter().filter(|(_, at)| self.other_times.spare(*at, INCIDENT_DELAY));
         let deleted = seen.filter(|(name, at)| evicted().all(|pod| *pod.name != **name) && was_near_request(*at));
         let existing = evicted().filter_map(|pod| {
             let eviction = pod.eviction.as_ref()?;
             let at = eviction.at.unwrap_or(self.usage.period.end);
-            let was_before = at <= self.cut.lowered && eviction.was_above_memory_request(&self.cut.slot.container);
+            let was_before = at <= self.cut.started && eviction.was_above_memory_request(&self.cut.slot.container);
             (was_before || self.cut.has_evicted(pod)).then_some((&*pod.name, at))
         });
         deleted.chain(existing).collect()
@@ -265,8 +280,8 @@ impl Case<'_> {
     /// A workload that had no pods at night before the cut need not have any since.
     fn missing_data(&self, pods: &Sides) -> Option<Missing> {
         let coverage = |hours: &[Sample], span: Duration| percent(length(hours).as_secs(), span.as_secs()).min(100);
-        let usual = coverage(&pods.before, elapsed(pods.before.first()?.at, self.cut.started));
-        let covered_percent = coverage(&pods.after, elapsed(self.cut.started, self.usage.period.end));
+        let usual = coverage(&pods.before, self.other_times.rest_of(pods.before.first()?.at..self.cut.started));
+        let covered_percent = coverage(&pods.after, self.other_times.rest_of(self.cut.started..self.usage.period.end));
         (percent(covered_percent, usual) < MIN_COVERAGE).then_some(Missing::Data { covered_percent })
     }
 
@@ -277,7 +292,7 @@ impl Case<'_> {
         let reached = |hours: &Sides| {
             hours.after.iter().filter(|hour| clear.contains(&hour.at)).map(|hour| hour.value).max().unwrap_or(0)
         };
-        let cpu = Sides::of(&total_usage(self.timelines, Signal::CpuMean), self.cut);
+        let cpu = Sides::of(&total_usage(&self.timelines, Signal::CpuMean), self.cut);
         let cpu_peak = worst(&cpu.before).map_or(0, |peak| peak.value);
         let percent_of_peak = percent(reached(&cpu), cpu_peak);
         if cpu_peak >= IDLE_MILLICORES && percent_of_peak < NEAR_CPU_PEAK {

@@ -9,11 +9,10 @@
 //! | 60% in one hour, and 3% at the peaks of three days | `Confirmed` |
 //! | 3% during a weekend with half of the load | `Unconfirmed` |
 //!
-//! `cut` finds the values, `case` judges one by its `symptoms`, and `verdict` has the result.
+//! The timelines of `core::standing` have the cuts, `case` judges one by its `symptoms`, and `verdict` has the result.
 
 mod autoscaler;
 mod case;
-mod cut;
 mod symptoms;
 mod verdict;
 mod windows;
@@ -24,20 +23,20 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use self::case::Case;
-pub use self::cut::Cut;
-use self::cut::{earlier_cuts, raises_a_value};
-pub(crate) use self::cut::{lowers_a_value, standing_cuts};
 pub(crate) use self::symptoms::CPU_MARGIN;
 pub use self::verdict::{CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing, Symptom};
-use self::windows::{Sample, Sides, length};
+use self::windows::{OtherTimes, Sample, Sides, length};
 use super::analysis::pod_names::PodNames;
+use super::control::with_edits_undone;
 use super::journal::Record;
 use super::model::hpa::{Hpa, UtilizationTarget};
 use super::model::pod::{PodPhase, PodView};
 use super::model::resources::{ContainerResources, ResourceKey, Setting, Slot, format_set_flags};
 use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::start_decision::can_roll_back;
-use super::standing::Standing;
+pub use super::standing::timeline::Cut;
+use super::standing::timeline::ValueTimelines;
+use super::standing::{Standing, lowered, raised};
 use super::suggestion::{Suggestion, command};
 use super::time::elapsed;
 use super::usage::{Incident, MIN_HISTORY, Signal, Timeline, UsageQuery, UsageTarget, WorkloadUsage};
@@ -62,9 +61,9 @@ pub enum Purpose {
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangedWorkload {
     pub reference: WorkloadRef,
+    /// Ordered by slot and time. One that does not stand counts only if it has regressed.
     pub cuts: Vec<Cut>,
-    /// They count only if they have regressed.
-    earlier_cuts: Vec<Cut>,
+    values: ValueTimelines,
     /// Those with utilization targets, or why they cannot be read.
     pub hpas: Result<Vec<Hpa>, String>,
     /// Including those that have failed.
@@ -89,12 +88,15 @@ impl ChangedWorkload {
     pub fn of(record: &Record, workload: &WorkloadView, pods: &[PodView]) -> Self {
         let standing = Standing::of(record, Some(workload), pods.iter());
         let runs = record.all_runs();
-        let can_undo_last = record.run.as_ref().is_some_and(|run| run.is_ended() && can_roll_back(run));
-        let undoable = runs.last().filter(|last| can_undo_last && !raises_a_value(last));
+        let last = record.run.as_ref().filter(|run| run.is_ended() && can_roll_back(run));
+        let undoable = last.filter(|run| {
+            let restored = with_edits_undone(run, &standing.timelines).distinct_baselines();
+            raised(&run.started.target, &restored).is_empty() && !lowered(&run.started.target, &restored).is_empty()
+        });
         Self {
             reference: workload.reference.clone(),
-            cuts: standing_cuts(record, &standing),
-            earlier_cuts: earlier_cuts(record, &standing),
+            cuts: standing.cuts(),
+            values: standing.timelines,
             hpas: Ok(Vec::new()),
             pods: pods.iter().filter(|pod| workload.owns(pod)).cloned().collect(),
             changed_at: runs.iter().rfind(|run| run.leaves_values()).map(|run| run.at),
@@ -103,16 +105,26 @@ impl ChangedWorkload {
     }
 
     pub(crate) fn lowers_a_request(&self) -> bool {
-        self.all_cuts().any(|cut| !cut.slot.key.is_limit())
+        self.cuts.iter().any(|cut| !cut.slot.key.is_limit())
     }
 
-    fn all_cuts(&self) -> impl Iterator<Item = &Cut> {
-        self.earlier_cuts.iter().chain(&self.cuts)
+    /// Those that stand, and the earlier ones whose baseline is within the history that is read.
+    fn checked_cuts(&self, now: Timestamp) -> impl Iterator<Item = &Cut> {
+        self.cuts.iter().filter(move |cut| cut.stands || elapsed(cut.started, now) + BASELINE <= BASELINE * MAX_WEEKS)
     }
 
-    /// Those whose baseline is within the history that is read.
-    fn recent_earlier_cuts(&self, now: Timestamp) -> impl Iterator<Item = &Cut> {
-        self.earlier_cuts.iter().filter(move |cut| elapsed(cut.lowered, now) + BASELINE <= BASELINE * MAX_WEEKS)
+    /// When the value was below the cut's amount. A request and its limit share symptoms, so the times count too in which
+    /// the other one was lower than it is now.
+    fn times_below(&self, cut: &Cut) -> OtherTimes {
+        let mut times = Vec::new();
+        for timeline in self.values.iter() {
+            if timeline.slot == cut.slot {
+                times.extend(timeline.times_below(Some(cut.new)));
+            } else if is_same_resource(&timeline.slot, &cut.slot) {
+                times.extend(timeline.times_below(timeline.amount()));
+            }
+        }
+        OtherTimes(times)
     }
 
     fn running_pods(&self) -> impl Iterator<Item = &PodView> {
@@ -127,8 +139,7 @@ impl ChangedWorkload {
     /// How much history to read, in whole weeks, so that workloads share their queries. `None` if it needs none.
     pub(crate) fn span(&self, purpose: Purpose, now: Timestamp) -> Option<Duration> {
         let charted = if purpose == Purpose::Charts { self.changed_at } else { None };
-        let first =
-            self.cuts.iter().chain(self.recent_earlier_cuts(now)).map(|cut| cut.lowered).chain(charted).min()?;
+        let first = self.checked_cuts(now).map(|cut| cut.started).chain(charted).min()?;
         let weeks = (elapsed(first, now) + BASELINE).as_secs().div_ceil(BASELINE.as_secs());
         Some(BASELINE * u32::try_from(weeks).unwrap_or(MAX_WEEKS).min(MAX_WEEKS))
     }
@@ -137,7 +148,7 @@ impl ChangedWorkload {
         let mut signals = vec![Signal::Pods];
         let mut symptoms = Vec::new();
         let mut queries = Vec::new();
-        for cut in self.all_cuts() {
+        for cut in &self.cuts {
             match cut.slot.key {
                 ResourceKey::RequestsCpu => symptoms.push(Signal::CpuPressure),
                 ResourceKey::LimitsCpu => symptoms.push(Signal::Throttling),
@@ -153,7 +164,8 @@ impl ChangedWorkload {
                 signals.push(if cut.slot.key.is_cpu() { Signal::CpuMean } else { Signal::MemoryMean });
             }
         }
-        if purpose >= Purpose::Verdicts {
+        // Blaming one of several cuts needs their load.
+        if purpose >= Purpose::Verdicts || self.cuts.iter().any(|cut| !cut.stands) {
             signals.extend([Signal::CpuMean, Signal::MemoryPeak]);
         }
         if purpose == Purpose::Charts {
@@ -162,25 +174,41 @@ impl ChangedWorkload {
         queries.extend(signals.iter().chain(&symptoms).copied().map(UsageQuery::Timeline));
         queries.extend(symptoms.into_iter().map(UsageQuery::RecentTimeline));
         let mut target = UsageTarget::new(&self.reference.namespace, PodNames::of(&self.reference), queries);
-        target.lowered = self.all_cuts().map(|cut| cut.slot.key).collect();
+        target.lowered = self.cuts.iter().map(|cut| cut.slot.key).collect();
         target.with_pods(&self.pods)
     }
 
     /// `None` if no lowered value stands.
     pub(crate) fn follow_up(&self, usage: &WorkloadUsage) -> Option<FollowUp> {
-        let check = |cut: &Cut| {
-            let case = Case { workload: self, cut, usage, timelines: usage.timelines(&cut.slot.container) };
-            CheckedCut { cut: cut.clone(), verdict: case.verdict() }
-        };
-        let mut values = BTreeMap::new();
-        let earlier = self.recent_earlier_cuts(usage.period.end).map(check);
-        // The first regression is the one to go back from.
-        for value in earlier.filter(|value| value.held() == Held::Regressed).chain(self.cuts.iter().map(check)) {
-            values.entry(value.cut.slot.clone()).or_insert(value);
-        }
-        let values = values.into_values().collect::<Vec<_>>();
+        let cuts = self.checked_cuts(usage.period.end).collect::<Vec<_>>();
+        let by_slot = cuts.chunk_by(|one, next| one.slot == next.slot);
+        let values = by_slot.filter_map(|cuts| self.check(cuts, usage)).collect::<Vec<_>>();
         let undo = self.undo(&values);
         (!values.is_empty()).then_some(FollowUp { values, undo })
+    }
+
+    /// The verdict on the cuts of one value, oldest first. Each is compared with its own baseline, which finds small cuts
+    /// that add up. The blame then moves on past every amount that has held up.
+    fn check(&self, cuts: &[&Cut], usage: &WorkloadUsage) -> Option<CheckedCut> {
+        let judge = |cut: &&Cut| CheckedCut {
+            cut: (*cut).clone(),
+            compared_with: cut.run,
+            verdict: Case::new(self, cut, usage).verdict(),
+        };
+        let mut checked = cuts.iter().map(judge).collect::<Vec<_>>();
+        let Some(first) = checked.iter().position(|one| one.held() == Held::Regressed) else {
+            return checked.into_iter().rfind(|one| one.cut.stands);
+        };
+        let follows_good_amount = |index: &usize| {
+            let Some(amount) = cuts[*index].old else { return false };
+            let until_then = Cut { new: amount, completed: cuts[index - 1].completed, ..cuts[first].clone() };
+            Case::new(self, &until_then, usage).has_held_up()
+        };
+        let blamed = (first + 1..cuts.len()).rfind(follows_good_amount).unwrap_or(first);
+        if checked[blamed].held() == Held::Regressed {
+            return Some(checked.swap_remove(blamed));
+        }
+        Some(CheckedCut { cut: cuts[blamed].clone(), ..checked.swap_remove(first) })
     }
 
     fn undo(&self, values: &[CheckedCut]) -> Option<Suggestion> {
@@ -193,13 +221,10 @@ impl ChangedWorkload {
             return Some(command("rollback", &self.reference));
         }
         // A request and its limit go back together, which keeps their order and the quality of service class.
-        let is_needed = |cut: &&Cut| {
-            let Slot { container, key } = &cut.slot;
-            let is_pair = |one: &&Cut| one.slot.container == *container && one.slot.key.is_cpu() == key.is_cpu();
-            regressed.iter().any(|one| is_pair(one) && one.run <= cut.run)
-        };
+        let is_needed =
+            |cut: &&Cut| regressed.iter().any(|one| is_same_resource(&one.slot, &cut.slot) && one.run <= cut.run);
         let mut highest = BTreeMap::new();
-        for cut in self.all_cuts().filter(is_needed) {
+        for cut in self.cuts.iter().filter(is_needed) {
             let amount = highest.entry(&cut.slot).or_insert(cut.old);
             *amount = cut.old.max(*amount);
         }
@@ -208,6 +233,10 @@ impl ChangedWorkload {
         let old = old.collect::<ContainerResources>();
         (!old.is_empty()).then(|| command("rollout", &self.reference).with_flags(&format_set_flags(&old)))
     }
+}
+
+fn is_same_resource(one: &Slot, other: &Slot) -> bool {
+    one.container == other.container && one.key.is_cpu() == other.key.is_cpu()
 }
 
 impl FollowUp {

@@ -64,7 +64,7 @@ impl Share<'_> {
         if has_history && let Some(finding) = self.lasting(&hours) {
             return Evidence::Harm(finding);
         }
-        let last_minutes = worst(&samples(self.recent.range(..=cut.lowered))).map(|sample| sample.value);
+        let last_minutes = worst(&samples(self.recent.range(..=cut.started))).map(|sample| sample.value);
         let before = if has_history {
             Some(recurring_level(&hours.before))
         } else {
@@ -140,7 +140,7 @@ pub(super) fn of_incidents(
     let times = times.iter().map(|(_, at)| *at);
     let since = times.clone().filter(|at| *at > cut.started).collect::<Vec<_>>();
     let Some(last) = since.iter().max().copied() else { return Evidence::Absent };
-    let before = times.filter(|at| *at <= cut.lowered && elapsed(*at, cut.lowered) <= BASELINE).count() as u64;
+    let before = times.filter(|at| *at <= cut.started && elapsed(*at, cut.started) <= BASELINE).count() as u64;
     let count = since.len() as u64;
     let age = elapsed(cut.started, now);
     // Retention has removed part of the baseline, which may have had a weekly incident.

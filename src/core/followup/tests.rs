@@ -2,13 +2,10 @@
 
 use rstest::rstest;
 
-use super::cut::{cut_of, earlier_cuts_of};
 use super::*;
-use crate::core::journal::RunSummary;
 use crate::core::model::pod::{ContainerState, KubeletEviction};
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::testing::{self, containers};
+use crate::core::standing::timeline::story::Story;
+use crate::core::testing::{self};
 use crate::core::usage::{Period, Timelines, WHOLE};
 
 const RUN_HOUR: i64 = 168;
@@ -39,13 +36,13 @@ impl Week {
         let new = if key.is_cpu() { 250 } else { 256 * MIB };
         let slot = Slot { container: "app".into(), key };
         let started = at(RUN_HOUR);
-        let cut = Cut { slot, old: Some(new * 4), new, run: 4, lowered: started, started, completed: started };
+        let cut = Cut { slot, old: Some(new * 4), new, run: 4, started, completed: started, stands: true };
         let workload = ChangedWorkload {
             reference: testing::workload("").reference,
             hpas: Ok(Vec::new()),
             pods: vec![testing::pod(&[("app", &format!("{key}={}", key.exact(new)))])],
             cuts: vec![cut],
-            earlier_cuts: Vec::new(),
+            values: ValueTimelines::default(),
             changed_at: Some(at(RUN_HOUR)),
             undoable_run: Some(4),
         };
@@ -148,10 +145,10 @@ fn a_second_cut_does_not_hide_the_regression_of_the_first() {
     let daily = |hour| percent(if hour > 48 && is_peak(hour) { 45 } else { 2 });
     let mut week = Week::after_cut(ResourceKey::RequestsCpu, 72).with(Signal::CpuPressure, daily);
     assert_eq!(week.follow_up().held(), Held::Confirmed);
-    let first = Cut { old: Some(2000), run: 3, lowered: at(48), started: at(48), ..week.workload.cuts[0].clone() };
+    let first = Cut { old: Some(2000), run: 3, stands: false, started: at(48), ..week.workload.cuts[0].clone() };
     let limit = Slot { key: ResourceKey::LimitsCpu, ..first.slot.clone() };
     let first_limit = Cut { slot: limit, old: Some(3000), new: 600, ..first.clone() };
-    week.workload.earlier_cuts = vec![first, first_limit];
+    week.workload.cuts = vec![first, week.workload.cuts[0].clone(), first_limit];
     assert!(week.verdict().ends_with("against 2% before run 3"), "{}", week.verdict());
     let undo = week.follow_up().undo.unwrap().to_string();
     assert!(undo.ends_with("rollout deployment/api -n shop --set app=requests.cpu=2,limits.cpu=3"), "{undo}");
@@ -179,7 +176,6 @@ fn a_regression_names_its_run_figures_and_time() {
 fn a_symptom_that_is_going_on_needs_little_history(#[case] busy: std::ops::RangeInclusive<i64>, #[case] want: Held) {
     let mut week = Week::after_cut(ResourceKey::RequestsCpu, 0).keeping(|_| false);
     let minute = |minute: i64| Timestamp::from_second((RUN_HOUR * 60 - 30 + minute) * 60).unwrap();
-    week.workload.cuts[0].lowered = minute(0);
     week.workload.cuts[0].started = minute(0);
     let pressure = (-10..=30).map(|index| (minute(index), percent(if busy.contains(&index) { 70 } else { 3 })));
     week.timelines.recent.insert(Signal::CpuPressure, pressure.collect());
@@ -327,51 +323,27 @@ fn a_pod_that_only_its_own_memory_explains_confirms_nothing(#[case] work: u64, #
     assert_eq!(week.with_hpa().follow_up().held(), want);
 }
 
-fn request(millicores: &str) -> ContainerResources {
-    containers(&[("app", &format!("requests.cpu={millicores}m"))])
-}
-
-/// Each run is `BEFORE>TARGET` in millicores, with `+` between the baselines and `!` if it was rolled back.
-fn runs(history: &str) -> Vec<RunSummary> {
-    let runs = history.split(' ').zip(1..).map(|(text, number)| {
-        let (before, target) = text.trim_end_matches('!').split_once('>').unwrap();
-        let mut run = testing::validated_run(request("1000"), request(target));
-        run.started.run = number;
-        run.at = at(number.into());
-        run.baselines = before.split('+').map(|amount| (request(amount), 1)).collect();
-        if text.ends_with('!') {
-            run.outcome = RunOutcome::RolledBack { cause: Cause::Requested { by: "ann".into() } };
-        }
-        run
-    });
-    runs.collect()
-}
-
+/// The story starts after a week. `pressure` is the percentage at the daily peak for each request.
 #[rstest]
-#[case("1000>400", Some((1, 1000)))]
-#[case("1000>400 400+1000>400", Some((1, 1000)))]
-#[case("1000>400 400>400", Some((1, 1000)))]
-#[case("1000>400 400>200! 400>400", Some((1, 1000)))]
-#[case("1000>400 1000>400", Some((2, 1000)))]
-#[case("1000>500 500>400", Some((2, 500)))]
-#[case("1000>300 300>400", None)]
-#[case("400>400", None)]
-fn a_cut_belongs_to_the_run_that_first_made_it(#[case] history: &str, #[case] want: Option<(u32, u64)>) {
-    let cut = cut_of(&runs(history), &request("400").settings().next().unwrap());
-    assert_eq!(cut.map(|cut| (cut.run, cut.old.unwrap())), want);
-}
-
-#[rstest]
-#[case("1000>400", "")]
-#[case("1000>500 500>400", "run 1 from 1000, since hour 1")]
-#[case("1000>300 300>400", "run 1 from 1000, since hour 2")]
-#[case("400>300 300>400", "")]
-#[case("1000>500! 1000>400", "")]
-fn an_earlier_cut_counts_only_for_the_time_at_this_amount_or_above(#[case] history: &str, #[case] want: &str) {
-    let cuts = earlier_cuts_of(&runs(history), &request("400").settings().next().unwrap());
-    let describe =
-        |cut: &Cut| format!("run {} from {}, since hour {}", cut.run, cut.old.unwrap(), cut.started.as_second() / 3600);
-    assert_eq!(cuts.iter().map(describe).collect::<String>(), want);
+#[case::the_second_cut("adopt 400, days 7, adopt 200, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 2 from 400")]
+#[case::the_first_cut("adopt 400, days 7, adopt 200, days 3", |request| if request < 1000 { 50 } else { 2 }, "Regressed: run 1 from 1000")]
+#[case::an_untried_amount("adopt 400, adopt 200, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 1 from 1000")]
+#[case::rolled_back("adopt 400, days 7, adopt 200, days 3, rollback, days 4", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
+#[case::reverted("adopt 400, days 7, adopt 200, days 3, release 400, days 4", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
+#[case::after_a_rollback("adopt 200, days 5, rollback, adopt 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 2 from 1000")]
+#[case::raised_too_little("adopt 200, days 3, release 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 1 from 1000")]
+#[case::small_cuts("adopt 900, days 7, adopt 800, days 7", |request| 2 + (1000 - request) * 7 / 100, "Regressed: run 2 from 900")]
+fn a_symptom_belongs_to_the_amount_of_its_time(
+    #[case] events: &str,
+    #[case] pressure: fn(u64) -> u64,
+    #[case] want: &str,
+) {
+    let story = Story::of(&format!("days 7, {events}"));
+    let mut week = Week::after_cut(ResourceKey::RequestsCpu, story.now.as_second() / 3600 - RUN_HOUR)
+        .with(Signal::CpuPressure, |hour| percent(if is_peak(hour) { pressure(story.amount_at(at(hour))) } else { 1 }));
+    week.workload = ChangedWorkload::of(&story.record, &story.workload, &[story.pod()]);
+    let value = &week.follow_up().values[0];
+    assert_eq!(format!("{}: run {} from {}", value.held().name(), value.cut.run, value.cut.old.unwrap()), want);
 }
 
 #[rstest]

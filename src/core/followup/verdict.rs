@@ -32,6 +32,8 @@ impl Held {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckedCut {
     pub cut: Cut,
+    /// The run before which the baseline lies. For small cuts that add up, it is an earlier one.
+    pub compared_with: u32,
     pub verdict: CutVerdict,
 }
 
@@ -134,7 +136,7 @@ impl CheckedCut {
 
     /// The reason for the verdict.
     pub(crate) fn message(&self) -> String {
-        let run = self.cut.run;
+        let run = self.compared_with;
         match &self.verdict {
             CutVerdict::Confirmed { doubt: Some(finding), .. } => {
                 format!("{}, but only once", finding.describe(run))

@@ -1,5 +1,6 @@
 //! The times before and after a cut, and the level that a symptom has in one of them.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -17,6 +18,29 @@ pub(super) struct Sample {
     pub value: u64,
 }
 
+/// The times that say nothing about an amount, because a lower one was in force.
+pub(super) struct OtherTimes(pub Vec<Range<Timestamp>>);
+
+impl OtherTimes {
+    /// Whether a point that covers the `window` before its time lies outside of them.
+    pub(super) fn spare(&self, at: Timestamp, window: Duration) -> bool {
+        self.0.iter().all(|other| at <= other.start || at >= after(other.end, window))
+    }
+
+    /// The length of a span without them.
+    pub(super) fn rest_of(&self, span: Range<Timestamp>) -> Duration {
+        let mut others = self.0.clone();
+        others.sort_by_key(|other| other.start);
+        let mut rest = Duration::ZERO;
+        let mut position = span.start;
+        for other in others {
+            rest += elapsed(position, other.start.min(span.end));
+            position = position.max(other.end);
+        }
+        rest + elapsed(position, span.end)
+    }
+}
+
 /// The hours on either side of a cut. The hour in which its run started belongs to neither.
 pub(super) struct Sides {
     pub before: Vec<Sample>,
@@ -29,7 +53,7 @@ pub(super) fn samples<'a>(points: impl Iterator<Item = (&'a Timestamp, &'a u64)>
 
 impl Sides {
     pub(super) fn of(timeline: &Timeline, cut: &Cut) -> Self {
-        Self::around(timeline, cut.lowered, cut.started)
+        Self::around(timeline, cut.started, cut.started)
     }
 
     /// The week before `first`, and everything since `last`.

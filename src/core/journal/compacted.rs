@@ -15,6 +15,8 @@ use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::RunOutcome;
+use crate::core::standing::runs_with_validated_values;
+use crate::core::standing::timeline::ValueTimelines;
 use crate::core::startup::StartupCheck;
 
 /// The summary of a finished run.
@@ -48,6 +50,9 @@ pub struct RunSummary {
     /// See [`Run::keeps_validation`](super::Run::keeps_validation).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_validation: bool,
+    /// See [`Run::undone_edits`](super::Run::undone_edits).
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub undone_edits: ContainerResources,
 }
 
 impl RunSummary {
@@ -64,6 +69,12 @@ impl RunSummary {
     /// Whether the pods keep its values after its end.
     pub(crate) const fn leaves_values(&self) -> bool {
         self.outcome.is_validated() || matches!(self.outcome, RunOutcome::Aborted { .. })
+    }
+
+    /// What its pods had before it. The template stands in if it has selected none.
+    pub(crate) fn values_before(&self) -> impl Iterator<Item = &ContainerResources> {
+        let template = self.baselines.is_empty().then_some(&self.started.template);
+        self.baselines.iter().map(|(baseline, _)| baseline).chain(template)
     }
 
     /// When the last step passed, if it did.
@@ -92,13 +103,19 @@ pub struct Denial {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompactedHistory {
-    /// Oldest first.
+    /// Oldest first: those that have last validated a value, and the last `RETAINED_RUNS`.
     pub runs: Vec<RunSummary>,
+    /// What the runs before the last `RETAINED_RUNS` say about each value.
+    #[serde(default, skip_serializing_if = "ValueTimelines::is_empty")]
+    pub timelines: ValueTimelines,
     /// By full revision hash.
     pub denied: BTreeMap<String, Denial>,
     /// The runs whose values `allow` has lifted, although they were rolled back by hand or reverted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub allowed_runs: BTreeSet<u32>,
+    /// For each of those, the amounts that were in force at that time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub allowed_amounts: BTreeMap<u32, ContainerResources>,
     /// The run whose values admission policies persist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistence: Option<Persistence>,
@@ -127,12 +144,23 @@ pub struct Persistence {
 }
 
 impl CompactedHistory {
-    /// Drops the oldest runs beyond `RETAINED_RUNS`.
+    /// Folds the oldest runs beyond `RETAINED_RUNS` into the timelines, and drops them unless their values may stand.
     pub(super) fn trim(&mut self) {
-        let surplus = self.runs.len().saturating_sub(RETAINED_RUNS);
-        for dropped in self.runs.drain(..surplus) {
-            self.allowed_runs.remove(&dropped.started.run);
+        let validating = runs_with_validated_values(&self.runs);
+        let denied_runs = self.denied.values().map(|denial| denial.run).collect();
+        let recent = self.runs.split_off(self.runs.len().saturating_sub(RETAINED_RUNS));
+        for run in &mut self.runs {
+            self.timelines.compact(run, &denied_runs);
+            for measurement in run.steps.iter_mut().flat_map(|step| &mut step.measurements) {
+                measurement.pods.clear();
+            }
         }
+        self.runs.retain(|run| validating.contains(&run.started.run));
+        self.runs.extend(recent);
+        let mut known = self.runs.iter().map(|run| run.started.run).collect::<BTreeSet<_>>();
+        known.extend(self.timelines.runs().map(|run| run.number));
+        self.allowed_runs.retain(|run| known.contains(run));
+        self.allowed_amounts.retain(|run, _| known.contains(run));
     }
 }
 

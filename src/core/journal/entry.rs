@@ -16,10 +16,12 @@ use crate::core::model::pod::PodUid;
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
+use crate::core::model::template_revision::TemplateRevision;
 use crate::core::persist::Persist;
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::run::policy::{Pause, Policy};
+use crate::core::standing::timeline::ReplacedEdits;
 use crate::core::startup::StartupCheck;
 use crate::core::usage::UsageHistory;
 
@@ -126,6 +128,8 @@ pub enum Entry {
         #[serde(rename = "keeps")]
         is_abort: bool,
     },
+    /// The rollback also undoes the earlier runs of its branch, so the pods get other baselines.
+    EditsUndone(ReplacedEdits),
     /// A process resumed the run. Clears any supersede request meant for the previous process.
     Resumed,
     /// The process stopped, and the run is unfinished.
@@ -146,6 +150,9 @@ pub enum Entry {
     /// `allow` removed the revision from the deny-list.
     Allowed {
         revision: Revision,
+        /// The amounts that were in force. A later raise above them holds its value again.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        amounts: Option<ContainerResources>,
     },
     /// Another process requests to supersede the run with this revision.
     #[serde(rename = "wish")]
@@ -165,6 +172,9 @@ pub struct RunStarted {
     /// The template's values for the containers of `target`, to detect later changes. Empty in older records.
     #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
     pub template: ContainerResources,
+    /// The workload's revisions since the previous run, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub template_revisions: Vec<TemplateRevision>,
     #[serde(flatten, with = "super::settings")]
     pub policy: Policy,
     /// The number of eligible pods at the start.
@@ -215,7 +225,14 @@ pub struct Reference {
     pub set_memory_limit: bool,
 }
 
+/// Starts the origin of a run whose values came from a branch.
+pub(crate) const GIT_ORIGIN: &str = "git HEAD ";
+
 impl RunStarted {
+    pub(crate) fn is_from_git(&self) -> bool {
+        self.origin.starts_with(GIT_ORIGIN)
+    }
+
     /// The part of `target` that a template can have: all but the containers that are injected at admission.
     pub(crate) fn template_target(&self) -> ContainerResources {
         let mut target = self.target.clone();
@@ -290,6 +307,8 @@ const STARTUP_CHECK_SCHEMA: u32 = 5;
 const APPROVAL_AND_HTTP_METRICS_SCHEMA: u32 = 6;
 /// The first format with the `cpu-starvation` and `memory-pressure` evaluators.
 const STARVATION_AND_THRASHING_SCHEMA: u32 = 7;
+/// The first format whose rollback undoes several runs. An older reader would take the first of them for valid.
+const UNDONE_EDITS_SCHEMA: u32 = 8;
 
 /// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
 fn policy_schema(policy: &Policy) -> Option<u32> {
@@ -313,6 +332,9 @@ impl Append {
         if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
             self.schema = self.schema.max(ADOPTION_SCHEMA);
         }
+        if record.has_undone_edits() {
+            self.schema = self.schema.max(UNDONE_EDITS_SCHEMA);
+        }
         if record.has_startup_check() {
             self.schema = self.schema.max(STARTUP_CHECK_SCHEMA);
         }
@@ -325,6 +347,9 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
+        if matches!(self, Self::EditsUndone(_)) {
+            return UNDONE_EDITS_SCHEMA;
+        }
         if let Self::RunStarted(started) = self
             && let Some(schema) = policy_schema(&started.policy)
         {
@@ -386,6 +411,7 @@ impl Entry {
             Self::Startup { .. } => "startup",
             Self::TrialPodRequested => "trialPodRequested",
             Self::TrialPodDeleted => "trialPodDeleted",
+            Self::EditsUndone(_) => "editsUndone",
             Self::Resumed => "resumed",
             Self::Stopped(_) => "stopped",
             Self::Ended { .. } => "ended",

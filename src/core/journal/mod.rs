@@ -19,7 +19,7 @@ use jiff::Timestamp;
 pub use self::compacted::{CompactedHistory, Denial, Persistence};
 pub(crate) use self::compacted::{RunSummary, outcome_name};
 pub use entry::{Append, Entry, Reference, RunStarted};
-pub(crate) use entry::{ExclusionReason, Generations, SelectedPod};
+pub(crate) use entry::{ExclusionReason, GIT_ORIGIN, Generations, SelectedPod};
 pub use pod::PodDisposition;
 pub(crate) use pod::RecordedPod;
 pub(crate) use run::{Approval, StepRecord, most_frequent};
@@ -27,6 +27,8 @@ pub use run::{Run, Stage};
 pub(crate) use takeover::Takeover;
 
 use self::snapshot::RunSnapshot;
+use super::model::template_revision::{self, TemplateRevision};
+use super::model::workload::WorkloadView;
 
 use super::model::resources::ContainerResources;
 use super::model::revision::Revision;
@@ -37,7 +39,7 @@ use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 7;
+pub const SCHEMA: u32 = 8;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;
@@ -133,6 +135,18 @@ impl Record {
             || self.compacted.denied.values().any(|denial| matches!(denial.cause, Cause::StartupFailed(_)))
     }
 
+    fn has_undone_edits(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| !run.undone_edits.is_empty())
+            || self.compacted.runs.iter().any(|run| !run.undone_edits.is_empty())
+    }
+
+    /// The workload's revisions for the next run to record.
+    pub(crate) fn new_revisions_of(&self, workload: &WorkloadView) -> Vec<TemplateRevision> {
+        let revisions = workload.revisions.as_deref().unwrap_or_default();
+        let first = self.run.as_ref().map_or(revisions.last(), |run| run.started.template_revisions.last());
+        template_revision::to_record(revisions, first.map(|revision| revision.number))
+    }
+
     /// The policies of all runs.
     fn policies(&self) -> impl Iterator<Item = &Policy> {
         let compacted = self.compacted.runs.iter().map(|run| &run.started.policy);
@@ -177,7 +191,7 @@ impl Record {
                 let denial = Denial { run, at, by: by.to_owned(), cause, target };
                 self.compacted.denied.insert(revision.full().to_owned(), denial);
             }
-            Entry::Allowed { revision } => self.apply_allowed(&revision),
+            Entry::Allowed { revision, amounts } => self.apply_allowed(&revision, amounts.as_ref()),
             Entry::SupersedeRequested { revision } => self.supersede_request = Some((revision, by.to_owned())),
             Entry::Persisted { revision } => self.apply_persisted(&revision, at),
             Entry::PersistenceCleared => self.apply_persistence_cleared(),
@@ -197,6 +211,7 @@ impl Record {
             | Entry::TrialPodDeleted
             | Entry::PodsExcluded { .. }
             | Entry::RollbackStarted { .. }
+            | Entry::EditsUndone(_)
             | Entry::Resumed
             | Entry::Stopped(_)
             | Entry::Ended { .. }) => {
@@ -219,11 +234,16 @@ impl Record {
         Ok(self)
     }
 
-    fn apply_allowed(&mut self, revision: &Revision) {
+    fn apply_allowed(&mut self, revision: &Revision, amounts: Option<&ContainerResources>) {
         self.compacted.denied.remove(revision.full());
-        let runs =
-            self.all_runs().into_iter().filter(|run| run.started.revision == *revision && run.may_be_withdrawn());
-        self.compacted.allowed_runs.extend(runs.map(|run| run.started.run));
+        let retained = self.all_runs().into_iter().filter(|run| run.started.revision == *revision);
+        let retained = retained.filter(|run| run.may_be_withdrawn() || run.leaves_values());
+        let mut runs = retained.map(|run| run.started.run).collect::<Vec<_>>();
+        runs.extend(self.compacted.timelines.runs().filter(|run| run.revision == *revision).map(|run| run.number));
+        for run in runs {
+            self.compacted.allowed_runs.insert(run);
+            self.compacted.allowed_amounts.extend(amounts.map(|amounts| (run, amounts.clone())));
+        }
     }
 
     /// Applies `RunStarted`: compacts the last run and, if it is superseded, inherits its pods, targets and adoption.
@@ -275,6 +295,7 @@ impl Record {
             adoption,
             preempted: Vec::new(),
             keeps_validation: false,
+            undone_edits: ContainerResources::new(),
         });
         Ok(self)
     }

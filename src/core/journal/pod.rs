@@ -5,8 +5,10 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::Run;
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
+use crate::core::standing::timeline::ReplacedEdits;
 
 /// The recorded state of a pod that the run has selected.
 #[derive(Clone, PartialEq, Debug)]
@@ -28,6 +30,21 @@ impl RecordedPod {
     /// Whether an adoption resized the pod and then returned it to its baseline.
     pub(crate) fn was_restored_by_adoption(&self) -> bool {
         self.is_from_adoption && self.disposition == PodDisposition::Skipped
+    }
+}
+
+impl Run {
+    /// Gives its pods the baselines from before the edits.
+    pub(crate) fn undo_edits(&mut self, ReplacedEdits { edits, before }: ReplacedEdits) {
+        for pod in self.pods.values_mut() {
+            for edit in edits.settings() {
+                if let Some(baseline) = Arc::make_mut(&mut pod.baseline).get_mut(&edit.slot.container) {
+                    baseline.set(edit.slot.key, before.amount(&edit.slot));
+                }
+            }
+        }
+        self.superseded_targets.push(edits.clone());
+        self.undone_edits = edits;
     }
 }
 

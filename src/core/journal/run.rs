@@ -61,6 +61,8 @@ pub struct Run {
     /// It was aborted after every step had passed, while its values were being persisted. A summary also has this if the
     /// run was superseded then.
     pub keeps_validation: bool,
+    /// The values of its branch's earlier runs that its rollback undoes too.
+    pub undone_edits: ContainerResources,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -215,6 +217,7 @@ impl Run {
             baselines: self.baselines(),
             startup: self.startup.clone(),
             preempted: self.preempted.clone(),
+            undone_edits: self.undone_edits.clone(),
             keeps_validation: self.keeps_validation || matches!(self.stage, Stage::Persisting { .. }),
         }
     }
@@ -259,6 +262,7 @@ impl Run {
             Entry::Adopting(adoption) => self.adoption = Some(AdoptionState::InProgress(*adoption)),
             Entry::TemplateRestored { unrestored } => (self.adoption, self.unrestored_template) = (None, unrestored),
             Entry::RollbackStarted { cause, is_abort } => self.start_rollback(cause, is_abort, at),
+            Entry::EditsUndone(replaced) => self.undo_edits(replaced),
             Entry::Resumed => {
                 self.stopped = None;
                 self.resumed = Some(at);

@@ -57,6 +57,8 @@ pub struct RunSnapshot {
     preempted: Vec<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keeps_validation: bool,
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    undone_edits: ContainerResources,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -113,6 +115,7 @@ impl RunSnapshot {
             unrestored_template: run.unrestored_template.clone(),
             preempted: run.preempted.clone(),
             keeps_validation: run.keeps_validation,
+            undone_edits: run.undone_edits.clone(),
             baselines,
         }
     }
@@ -159,6 +162,7 @@ impl RunSnapshot {
             unrestored_template: self.unrestored_template,
             preempted: self.preempted,
             keeps_validation: self.keeps_validation,
+            undone_edits: self.undone_edits,
         })
     }
 }

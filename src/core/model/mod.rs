@@ -20,5 +20,6 @@ pub mod revision;
 pub mod stable_hash;
 pub mod steps;
 pub mod team_settings;
+pub mod template_revision;
 pub mod workload;
 mod workload_kind;

@@ -36,7 +36,7 @@ pub struct Resources {
 pub struct ContainerResources(BTreeMap<String, Resources>);
 
 /// The place of one value in a pod, such as `requests.cpu` of the container `app`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Slot {
     pub container: String,
     pub key: ResourceKey,

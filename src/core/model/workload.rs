@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::pod::PodView;
 use super::resources::{ContainerResources, Resources, contains_values};
+use super::template_revision::TemplateRevision;
 pub(crate) use super::workload_kind::HoldMethod;
 pub use super::workload_kind::WorkloadKind;
 use crate::core::model::hpa::Hpa;
@@ -39,6 +40,8 @@ pub struct WorkloadView {
     pub replicas: u64,
     /// Requests and limits of the template's containers and sidecars.
     pub template: ContainerResources,
+    /// The templates that its controller still keeps, oldest first. `None` if they cannot be read.
+    pub revisions: Option<Vec<TemplateRevision>>,
     /// The template's pod-level resources (`spec.resources`).
     pub pod_level: Resources,
     /// The template's `kapr.dev/revision` annotation.

@@ -11,6 +11,7 @@ use crate::core::evidence::scope::Gap;
 use crate::core::journal::Reference;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
+use crate::core::standing::lowered;
 
 const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
 
@@ -122,12 +123,5 @@ impl PreflightReport {
 
 /// The keys that the recommendation sets below any of these values. Adding a limit counts as lowering it.
 fn lowered_from(values: &BTreeSet<ContainerResources>, spec: &RunSpec) -> BTreeSet<ResourceKey> {
-    let target = spec.recommendation.containers();
-    let is_lowered = |key: &ResourceKey| {
-        values.iter().flatten().any(|(name, baseline)| {
-            let after = target.get(name).and_then(|values| values.get(*key));
-            after.is_some_and(|after| baseline.get(*key).map_or(key.is_limit(), |before| after < before))
-        })
-    };
-    ResourceKey::ALL.into_iter().filter(is_lowered).collect()
+    lowered(spec.recommendation.containers(), values).settings().map(|cut| cut.slot.key).collect()
 }

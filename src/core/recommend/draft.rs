@@ -99,7 +99,10 @@ impl Candidate {
         if draft.skipped.is_some() {
             return draft;
         }
-        let holds = self.workload().map(|workload| past_runs::holds(constraints.record, workload, constraints.now));
+        let holds = self.workload().map(|workload| {
+            let standing = Standing::of(constraints.record, Some(workload), self.pods.iter());
+            past_runs::holds(&standing.timelines, &workload.reference, constraints.now)
+        });
         let context = Context { span, holds: holds.unwrap_or_default(), unused_reason: self.unused_reason(summaries) };
         draft.notes.extend(context.unused_reason.map(|reason| self.unused_note(reason)));
         let (mut sizings, mut no_data_reason) = (BTreeMap::new(), None);

@@ -87,7 +87,7 @@ impl Sizing<'_> {
 
     /// The old amount of a value that has regressed.
     fn before_regression(&self, key: ResourceKey) -> Option<Proposal> {
-        let CheckedCut { cut, verdict: CutVerdict::Regressed(finding) } =
+        let CheckedCut { cut, verdict: CutVerdict::Regressed(finding), .. } =
             self.regressed.iter().find(|one| one.cut.slot.key == key)?
         else {
             return None;

@@ -9,9 +9,10 @@ use crate::core::journal::{Run, RunSummary};
 use crate::core::model::pod::{ContainerView, PodPhase, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::model::resources::{Amounts, ContainerResources, Resources, contains_values};
+use crate::core::model::resources::{Amounts, ContainerResources, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::run::outcome::RunOutcome;
+use crate::core::standing::timeline::ValueTimelines;
 use crate::core::status::history::HistoryEntry;
 use crate::core::usage::WHOLE;
 
@@ -66,13 +67,14 @@ impl RunEffect {
         earlier: &[HistoryEntry],
         run: Option<&Run>,
         live: &LiveWorkload,
+        timelines: &ValueTimelines,
     ) -> (Self, Option<u32>) {
-        if let Some(standing) = run.and_then(|_| Self::before_rollback(history_entry, earlier, live)) {
+        if let Some(standing) = run.and_then(|_| Self::before_rollback(history_entry, earlier, live, timelines)) {
             return standing;
         }
         let first_run = Cell::new(None::<u32>);
         let effect = Self::from_baselines(history_entry, run, live, |mut values| {
-            let first = undo_runs(&mut values, earlier);
+            let first = return_to_origins(&mut values, timelines, &history_entry.summary);
             first_run.set(first_run.get().into_iter().chain(first).min());
             values
         });
@@ -84,13 +86,14 @@ impl RunEffect {
         last: &HistoryEntry,
         earlier: &[HistoryEntry],
         live: &LiveWorkload,
+        timelines: &ValueTimelines,
     ) -> Option<(Self, Option<u32>)> {
         let is_undone = |entry: &HistoryEntry| {
             entry.ended.is_some() && matches!(entry.summary.outcome, RunOutcome::RolledBack { .. })
         };
         let index = earlier.iter().rposition(|entry| !is_undone(entry)).filter(|_| is_undone(last))?;
         let standing = earlier.get(index).filter(|entry| entry.summary.outcome.is_validated())?;
-        let (effect, first_run) = Self::current(standing, &earlier[..index], None, live);
+        let (effect, first_run) = Self::current(standing, &earlier[..index], None, live, timelines);
         effect.change().is_some().then_some((effect, first_run.or(Some(standing.summary.started.run))))
     }
 
@@ -183,23 +186,19 @@ fn restore(values: &mut ContainerResources, baseline: &ContainerResources, targe
     }
 }
 
-/// Undoes validated runs, newest first, for as long as `values` are what they left. Returns the number of the oldest.
-fn undo_runs(values: &mut ContainerResources, runs: &[HistoryEntry]) -> Option<u32> {
-    let mut oldest = None;
-    let summaries = runs.iter().rev().map(|entry| &entry.summary);
-    for run in summaries.filter(|run| !matches!(run.outcome, RunOutcome::RolledBack { .. })) {
-        if !run.outcome.is_validated() || !contains_values(values, &run.started.target) {
-            break;
+/// Replaces each of `values` that runs before this one have led to with the amount before them. Returns the number of the
+/// oldest.
+fn return_to_origins(values: &mut ContainerResources, timelines: &ValueTimelines, run: &RunSummary) -> Option<u32> {
+    let mut runs = Vec::new();
+    for timeline in timelines.iter() {
+        if let Some(resources) = values.get_mut(&timeline.slot.container)
+            && let Some(origin) = timeline.origin(resources.get(timeline.slot.key), run.started.run, run.at)
+        {
+            resources.set(timeline.slot.key, origin.amount);
+            runs.push(origin.run);
         }
-        let requests = |baseline: &&ContainerResources| {
-            let total = total_requests(baseline, 1);
-            (total.cpu, total.memory)
-        };
-        let Some(lowest) = run.baselines.iter().map(|(baseline, _)| baseline).min_by_key(requests) else { break };
-        restore(values, lowest, &run.started.target);
-        oldest = Some(run.started.run);
     }
-    oldest
+    runs.into_iter().min()
 }
 
 /// Whether the pod's spec has the target values and the pod occupies a node.

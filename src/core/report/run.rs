@@ -17,6 +17,7 @@ use crate::core::model::resources::{self, ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
+use crate::core::standing::timeline::ValueTimelines;
 use crate::core::standing::{Standing, Todo};
 use crate::core::status::history::{HistoryEntry, history_entries};
 use crate::core::status::{LeaseHolder, persist_subcommand};
@@ -160,6 +161,16 @@ pub(crate) enum RollbackOption {
     InTemplate,
 }
 
+impl ReportInputs<'_> {
+    pub(super) fn timelines(&self) -> ValueTimelines {
+        let standing = match self.live {
+            LiveWorkload::Present { workload, pods } => Standing::of(self.record, Some(workload), pods.values()),
+            LiveWorkload::Gone | LiveWorkload::Unreadable(_) => Standing::of(self.record, None, [].iter()),
+        };
+        standing.timelines
+    }
+}
+
 impl RunReport {
     pub(crate) fn has_regressed(&self) -> bool {
         self.follow_up.as_ref().is_some_and(FollowUp::has_regressed)
@@ -197,10 +208,11 @@ impl RunReport {
         let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
         let is_unhealthy = final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods);
         let undo = rollback_option(status, later, inputs, final_check.as_ref());
-        let (effect, counted_from) = RunEffect::current(&history_entry, &entries[..index], detailed, inputs.live);
+        let (effect, counted_from) =
+            RunEffect::current(&history_entry, &entries[..index], detailed, inputs.live, &inputs.timelines());
         Ok(Self {
             checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
-            check_scope: CheckScope::of(&history_entry.summary.started, &history_entry.summary.steps),
+            check_scope: CheckScope::of_summary(&history_entry.summary),
             unhealthy,
             final_check,
             workload: inputs.workload.clone(),

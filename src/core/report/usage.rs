@@ -1,12 +1,15 @@
 //! What the usage history adds to a report: charts of usage against the values, and the mean number of pods.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 
 use super::effect::{RequestsChange, RunEffect};
 use super::{LiveWorkload, ReportInputs, RunReport};
 use crate::core::followup::{FollowUp, MeanPods, Symptom};
 use crate::core::journal::RunSummary;
-use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::resources::{ResourceKey, Slot};
+use crate::core::standing::timeline::{ValueTimeline, ValueTimelines};
 use crate::core::usage::{Signal, Timeline, WorkloadUsage};
 
 /// One resource of one container over time.
@@ -46,7 +49,7 @@ impl RunReport {
         }
         let mut runs = inputs.record.all_runs();
         runs.retain(|run| run.leaves_values() && !run.baselines.is_empty());
-        self.usage_charts = self.charts(&runs, usage);
+        self.usage_charts = self.charts(&runs, &inputs.timelines(), usage);
         if self.follow_up.is_some() || !self.usage_charts.is_empty() {
             self.gaps.retain(|gap| *gap != super::ObservationGap::AfterTheEnd);
         }
@@ -56,7 +59,7 @@ impl RunReport {
         }
     }
 
-    fn charts(&self, runs: &[RunSummary], usage: &WorkloadUsage) -> Vec<UsageChart> {
+    fn charts(&self, runs: &[RunSummary], timelines: &ValueTimelines, usage: &WorkloadUsage) -> Vec<UsageChart> {
         let checked = || self.follow_up.iter().flat_map(|follow_up| &follow_up.values);
         let changed = runs.last().into_iter().flat_map(|run| run.started.target.keys());
         let containers = changed.chain(checked().map(|value| &value.cut.slot.container));
@@ -72,7 +75,7 @@ impl RunReport {
                 charts.push(UsageChart {
                     container: container.clone(),
                     key,
-                    values: value_steps(runs, container, [key, limit_key], start),
+                    values: value_steps(timelines, container, [key, limit_key], start),
                     symptoms: findings.flat_map(|one| one.times.iter().map(|at| (one.symptom, *at))).collect(),
                     usage: usage_by_hour,
                     until: usage.period.end,
@@ -98,32 +101,23 @@ impl RunReport {
     }
 }
 
-/// The values that the runs have found and left, from `start` on. The record knows no other changes.
+/// The amounts of a request and its limit from `start` on.
 fn value_steps(
-    runs: &[RunSummary],
+    timelines: &ValueTimelines,
     container: &str,
-    [request, limit]: [ResourceKey; 2],
+    keys: [ResourceKey; 2],
     start: Timestamp,
 ) -> Vec<ValueStep> {
-    let step = |since, run, values: &Resources| ValueStep {
-        since,
-        run,
-        request: values.get(request),
-        limit: values.get(limit),
-    };
-    let mut steps = Vec::<ValueStep>::new();
-    for run in runs {
-        let Some(target) = run.started.target.get(container) else { continue };
-        let Some(before) = run.baselines.first().and_then(|(baseline, _)| baseline.get(container)) else { continue };
-        let after = before.overlaid(target);
-        if run.at <= start {
-            steps = vec![step(start, None, &after)];
-            continue;
+    let [request, limit] = keys.map(|key| timelines.get(&Slot { container: container.to_owned(), key }));
+    let mut runs_by_time = BTreeMap::from([(start, None)]);
+    for period in request.into_iter().chain(limit).flat_map(|timeline| &timeline.periods) {
+        if let Some(since) = period.since.filter(|since| *since > start) {
+            runs_by_time.insert(since, if period.is_set_by_run() { period.run_number() } else { None });
         }
-        if steps.is_empty() {
-            steps.push(step(start, None, before));
-        }
-        steps.push(step(run.at, Some(run.started.run), &after));
     }
-    steps
+    let steps = runs_by_time.into_iter().map(|(since, run)| {
+        let amount = |timeline: &ValueTimeline| timeline.at(since)?.amount;
+        ValueStep { since, run, request: request.and_then(amount), limit: limit.and_then(amount) }
+    });
+    steps.collect()
 }

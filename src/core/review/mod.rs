@@ -13,27 +13,19 @@
 //! | 50m | 50m | | it was merged before any canary |
 
 mod objection;
-pub(crate) mod withdrawal;
 
 use std::collections::BTreeSet;
 
 pub use self::objection::{Objection, Rejection, StaleValue};
-use self::withdrawal::withdrawals;
-use super::journal::{Record, RunStarted};
+use super::journal::Record;
 use super::model::pod::PodView;
 use super::model::resize;
-use super::model::resources::{ContainerResources, Setting, Slot, contains_values, format_values};
+use super::model::resources::{ContainerResources, Setting, Slot, format_values};
 use super::model::workload::WorkloadView;
 use super::preflight::in_place::InPlace;
 use super::run::outcome::RunOutcome;
-use super::standing::Standing;
-
-/// Starts the origin of a run whose values came from a branch. Records keep it.
-pub(crate) const GIT_ORIGIN: &str = "git HEAD ";
-
-pub(crate) fn is_from_git(run: &RunStarted) -> bool {
-    run.origin.starts_with(GIT_ORIGIN)
-}
+use super::standing::timeline::RejectionKind;
+use super::standing::{Standing, lowered};
 
 /// The requests and limits that a workload's source renders at each commit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -184,32 +176,18 @@ impl Facts<'_> {
     /// A failed or withdrawn run rejects all of its values together, and each of its cuts alone. A raise that has
     /// failed beside a cut may be needed, and may pass without it.
     fn rejection(&self, unproven: &ContainerResources) -> Option<Objection> {
-        let rejected_by = |tried: &ContainerResources| {
-            let is_in_template = |setting: &Setting| self.workload.template.contains_key(&setting.slot.container);
-            let is_repeated = contains_values(&self.branch.head, &tried.settings().filter(is_in_template).collect());
-            let is_rejected = |setting: &Setting| tried.has(setting) && (is_repeated || self.is_cut(setting));
-            let values: ContainerResources = unproven.settings().filter(is_rejected).collect();
-            (!values.is_empty()).then_some(values)
-        };
+        let cuts = lowered(&self.branch.head, [&self.branch.base]);
         let mut rejections = Vec::new();
-        for (revision, denial) in &self.record.compacted.denied {
-            if let Some(values) = rejected_by(&denial.target) {
-                let reason = format!("run {} denied them: {}", denial.run, denial.cause);
-                rejections.push(Rejection { revision: revision.clone(), reason, values });
-            }
-        }
-        for withdrawal in withdrawals(self.record, &self.workload.template) {
-            if let Some(values) = rejected_by(&withdrawal.values) {
-                let revision = withdrawal.revision.full().to_owned();
-                rejections.push(Rejection { revision, reason: withdrawal.to_string(), values });
+        for rejection in self.standing.timelines.rejections() {
+            let is_repeated = rejection.is_repeated_by(&self.branch.head, &self.workload.template);
+            let is_rejected = |setting: &Setting| rejection.values.has(setting) && (is_repeated || cuts.has(setting));
+            let values: ContainerResources = unproven.settings().filter(is_rejected).collect();
+            if !values.is_empty() && rejection.kind != RejectionKind::Inconclusive {
+                let revision = rejection.run.revision.full().to_owned();
+                rejections.push(Rejection { revision, reason: rejection.to_string(), values });
             }
         }
         (!rejections.is_empty()).then_some(Objection::Rejected(rejections))
-    }
-
-    /// Whether a value of HEAD is lower than that of the merge base. A new limit is lower than none.
-    fn is_cut(&self, setting: &Setting) -> bool {
-        self.branch.base.amount(&setting.slot).map_or(setting.slot.key.is_limit(), |base| setting.amount < base)
     }
 
     fn leftovers(&self, changed: &BTreeSet<Slot>) -> Vec<Leftover> {
@@ -219,7 +197,7 @@ impl Facts<'_> {
             |setting: &Setting| missing.has(setting) && !changed.contains(&setting.slot) && !after_merge.has(setting);
         let mut leftovers = Vec::new();
         for (run, values) in &self.standing.validated {
-            let is_earlier_edit = self.record.summary_of(*run).is_some_and(|run| is_from_git(&run.started));
+            let is_earlier_edit = self.record.summary_of(*run).is_some_and(|run| run.started.is_from_git());
             for setting in values.settings().filter(is_left) {
                 // A raise from elsewhere may be what keeps the pods alive.
                 let may_replace = |amount: &u64| is_earlier_edit || *amount > setting.amount;

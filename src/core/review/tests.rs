@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::journal::{Append, CompactedHistory, Entry, SCHEMA, SelectedPod};
+use crate::core::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStarted, SCHEMA, SelectedPod};
 use crate::core::model::pod::PodUid;
 use crate::core::model::revision::Revision;
 use crate::core::run::cause::Cause;
@@ -33,7 +33,7 @@ pub(crate) fn record(runs: &[&str]) -> Record {
     let mut entries = Vec::new();
     for (run, number) in runs.iter().zip(1..) {
         let Some((ending, target)) = run.split_once(' ') else {
-            entries.push(Entry::Allowed { revision: revision(number - 1) });
+            entries.push(Entry::Allowed { revision: revision(number - 1), amounts: None });
             continue;
         };
         let policy = Policy { steps: "100%".parse().unwrap(), ..Policy::default() };

@@ -21,7 +21,7 @@ impl Rollout {
         if !analysis.chosen.skips_middle_steps {
             return analysis.is_enabled();
         }
-        let passed = CheckScope::of(&self.run.started, &self.run.steps).evaluators;
+        let passed = CheckScope::of_run(&self.run).evaluators;
         let has_open_evaluator = analysis.evaluators.iter().any(|spec| !passed.contains(&spec.name));
         // An approval repeats the analysis.
         let was_analyzed = self.run.steps.iter().any(|record| record.step == step && !record.measurements.is_empty());

@@ -243,6 +243,7 @@ mod tests {
         };
         Run {
             keeps_validation: false,
+            undone_edits: ContainerResources::new(),
             started,
             at: START,
             by: "ana@laptop".into(),

@@ -4,7 +4,6 @@ use super::pods::selection;
 use super::reconciler::Rollout;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
-use crate::core::review::is_from_git;
 use crate::core::run::cause::Cause;
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
@@ -83,7 +82,7 @@ const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] 
 /// The command that keeps validated values.
 fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggestion {
     let (run, workload) = (&rollout.run, &rollout.workload);
-    if is_from_git(&run.started) {
+    if run.started.is_from_git() {
         return merge_branch(&workload.namespace);
     }
     let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
@@ -100,7 +99,7 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
 fn take_out_command(rollout: &Rollout, cause: &Cause, todo: &Todo) -> Option<Suggestion> {
     let is_rejected = cause.denies_revision() || matches!(cause, Cause::Requested { .. });
     let is_merged = *todo == Todo::Restore || rollout.run.is_adopted_from_manifest();
-    (is_from_git(&rollout.run.started) && is_rejected && !is_merged)
+    (rollout.run.started.is_from_git() && is_rejected && !is_merged)
         .then(|| Suggestion::kapr("commit").in_namespace(&rollout.workload.namespace))
 }
 

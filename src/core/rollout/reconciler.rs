@@ -25,7 +25,8 @@ use super::startup::StartupState;
 use crate::core::adopt;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::eviction::objects::Target;
-use crate::core::journal::{Denial, Entry, ExclusionReason, PodDisposition, Record, Run, RunSummary, Stage};
+use crate::core::journal::CompactedHistory;
+use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Record, Run, Stage};
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::PersistRequest;
@@ -64,10 +65,8 @@ pub struct Rollout {
     pub(super) suspicion: Option<Suspicion>,
     pub(super) adopting: AdoptionProgress,
     pub(super) startup: StartupState,
-    /// The earlier runs, for the health recheck.
-    pub(super) history: Vec<RunSummary>,
-    /// The denied revisions.
-    pub(super) denied: BTreeMap<String, Denial>,
+    /// The earlier runs and the denied revisions.
+    pub(super) history: CompactedHistory,
     /// An earlier run's admission policy, to reinstall on rollback.
     pub(super) removed_policy: Option<RemovedPolicy>,
     /// The rollback has corrected the baselines of selected pods that were created with the run's values.
@@ -205,8 +204,7 @@ impl Rollout {
             suspicion: None,
             adopting: AdoptionProgress::default(),
             startup: StartupState::default(),
-            history: Vec::new(),
-            denied: BTreeMap::new(),
+            history: CompactedHistory::default(),
             removed_policy: None,
             has_examined_baselines: false,
         }
@@ -215,8 +213,7 @@ impl Rollout {
     /// Adds the history of earlier runs: the values they left and the policy that persisted them.
     #[must_use]
     pub(crate) fn with_history(mut self, record: &Record) -> Self {
-        self.denied.clone_from(&record.compacted.denied);
-        self.history.clone_from(&record.compacted.runs);
+        self.history.clone_from(&record.compacted);
         self.adopting.has_pending_policy =
             record.pending_persistence().is_some_and(|pending| pending.run == self.run.started.run);
         self.removed_policy = record

@@ -12,7 +12,6 @@ use crate::core::adopt::AdoptionState;
 use crate::core::control::ControlAction;
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
-use crate::core::followup::lowers_a_value;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::PodUid;
@@ -26,6 +25,7 @@ use crate::core::run::event::{Event, PodState};
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::run::policy::OnDeferred;
+use crate::core::standing::lowered;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
 use crate::core::suggestion::follow_up;
@@ -67,11 +67,11 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
             template_differences(&rollout.run.started.target, &current_template(rollout, observation))
         }
     };
-    let check_scope = CheckScope::of(&rollout.run.started, &rollout.run.steps);
+    let check_scope = CheckScope::of_run(&rollout.run);
     let (owner, mut next) =
         (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation));
     next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb.to_string(), &command.flags));
-    if validated && lowers_a_value(&rollout.run.summary(rollout.run.started.run, observation.now)) {
+    if validated && !lowered(&rollout.run.started.target, &rollout.run.distinct_baselines()).is_empty() {
         let server = rollout.run.started.policy.analysis.prometheus.as_url_flag();
         next.push(follow_up().with_flags(&server.unwrap_or_default()).on(&rollout.workload));
     }
@@ -257,6 +257,7 @@ fn restored_and_template_values(
         } else if !values.is_empty() {
             let left_by = rollout
                 .history
+                .runs
                 .iter()
                 .rfind(|run| run.leaves_values() && contains_values(&run.started.target, &values));
             let left_by = left_by.map(|run| run.started.run);

@@ -14,9 +14,16 @@ impl Rollout {
     /// Which values stand if the run ends with this outcome.
     pub(super) fn standing(&self, outcome: &RunOutcome, observation: &Observation<'_>) -> Standing {
         let own = RunSummary { outcome: outcome.clone(), ..self.run.summary(self.run.started.run, observation.now) };
-        let (runs, template) = ([&self.history[..], &[own]].concat(), current_template(self, observation));
+        let (runs, template) = ([&self.history.runs[..], &[own]].concat(), current_template(self, observation));
         let pods = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).collect::<Vec<_>>();
-        Standing::of_facts(&Facts { runs: &runs, denied: &self.denied, template: &template, pods: &pods })
+        Standing::of_facts(&Facts {
+            runs: &runs,
+            unfinished: None,
+            history: &self.history,
+            revisions: &[],
+            template: &template,
+            pods: &pods,
+        })
     }
 
     /// The run's target, and the other values that stand with it and that the pods have.

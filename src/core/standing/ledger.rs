@@ -9,7 +9,7 @@
 //! | run 3 validates 60m | 60m, by run 3 | the same, replaced by run 3 | nothing: 40m may now be a release |
 //! | run 4 validates 40m | 40m, by run 4 | | nothing |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::is_target_of;
 use super::runs::baselines;
@@ -114,12 +114,17 @@ impl Fate {
     }
 }
 
+/// The numbers of the runs that have last validated a value.
+pub(crate) fn runs_with_validated_values(runs: &[RunSummary]) -> BTreeSet<u32> {
+    Ledger::of(runs).validated.values().map(|validated| validated.run).collect()
+}
+
 impl Ledger {
     /// `runs` is oldest first.
     pub(super) fn of(runs: &[RunSummary]) -> Self {
         let mut ledger = Self::default();
         for (index, run) in runs.iter().enumerate() {
-            if run.is_validated() { ledger.validate(run, &runs[..index]) } else { ledger.undo(run) }
+            if run.is_validated() { ledger.validate(run, &runs[..index]) } else { ledger.undo(run, &runs[..index]) }
         }
         ledger
     }
@@ -169,7 +174,12 @@ impl Ledger {
         }
     }
 
-    fn undo(&mut self, run: &RunSummary) {
+    fn undo(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
+        for edit in run.undone_edits.settings() {
+            self.validated.remove(&edit.slot);
+            let before_edits = inherited(run, earlier, &edit.slot).filter(|validated| validated.run != run.started.run);
+            self.validated.extend(before_edits.map(|validated| (edit.slot, validated)));
+        }
         let fate = Fate::of(run);
         let mut changes = BTreeMap::new();
         for tried in run.started.target.settings() {

@@ -11,27 +11,32 @@
 //! | 300m | | is overtaken |
 //! | any amount | run 2 has tried the same values, and denied them | is denied |
 
-use std::collections::BTreeMap;
-
 use super::runs::is_baseline_of;
+use super::timeline::ValueTimelines;
 use super::{LapseReason, had_before, is_target_of};
-use crate::core::journal::{Denial, RunSummary};
+use crate::core::journal::CompactedHistory;
+use crate::core::journal::RunSummary;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
+use crate::core::model::template_revision::TemplateRevision;
 use crate::core::run::outcome::RunOutcome;
 
 /// A record and its workload.
 pub(crate) struct Facts<'a> {
     /// The runs that have ended, oldest first.
     pub runs: &'a [RunSummary],
-    pub denied: &'a BTreeMap<String, Denial>,
+    /// The run whose steps are open.
+    pub unfinished: Option<&'a RunSummary>,
+    /// For all but its runs.
+    pub history: &'a CompactedHistory,
     /// Empty if the workload is gone.
     pub template: &'a ContainerResources,
+    pub revisions: &'a [TemplateRevision],
     pub pods: &'a [&'a PodView],
 }
 
 /// One run among the others of its record.
-struct Timeline<'a> {
+struct Neighbors<'a> {
     earlier: &'a [RunSummary],
     run: &'a RunSummary,
     later: &'a [RunSummary],
@@ -50,9 +55,15 @@ pub(crate) fn is_on_pod(pod: &PodView, setting: &Setting) -> bool {
 impl Facts<'_> {
     /// Why a value that run `number` has validated does not stand. `restored` has the old values for the rejected ones
     /// in the template.
-    pub(super) fn lapse(&self, value: &Setting, number: u32, restored: &ContainerResources) -> Option<LapseReason> {
-        let timeline = Timeline::around(self.runs, number)?;
-        if let Some(denial) = self.denied.get(timeline.run.started.revision.full()) {
+    pub(super) fn lapse(
+        &self,
+        value: &Setting,
+        number: u32,
+        restored: &ContainerResources,
+        timelines: &ValueTimelines,
+    ) -> Option<LapseReason> {
+        let runs = Neighbors::around(self.runs, number)?;
+        if let Some(denial) = self.history.denied.get(runs.run.started.revision.full()) {
             return Some(LapseReason::Denied(Box::new(denial.clone())));
         }
         let is_workload_gone = self.template.is_empty();
@@ -63,33 +74,28 @@ impl Facts<'_> {
         }
         if let Some(amount) = self.template.amount(&value.slot) {
             let current = Setting { slot: value.slot.clone(), amount };
-            if !timeline.predates_run(&current) {
+            if !runs.predates_run(&current) {
                 return Some(LapseReason::Overtaken([current].into_iter().collect()));
             }
         }
-        if self.was_in_template(value, &timeline) {
+        if self.template.contains_key(&value.slot.container)
+            && timelines.get(&value.slot).is_some_and(|timeline| timeline.was_in_template(value.amount))
+        {
             return Some(LapseReason::Reverted);
         }
-        self.is_lost(value, &timeline).then_some(LapseReason::Lost)
-    }
-
-    /// Whether the run has persisted the value, or a later one has found it in the template.
-    fn was_in_template(&self, value: &Setting, timeline: &Timeline<'_>) -> bool {
-        let is_template_container = self.template.contains_key(&value.slot.container);
-        let was_persisted = timeline.run.outcome == RunOutcome::Persisted && is_template_container;
-        was_persisted || timeline.later.iter().any(|run| run.started.template.has(value))
+        self.is_lost(value, &runs).then_some(LapseReason::Lost)
     }
 
     /// Whether the workload went on without a value that the template does not have.
-    fn is_lost(&self, value: &Setting, timeline: &Timeline<'_>) -> bool {
+    fn is_lost(&self, value: &Setting, runs: &Neighbors<'_>) -> bool {
         let name = &value.slot.container;
         let has_container =
             self.template.contains_key(name) || self.pods.iter().any(|pod| pod.containers.get(name).is_some());
         if !has_container {
             return true;
         }
-        let has_moved_on = timeline.later.iter().any(|run| run.is_validated() && self.has_taken_effect(run));
-        let is_superseded = matches!(timeline.run.outcome, RunOutcome::Superseded { .. });
+        let has_moved_on = runs.later.iter().any(|run| run.is_validated() && self.has_taken_effect(run));
+        let is_superseded = matches!(runs.run.outcome, RunOutcome::Superseded { .. });
         (has_moved_on || is_superseded) && !self.is_on_a_pod(value)
     }
 
@@ -103,7 +109,7 @@ impl Facts<'_> {
     }
 }
 
-impl<'a> Timeline<'a> {
+impl<'a> Neighbors<'a> {
     fn around(runs: &'a [RunSummary], number: u32) -> Option<Self> {
         let index = runs.iter().rposition(|run| run.started.run == number)?;
         Some(Self { earlier: &runs[..index], run: &runs[index], later: &runs[index + 1..] })

@@ -14,14 +14,14 @@ use crate::core::model::resources::{ContainerResources, Setting};
 
 /// The values of a manifest that no run has seen, and that are above those that would replace them. They may be a release
 /// or an old difference from the cluster; in doubt, the higher value is the safe one. There are none once the record has
-/// dropped its oldest run, which may have seen them.
+/// dropped a run, which may have seen them.
 pub(crate) fn unseen_raises(
     record: &Record,
     manifest: &ContainerResources,
     values: &ContainerResources,
 ) -> ContainerResources {
     let runs = record.all_runs();
-    let has_all_runs = runs.first().is_some_and(|run| run.started.run == 1);
+    let has_all_runs = runs.last().is_some_and(|run| run.started.run as usize == runs.len());
     if !has_all_runs {
         return ContainerResources::new();
     }

@@ -10,24 +10,31 @@
 //! | 100m is deployed, and run 2 validates 70m | 100m | 70m | 70m | `Keep` |
 //! | a release sets 300m | 300m | 300m | nothing: 70m is overtaken | `Accept` 300m |
 //!
-//! `ledger` replays the runs, and `live` compares each validated value with the template and the pods.
+//! [`timeline`] has the past of each value. `ledger` picks the values to write, and `live` compares each validated one with
+//! the template and the pods.
 
+mod direction;
 mod lapse;
 mod ledger;
 mod live;
 mod manifest;
 mod proposal;
 mod runs;
+pub(crate) mod source_history;
+pub mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use self::direction::{Direction, lowered, raised};
 pub use self::lapse::{Lapse, LapseReason};
 pub use self::ledger::Restored;
+pub(crate) use self::ledger::runs_with_validated_values;
 use self::ledger::{Ledger, Rejected};
 pub(crate) use self::live::{Facts, is_on_pod, pod_has};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::Verdict;
 pub(crate) use self::runs::{had_before, is_target_of};
+use self::timeline::{Cut, ValueTimelines};
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;
 use super::model::resize;
@@ -48,6 +55,7 @@ pub struct Standing {
     /// The values that stand, and that a pod does not have.
     pub lacking: ContainerResources,
     pub todo: Todo,
+    pub(crate) timelines: ValueTimelines,
     ledger: Ledger,
 }
 
@@ -110,8 +118,16 @@ impl Standing {
             record.compacted.runs.iter().cloned().chain(record.run.as_ref().and_then(settled)).collect::<Vec<_>>();
         let no_template = ContainerResources::new();
         let template = workload.map_or(&no_template, |workload| &workload.template);
-        let mut standing =
-            Self::of_facts(&Facts { runs: &runs, denied: &record.compacted.denied, template, pods: &pods });
+        let unfinished = record.active().filter(|run| settled(run).is_none());
+        let unfinished = unfinished.map(|run| run.summary(run.started.run, run.last_entry_at));
+        let mut standing = Self::of_facts(&Facts {
+            runs: &runs,
+            unfinished: unfinished.as_ref(),
+            history: &record.compacted,
+            template,
+            revisions: workload.and_then(|workload| workload.revisions.as_deref()).unwrap_or_default(),
+            pods: &pods,
+        });
         if let Some(run) = record.active().filter(|run| !run.is_validated()) {
             standing.add_lapses(&run.started.target, run.started.run, &LapseReason::Unfinished);
         }
@@ -122,7 +138,7 @@ impl Standing {
         let ledger = Ledger::of(facts.runs);
         let restored = ledger.restored(Rejected::InTemplate(facts.template));
         let containers = ledger.validated.keys().map(|slot| slot.container.clone()).collect::<BTreeSet<_>>();
-        let mut standing = Self { restored, ledger, ..Self::default() };
+        let mut standing = Self { restored, timelines: ValueTimelines::of(facts), ledger, ..Self::default() };
         for container in &containers {
             standing.judge_container(container, facts);
         }
@@ -160,7 +176,7 @@ impl Standing {
         let own = self.ledger.validated.iter().filter(|(slot, _)| slot.container == container);
         let judged = own.map(|(slot, validated)| {
             let setting = Setting { slot: slot.clone(), amount: validated.amount };
-            let lapse = facts.lapse(&setting, validated.run, restored);
+            let lapse = facts.lapse(&setting, validated.run, restored, &self.timelines);
             Judged { setting, run: validated.run, lapse }
         });
         judged.collect()
@@ -234,6 +250,25 @@ impl Standing {
     /// Whether values stand for a container of the template.
     pub(crate) fn has_values_for(&self, template: &ContainerResources) -> bool {
         self.values().keys().any(|name| template.contains_key(name))
+    }
+
+    /// The cuts that have led to each value that stands or is in force. Ordered by container, key and time.
+    pub(crate) fn cuts(&self) -> Vec<Cut> {
+        let validated = self.values_with(None);
+        let mut cuts = Vec::new();
+        for timeline in self.timelines.iter() {
+            let Some(current) = timeline.current() else { continue };
+            let amount = validated.amount(&timeline.slot).or(current.amount);
+            cuts.extend(amount.into_iter().flat_map(|amount| timeline.cuts_to(amount)));
+            // An aborted or unfinished run may have lowered it further.
+            if current.amount != amount
+                && current.is_set_by_run()
+                && let Some(in_force) = current.amount
+            {
+                cuts.extend(timeline.cuts_to(in_force).into_iter().filter(|cut| Some(cut.run) == current.run_number()));
+            }
+        }
+        cuts
     }
 
     /// The values that the template should have.

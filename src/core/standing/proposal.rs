@@ -10,8 +10,8 @@
 //! | rolled back 50m together with 64Mi | `Open`: 50m may pass without 64Mi |
 
 use super::Standing;
-use crate::core::journal::{Record, RunSummary};
-use crate::core::model::resources::{ContainerResources, Setting, contains_values};
+use super::timeline::RejectionKind;
+use crate::core::model::resources::{ContainerResources, Setting};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
@@ -25,33 +25,23 @@ pub(crate) enum Verdict {
 
 impl Standing {
     /// The verdict on `values` as a whole: a value that has failed together with others may pass without them.
-    pub(crate) fn verdict(
-        &self,
-        record: &Record,
-        template: &ContainerResources,
-        values: &ContainerResources,
-    ) -> Verdict {
+    pub(crate) fn verdict(&self, template: &ContainerResources, values: &ContainerResources) -> Verdict {
         if self.unproven(template, values).is_empty() {
             return Verdict::Accepted;
         }
-        let has_tried = |target: &ContainerResources| {
-            // No commit has the values of an injected container.
-            let own = target.settings().filter(|setting| template.contains_key(&setting.slot.container));
-            let own = own.collect::<ContainerResources>();
-            !own.is_empty() && contains_values(values, &own)
-        };
-        if let Some(denial) = record.compacted.denied.values().find(|denial| has_tried(&denial.target)) {
-            return Verdict::Failed(format!("run {} denied the values: {}", denial.run, denial.cause));
-        }
-        // A denial that is no longer listed was lifted.
-        let is_rolled_back = |run: &&RunSummary| {
-            let is_allowed = record.compacted.allowed_runs.contains(&run.started.run);
-            !is_allowed && run.outcome.cause().is_some_and(|cause| !cause.denies_revision())
-        };
-        match record.all_runs().iter().rfind(|run| has_tried(&run.started.target)).filter(is_rolled_back) {
-            Some(run) => Verdict::Failed(format!("run {} was rolled back", run.started.run)),
-            None => Verdict::Open,
-        }
+        let mut repeated = self.timelines.rejections().iter().filter(|one| one.is_repeated_by(values, template));
+        let failure = repeated.find_map(|rejection| {
+            let run = rejection.run.number;
+            match &rejection.kind {
+                RejectionKind::Denied(cause) => Some(format!("run {run} denied the values: {cause}")),
+                RejectionKind::RolledBack { .. } | RejectionKind::Inconclusive => {
+                    Some(format!("run {run} was rolled back"))
+                }
+                // A file may propose them again. The review of its branch then asks for `allow`.
+                RejectionKind::Reverted => None,
+            }
+        });
+        failure.map_or(Verdict::Open, Verdict::Failed)
     }
 
     /// Those of `values` that do not stand. A value that the template has needs no proof, unless it was rolled back.

@@ -169,7 +169,14 @@ fn an_injected_container_does_not_hide_a_lapse(
 ) {
     let template = values("cpu=100m mem=128Mi", release);
     let pod = testing::pod(&[("app", "requests.cpu=50m"), ("proxy", "requests.cpu=20m")]);
-    let facts = Facts { runs: &record(runs).all_runs(), denied: &BTreeMap::new(), template: &template, pods: &[&pod] };
+    let facts = Facts {
+        runs: &record(runs).all_runs(),
+        unfinished: None,
+        history: &CompactedHistory::default(),
+        revisions: &[],
+        template: &template,
+        pods: &[&pod],
+    };
     let standing = Standing::of_facts(&facts).for_template(&template);
     assert_eq!(standing.values(), values("", expected));
     assert_eq!(standing.has_values_for(&template), has_values_for_template);
@@ -220,5 +227,5 @@ fn a_pod_that_was_added_between_two_runs_costs_no_value() {
 #[case::validated_later(&["failed cpu=50m", "validated cpu=50m"], "cpu=50m", Verdict::Accepted)]
 fn proposed_values_are_judged_as_a_whole(#[case] runs: &[&str], #[case] proposed: &str, #[case] expected: Verdict) {
     let record = if runs.is_empty() { Record::default() } else { record(runs) };
-    assert_eq!(standing(&record, "", "cpu=50m").verdict(&record, &whole(""), &values("", proposed)), expected);
+    assert_eq!(standing(&record, "", "cpu=50m").verdict(&whole(""), &values("", proposed)), expected);
 }

@@ -11,7 +11,6 @@ use crate::core::model::resize;
 use crate::core::model::resources::{Setting, contains_values};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::review::is_from_git;
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::{LapseReason, Standing, Todo};
@@ -109,7 +108,7 @@ pub(crate) fn next_subcommands(
         }
         (_, Todo::Accept(_)) => vec!["rollout", "history"],
         (Some(RunOutcome::ValidatedAwaitingPersistence), _) => recorded_subcommands(reference, managed_by, run, holder),
-        (_, Todo::Keep) if is_from_git(&run.started) && run.is_validated() => {
+        (_, Todo::Keep) if run.started.is_from_git() && run.is_validated() => {
             vec![MERGE_BRANCH, undo.unwrap_or("history")]
         }
         (_, Todo::Keep) => {
@@ -123,7 +122,7 @@ pub(crate) fn next_subcommands(
         (_, Todo::Nothing) if check.has_other_values() => vec!["rollout", "history"],
         // The tool has deployed the values, so there is nothing to commit.
         (Some(RunOutcome::ValidatedWithoutPersistence), Todo::Nothing)
-            if managed_by.is_some() || is_from_git(&run.started) =>
+            if managed_by.is_some() || run.started.is_from_git() =>
         {
             vec!["history", "rollback"]
         }
@@ -145,7 +144,7 @@ pub(crate) fn recorded_subcommands(
     }
     let subcommands: &[&str] = match &run.stage {
         Stage::Ended { outcome, .. } => match outcome {
-            RunOutcome::ValidatedWithoutPersistence if is_from_git(&run.started) => &[MERGE_BRANCH, "rollback"],
+            RunOutcome::ValidatedWithoutPersistence if run.started.is_from_git() => &[MERGE_BRANCH, "rollback"],
             RunOutcome::ValidatedWithoutPersistence => &[persist_subcommand(workload, managed_by), "rollback"],
             RunOutcome::RollbackIncomplete { .. } => &["rollback"],
             RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],

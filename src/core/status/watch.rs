@@ -254,6 +254,7 @@ mod tests {
             reference: None,
             has_pod_level_resources: false,
             job: None,
+            template_revisions: Vec::new(),
             not_checked: Vec::new(),
             template: ContainerResources::new(),
             version: "0".into(),

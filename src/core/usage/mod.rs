@@ -33,7 +33,7 @@ pub use self::reader::UsageReader;
 pub(crate) use self::summary::{DailyThrottling, LastWeek, Recurrence, UsageSummary};
 pub(crate) use self::target::MemoryThreshold;
 pub use self::target::UsageTarget;
-pub(crate) use self::timeline::{HOUR, Timeline, Timelines, WHOLE};
+pub(crate) use self::timeline::{HOUR, INCIDENT_DELAY, Timeline, Timelines, WHOLE};
 pub use self::timeline::{Incident, Signal};
 
 /// CPU usage is averaged over this window, so shorter bursts are not visible.

@@ -13,6 +13,9 @@ use crate::core::time::elapsed;
 /// The step of a timeline.
 pub(crate) const HOUR: Duration = Duration::from_hours(1);
 
+/// A query shows an incident up to this long after pod status does.
+pub(crate) const INCIDENT_DELAY: Duration = Duration::from_mins(10);
+
 /// A share of 1, or one pod, in a timeline.
 pub(crate) const WHOLE: u64 = 1_000_000;
 
@@ -80,6 +83,15 @@ impl Timelines {
 
     pub(crate) fn recent(&self, signal: Signal) -> &Timeline {
         self.recent.get(&signal).unwrap_or(&EMPTY)
+    }
+
+    /// Only the points that `is_kept` accepts. It gets their time, and how far back their cause can lie.
+    pub(crate) fn filtered(&self, is_kept: impl Fn(Timestamp, Duration) -> bool) -> Self {
+        let mut kept = self.clone();
+        kept.hourly.values_mut().for_each(|points| points.retain(|at, _| is_kept(*at, HOUR + CPU_RATE_WINDOW)));
+        kept.recent.values_mut().for_each(|points| points.retain(|at, _| is_kept(*at, CPU_RATE_WINDOW)));
+        kept.incidents.values_mut().for_each(|times| times.retain(|at| is_kept(*at, INCIDENT_DELAY)));
+        kept
     }
 
     /// Each OOM kill of a container, or each eviction of the pods, with its pod. A query sees one at several steps.

@@ -111,7 +111,10 @@ async fn a_concurrent_allow_does_not_stop_a_run() {
     let (mut holder, _) = two_journals(&store).await;
     assert_eq!(write(&mut holder, &store, vec![started(2, 'b')]).await, AppendResult::Done);
     let mut other = Journal::open(&store, subject(), "bo@desk").await.unwrap();
-    assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
+    assert_eq!(
+        write(&mut other, &store, vec![Entry::Allowed { revision: revision('a'), amounts: None }]).await,
+        AppendResult::Done
+    );
 
     let stored = store.read(&subject()).await.unwrap();
     assert_eq!(holder.clone().merge_read(stored), AppendResult::Done);
@@ -124,7 +127,10 @@ async fn a_concurrent_allow_does_not_stop_a_run() {
 async fn compaction_does_not_restore_a_concurrently_removed_denial() {
     let store = FakeRecordStore::default();
     let (mut holder, mut other) = two_journals(&store).await;
-    assert_eq!(write(&mut other, &store, vec![Entry::Allowed { revision: revision('a') }]).await, AppendResult::Done);
+    assert_eq!(
+        write(&mut other, &store, vec![Entry::Allowed { revision: revision('a'), amounts: None }]).await,
+        AppendResult::Done
+    );
     assert_eq!(write(&mut holder, &store, vec![started(2, 'a')]).await, AppendResult::Done);
     assert!(store.read(&subject()).await.unwrap().record.denial(&revision('a')).is_none());
 }
@@ -149,7 +155,7 @@ async fn the_lease_holder_removes_old_secrets_and_warns_once() {
     // An older version driving the run would mistake a rewrite for a takeover.
     let mut concurrent = Journal::open(&store, subject(), "bo@desk").await.unwrap();
     assert_eq!(
-        write(&mut concurrent, &store, vec![Entry::Allowed { revision: revision('b') }]).await,
+        write(&mut concurrent, &store, vec![Entry::Allowed { revision: revision('b'), amounts: None }]).await,
         AppendResult::Done
     );
     assert_eq!((concurrent.take_redaction_warning(), store.0.lock().unwrap().0.had_secrets), (None, true));

@@ -6,10 +6,10 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use super::withdrawn::{self, Liftable};
 use crate::core::journal::{Approval, Denial, Record, RunSummary, StepRecord};
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::withdrawal::Withdrawal;
 use crate::core::status::history::HistoryEntry;
 use crate::render::analysis::timeline;
 use crate::render::rollout::{change, wording};
@@ -275,7 +275,7 @@ fn denials(record: &Record) -> Vec<(&str, &Denial)> {
     denials
 }
 
-pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record, withdrawn: &[Withdrawal]) -> Value {
+pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record, liftable: &Liftable<'_>) -> Value {
     let items = denials(record).into_iter().map(|(revision, denial)| {
         json!({
             "revision": revision,
@@ -287,8 +287,13 @@ pub(crate) fn denied_json(workload: &WorkloadRef, record: &Record, withdrawn: &[
             "values": denial.target,
         })
     });
-    let withdrawn = withdrawn.iter().map(super::withdrawn::json).collect::<Vec<_>>();
-    json!({"kind": "DeniedList", "workload": workload, "items": items.collect::<Vec<_>>(), "withdrawn": withdrawn})
+    json!({
+        "kind": "DeniedList",
+        "workload": workload,
+        "items": items.collect::<Vec<_>>(),
+        "withdrawn": liftable.withdrawn.iter().copied().map(withdrawn::json).collect::<Vec<_>>(),
+        "held": liftable.held.iter().map(|(slot, hold)| withdrawn::held_json(slot, hold)).collect::<Vec<_>>(),
+    })
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "step": step_of(run),
         "steps": run.steps,
         "checks": status.checks(run),
-        "checkScope": CheckScope::of(&run.started, &run.steps),
+        "checkScope": CheckScope::of_run(run),
         "waiting": inspection.and_then(|inspection| inspection.waiting.as_ref()),
         "stopped": run.stopped,
         "ended": run.is_ended(),

@@ -147,7 +147,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     };
     page.fields(label, &wording::changes(&started.target, &run.distinct_baselines(), "→"));
     page.field("state", &state(view, run));
-    page.fields("checks", &checks::lines(status.checks(run), &CheckScope::of(&run.started, &run.steps)));
+    page.fields("checks", &checks::lines(status.checks(run), &CheckScope::of_run(run)));
     if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
         if status.holder.may_be_alive()
             && let Some(countdown) = wording::countdown(waiting, view.now)

@@ -22,7 +22,7 @@ impl Rollout {
         if is_persisting_or_stopping || is_changing_template || has_given_up || started.policy.allow_unhealthy {
             return Progress::Continue;
         }
-        let mut runs = self.history.clone();
+        let mut runs = self.history.runs.clone();
         runs.push(self.run.summary(started.run, observation.now));
         // The steps of an adoption check its new pods themselves.
         let is_in_step = |pod: &PodView| {

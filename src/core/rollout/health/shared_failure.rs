@@ -53,15 +53,15 @@ impl Rollout {
         }
         let revision = self.run.started.revision.clone();
         let is_denied_by_other_run =
-            self.denied.get(revision.full()).is_some_and(|denial| denial.run != self.run.started.run);
+            self.history.denied.get(revision.full()).is_some_and(|denial| denial.run != self.run.started.run);
         // `Allowed` would also lift their rollback or revert.
         let may_be_withdrawn =
-            self.history.iter().any(|run| run.started.revision == revision && run.may_be_withdrawn());
+            self.history.runs.iter().any(|run| run.started.revision == revision && run.may_be_withdrawn());
         if is_denied_by_other_run || may_be_withdrawn {
             return Some(cause);
         }
         if let Some(shared) = self.shared_failure(&cause, observation) {
-            out.entries.push(Entry::Allowed { revision });
+            out.entries.push(Entry::Allowed { revision, amounts: None });
             return Some(shared);
         }
         let started = self.stage_since(since, observation);

@@ -107,7 +107,7 @@ fn the_deny_list() {
     let text = denied_table(&builder.record, false, 80, record_fixtures::at(builder.now));
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!("denied_80", text);
-    let json = denied_json(&record_fixtures::reference(), &builder.record, &[]);
+    let json = denied_json(&record_fixtures::reference(), &builder.record, &Liftable::default());
     assert_eq!(json["items"][0]["cause"]["reason"], "Infeasible");
 }
 

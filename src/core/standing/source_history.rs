@@ -4,8 +4,8 @@
 
 use jiff::Timestamp;
 
-use super::journal::RunSummary;
-use super::model::resources::{ContainerResources, Setting};
+use crate::core::journal::RunSummary;
+use crate::core::model::resources::{ContainerResources, Setting};
 
 /// What the source renders before and after one commit. A side that cannot be read is empty.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,0 +1,29 @@
+//! The pod templates that a workload has had, as its ReplicaSets or `ControllerRevision`s show them.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::resources::ContainerResources;
+
+/// The most revisions that one run records.
+const MAX_RECORDED: usize = 12;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct TemplateRevision {
+    pub number: u64,
+    /// When it was released, if that is known.
+    pub since: Option<Timestamp>,
+    pub template: ContainerResources,
+}
+
+/// What a run records of `revisions`, because the controller prunes them: those from the number `first` on that changed
+/// a request or limit, and the newest.
+pub(crate) fn to_record(revisions: &[TemplateRevision], first: Option<u64>) -> Vec<TemplateRevision> {
+    let newest = revisions.last().map(|revision| revision.number);
+    let mut recorded = revisions.iter().filter(|revision| Some(revision.number) >= first).cloned().collect::<Vec<_>>();
+    recorded.dedup_by(|later, earlier| {
+        // The timeline does not take the first for a release.
+        later.template == earlier.template && Some(later.number) != newest && Some(earlier.number) != first
+    });
+    recorded.split_off(recorded.len().saturating_sub(MAX_RECORDED))
+}
