@@ -11,6 +11,7 @@ use clap::{Args, ValueHint};
 use super::policy::PolicyFlags;
 use super::resources::ResourceFlags;
 use super::workload::parse_all;
+use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::names;
 use crate::cluster::resources::{keda, namespaces};
@@ -19,6 +20,7 @@ use crate::commands::environment::{Scope, Stream};
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::progress;
 use crate::core::digest::MAX_NAME_LEN;
+use crate::core::journal::Record;
 use crate::core::journal::Run;
 use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::recommendation::{Recommendation, is_valid_name};
@@ -29,6 +31,7 @@ use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::recommender::{self, Delivery, FitError, FitInputs};
 use crate::core::run::policy::{Policy, PolicyPatch};
+use crate::core::standing::Standing;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{sanitize, shell_quote};
@@ -394,6 +397,15 @@ pub(crate) async fn fit_to_workload(
         let refusal = CommandError::refused(format!("{reference}: {annotation} excludes it"));
         return Ok(Fit::Ignored(refusal.hint("to change it anyway, pass the values with --set")));
     }
+    let record = session.record(&workload).await.unwrap_or_else(|error| {
+        notices.push(format!("not checked for denied cuts: {error}"));
+        Record::default()
+    });
+    let mut denied_cuts =
+        Standing::of(&record, Some(&workload), pods.iter()).timelines.denied_cuts(session.clock.now());
+    // A run that is repeated or resumed was fitted before its own denial.
+    let own = if is_for_recorded_run { record.run.as_ref() } else { record.active() };
+    denied_cuts.retain(|(_, hold)| own.is_none_or(|run| run.started.run != hold.run.number));
     let inputs = FitInputs {
         origin: &origin,
         workload: &workload,
@@ -403,6 +415,7 @@ pub(crate) async fn fit_to_workload(
         limit_range,
         hpas,
         min: settings.min,
+        denied_cuts,
     };
     let fitted = inputs.fit(recommended, &options, &mut notices);
     for notice in &notices {

@@ -8,9 +8,13 @@ use super::limit_range::LimitRange;
 use crate::core::model::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags, format_values};
+use crate::core::model::resources::{
+    ContainerResources, ResourceKey, Resources, Setting, Slot, format_set_flags, format_values,
+};
 use crate::core::model::team_settings::Minimums;
 use crate::core::model::workload::WorkloadView;
+use crate::core::standing::lowered;
+use crate::core::standing::timeline::Hold;
 use crate::core::suggestion::{Hint, command, hint};
 
 /// How to adapt a recommender's output.
@@ -73,6 +77,8 @@ pub(crate) struct FitInputs<'a> {
     pub hpas: Result<Vec<Hpa>, String>,
     /// The workload's `kapr.dev/min`.
     pub min: Option<Minimums>,
+    /// The holds of the cuts that were denied.
+    pub denied_cuts: Vec<(Slot, Hold)>,
 }
 
 /// Why no valid recommendation remains after fitting.
@@ -123,6 +129,7 @@ impl FitInputs<'_> {
         if let Some(min) = &self.min {
             min.raise_limits(&mut recommended, &current);
         }
+        self.skip_denied_cuts(&mut recommended, &current, notices)?;
         self.skip_hpa_requests(&mut recommended, notices)?;
         self.skip_unresizable(&mut recommended, notices)?;
         Recommendation::new(reference.clone(), recommended)
@@ -180,6 +187,39 @@ impl FitInputs<'_> {
             return Err(FitError { message, hint: Some(hint!["to apply the others, omit --strict"]) });
         }
         notices.push(format!("skipped from {}: values of {reference}: {reasons}", self.origin));
+        Ok(())
+    }
+
+    /// Drops and reports the cuts that are as deep as a denied one. Fails if nothing remains.
+    fn skip_denied_cuts(
+        &self,
+        recommended: &mut ContainerResources,
+        current: &ContainerResources,
+        notices: &mut Vec<String>,
+    ) -> Result<(), FitError> {
+        let reference = &self.workload.reference;
+        let on_pods = self.pods.iter().map(|pod| pod.desired_of(recommended.keys())).collect::<Vec<_>>();
+        for (slot, hold) in &self.denied_cuts {
+            let cuts = lowered(recommended, on_pods.iter().chain([current]));
+            if cuts.amount(slot).is_none_or(|amount| amount > hold.amount) {
+                continue;
+            }
+            // A limit cannot go below the request that stays.
+            let is_below_request = |cut: &Setting| {
+                let is_its_limit =
+                    cut.slot.container == slot.container && ResourceKey::PAIRS.contains(&(slot.key, cut.slot.key));
+                is_its_limit && Some(cut.amount) < current.amount(slot)
+            };
+            let skipped: ContainerResources =
+                cuts.settings().filter(|cut| cut.slot == *slot || is_below_request(cut)).collect();
+            *recommended = recommended.settings().filter(|setting| !skipped.has(setting)).collect();
+            let reason = format!("{}, because {}", format_values(&skipped), hold.event(slot.key));
+            let hint = hint!["to lift that: ", command("allow", reference).operand(&hold.run.revision)];
+            if recommended.is_empty() {
+                return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });
+            }
+            notices.push(format!("skipped from {}: values of {reference}: {reason}; {hint}", self.origin));
+        }
         Ok(())
     }
 
@@ -265,7 +305,25 @@ mod tests {
             limit_range: LimitRange::default(),
             hpas: Ok(Vec::new()),
             min: None,
+            denied_cuts: Vec::new(),
         }
+    }
+
+    #[rstest::rstest]
+    #[case::the_same("fail 200, days 89", 200, false)]
+    #[case::deeper("fail 200", 150, false)]
+    #[case::above_it("fail 200", 201, true)]
+    #[case::expired("fail 200, days 90", 200, true)]
+    #[case::allowed("fail 200, allow 1", 150, true)]
+    #[case::a_denied_raise("fail 2000", 150, true)]
+    fn a_cut_as_deep_as_a_denied_one_is_left_out(#[case] events: &str, #[case] millicores: u64, #[case] is_kept: bool) {
+        let story = crate::core::standing::timeline::story::Story::of(events);
+        let inputs = FitInputs { denied_cuts: story.timelines().denied_cuts(story.now), ..inputs(&story.workload) };
+        let recommended = containers(&[("app", &format!("requests.cpu={millicores}m,requests.memory=1Gi"))]);
+        let mut notices = Vec::new();
+        let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut notices).unwrap();
+        assert_eq!(*fitted.containers() == recommended, is_kept);
+        assert_eq!(notices.concat().contains("the cut to 200m in run 1 was denied"), !is_kept);
     }
 
     fn cpu_hpa() -> Hpa {
