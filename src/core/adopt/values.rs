@@ -156,7 +156,11 @@ impl AdoptableValues {
 fn restored_by(run: &Run, standing: &Standing, workload: &WorkloadView) -> ContainerResources {
     let restored = standing.all_restored().filter(|restored| restored.run == run.started.run && !run.pods.is_empty());
     let values = restored.map(|restored| restored.values).unwrap_or_default();
-    from_entries(entries(&values).filter(|(name, key, value)| {
+    let unreplaced = from_entries(entries(&values).filter(|(name, key, value)| {
         [Some(*value), value_of(&run.started.template, name, *key)].contains(&value_of(&workload.template, name, *key))
-    }))
+    }));
+    // No release replaces the values of an injected container. If only they are left, the release is why nothing stands.
+    let is_for_template = |values: &ContainerResources| values.keys().any(|name| workload.template.contains_key(name));
+    let is_replaced = is_for_template(&run.started.target) && !is_for_template(&unreplaced);
+    if is_replaced { ContainerResources::new() } else { unreplaced }
 }
