@@ -109,6 +109,14 @@ mod tests {
     }
 
     #[test]
+    fn a_proposal_of_version_0_5_is_read_whole() {
+        let message = include_str!("../../../tests/fixtures/0.5.0/proposed.txt");
+        let proposal = Proposal::in_message("0a1b", message).remove(0);
+        assert_eq!(proposal.values, containers(&[("app", "requests.cpu=40m")]));
+        assert!(message.ends_with(&proposal.trailers()), "{proposal:?}");
+    }
+
+    #[test]
     fn the_stored_trailers_are_read_also_from_a_squashed_commit() {
         let trailers = "Kapr-Workload: shop/deployment/web\nKapr-Proposed: app=requests.cpu=50m,limits.memory=64Mi\n\
                         Kapr-Replaced: app=requests.cpu=100m\nKapr-From: shop.yaml\nKapr-UID: 7f\nKapr-File: overlays/prod\n";

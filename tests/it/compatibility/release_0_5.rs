@@ -1,0 +1,43 @@
+//! Reads what version 0.5.0 has written on its sandbox: a record and commit messages.
+
+use std::collections::BTreeMap;
+
+use kapr::core::journal::{Append, CompactedHistory, Record};
+use kapr::core::status::LeaseHolder;
+use kapr::core::status::history::history_entries;
+use serde_json::Value;
+
+use super::records::round_trip;
+use crate::binary::gitops::Shop;
+
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.5.0");
+
+fn fixture(name: &str) -> String {
+    std::fs::read_to_string(format!("{FIXTURES}/{name}")).unwrap()
+}
+
+#[test]
+fn a_record_with_runs_from_a_branch_a_rollback_and_an_allow_is_read_completely() {
+    let mut data = serde_json::from_str::<BTreeMap<String, Value>>(&fixture("record.json")).unwrap();
+    let compacted = round_trip::<CompactedHistory>(&data.remove("folded").unwrap());
+    let record = Record::replay(compacted, data.values().map(round_trip::<Append>).collect::<Vec<_>>()).unwrap();
+    let runs = history_entries(&record, &LeaseHolder::Vacant, jiff::Timestamp::UNIX_EPOCH);
+    assert_eq!(
+        runs.iter().map(|run| run.state).collect::<Vec<_>>(),
+        ["RolledBack", "RolledBack", "ValidatedWithoutPersistence", "RolledBack"]
+    );
+    assert_eq!(record.compacted.denied.len(), 1);
+    assert_eq!(record.compacted.allowed_runs, [4].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_markers_of_its_commits_are_read() {
+    let shop = Shop::start().await;
+    shop.roll_out("50m");
+    shop.comment(&fixture("validated.txt"));
+    assert!(shop.kapr("commit --yes", 0).contains("the values of run 1 were committed"));
+    shop.edit("50m", "By hand");
+    shop.kapr("rollback deployment/web --yes", 0);
+    shop.comment(&fixture("undone.txt"));
+    assert!(shop.kapr("commit --yes", 0).contains("the values from before run 1 were committed"));
+}
