@@ -142,6 +142,7 @@ fn started_rollout(count: usize) -> Rollout {
         history: Vec::new(),
         reference: None,
         has_pod_level_resources: false,
+        restarting: [].into(),
         job: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),

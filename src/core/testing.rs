@@ -82,6 +82,7 @@ pub(crate) fn run_started() -> RunStarted {
         history: Vec::new(),
         reference: None,
         has_pod_level_resources: false,
+        restarting: [].into(),
         job: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),

@@ -130,6 +130,7 @@ impl RecordBuilder {
             history: Vec::new(),
             reference: None,
             has_pod_level_resources: false,
+            restarting: [].into(),
             job: None,
             template_revisions: Vec::new(),
             not_checked: Vec::new(),

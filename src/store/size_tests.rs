@@ -61,6 +61,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         history: Vec::new(),
         reference: None,
         has_pod_level_resources: false,
+        restarting: [].into(),
         job: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),

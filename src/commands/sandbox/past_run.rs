@@ -54,6 +54,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         not_checked: Vec::new(),
         history: Vec::new(),
         has_pod_level_resources: false,
+        restarting: [].into(),
         job: None,
         template_revisions: Vec::new(),
         version: env!("CARGO_PKG_VERSION").to_owned(),

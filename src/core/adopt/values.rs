@@ -95,6 +95,7 @@ impl AdoptableValues {
             history: Vec::new(),
             reference: None,
             has_pod_level_resources: false,
+            restarting: [].into(),
             job: None,
             template_revisions: record.new_revisions_of(workload),
             not_checked: Vec::new(),

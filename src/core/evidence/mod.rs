@@ -3,6 +3,7 @@
 pub mod caveat;
 pub(crate) mod preflight;
 pub(crate) mod recheck;
+pub(crate) mod restarting;
 pub mod scope;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,8 @@
 //! Preflight safety checks of `plan` and `rollout`: whether the requested startup check can run, and whether pods that
 //! already have the values are still healthy.
 
+use std::collections::BTreeSet;
+
 use super::recheck::{self, UnhealthyPod};
 use super::scope::OptionalCheck;
 use crate::core::final_check::Problem;
@@ -25,6 +27,8 @@ pub struct SafetyChecks {
     pub startup_warning: Option<String>,
     /// Pods that have crashed while running with the recommended values.
     pub unhealthy: Vec<UnhealthyPod>,
+    /// The containers that have recently restarted in any pod.
+    pub restarting: BTreeSet<Box<str>>,
     /// Pods that are not ready with the recommended values, if those are the last run's.
     pub unready: Option<Problem>,
     /// The record has the requested persistence, but the cluster lacks its admission policy.

@@ -1,7 +1,7 @@
 //! Record entries, as they are serialized, and the record format that each requires. `run.rs` defines their effect on a
 //! run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -203,6 +203,9 @@ pub struct RunStarted {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "wholePods")]
     pub has_pod_level_resources: bool,
+    /// The containers that had recently restarted in any pod.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarting: BTreeSet<Box<str>>,
     /// Identifies the Job whose pod started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,

@@ -52,7 +52,16 @@ const FATAL_WAITING_REASONS: [&str; 4] =
 /// Exit code 137 alone does not indicate an OOM kill: a container that ignores SIGTERM also exits with it when the
 /// kubelet restarts it for a resize.
 pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
-    for (name, container) in &view.containers {
+    unhealthy_containers(view, before, expected).next()
+}
+
+/// Like [`check_pod`], for every container.
+pub(crate) fn unhealthy_containers(
+    view: &PodView,
+    before: &Restarts,
+    expected: &Restarts,
+) -> impl Iterator<Item = Unhealthy> {
+    view.containers.iter().filter_map(|(name, container)| {
         let count_before = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);
         let new_restarts = container.restart_count.saturating_sub(count_before);
@@ -86,8 +95,8 @@ pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) 
         {
             return unhealthy(format!("does not start: {reason}"));
         }
-    }
-    None
+        None
+    })
 }
 
 fn times(n: u32) -> String {

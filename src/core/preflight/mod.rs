@@ -432,6 +432,7 @@ impl PreflightReport {
             not_checked: self.not_checked.iter().cloned().chain(runtime::heap_gaps(&self.heap_checks)).collect(),
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
+            restarting: self.safety.restarting.clone(),
             job: None,
             template_revisions: self.record.new_revisions_of(&self.workload),
             version: version.to_owned(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::analysis;
+use super::health::raise;
 use super::persist;
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
@@ -314,6 +315,7 @@ impl Rollout {
 
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
         let cause = self.shared_failure(&cause, observation).unwrap_or(cause);
+        let cause = raise::unrelated_crash(&self.run, &cause, observation).unwrap_or(cause);
         let pods = resized_pods(&self.run);
         self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false });
         // Deny the revision now, regardless of how the rollback ends.

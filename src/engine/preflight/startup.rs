@@ -10,6 +10,7 @@ use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::eviction::mode::Mode;
 use crate::core::evidence::preflight::{SafetyChecks, startup_note};
 use crate::core::evidence::recheck::unhealthy_pods;
+use crate::core::evidence::restarting::restarting_containers;
 use crate::core::evidence::scope::Gap;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Record, Run};
@@ -41,6 +42,7 @@ impl PreflightRunner<'_> {
         let branch = if is_rolling_back { None } else { spec.branch.as_ref() };
         let objection = branch.and_then(|branch| Review::of(branch, workload, pods, record).objection);
         let refusal = |objection| PreflightError::Branch { workload: workload.reference.clone(), objection };
+        let runs = record.summaries(now);
         Ok(SafetyChecks {
             branch_refusal: objection.map(refusal),
             unready: check.unready().filter(|_| is_last_run && !spec.policy.allow_unhealthy).cloned(),
@@ -51,7 +53,8 @@ impl PreflightRunner<'_> {
             startup_warning: preflight::warning(mode, workload, values, pods).and_then(|warning| {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
-            unhealthy: unhealthy_pods(&record.summaries(now), values, owned, now),
+            restarting: restarting_containers(&runs, owned.clone(), now),
+            unhealthy: unhealthy_pods(&runs, values, owned, now),
         })
     }
 

@@ -306,6 +306,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         history: Vec::new(),
         reference: None,
         has_pod_level_resources: false,
+        restarting: [].into(),
         job: None,
         not_checked: Vec::new(),
         template: [].into(),

@@ -1,5 +1,6 @@
 //! Pod health during a run: readiness flapping, reverted resizes, OOM recovery and the recheck before persisting.
 
+pub(crate) mod raise;
 pub(crate) mod readiness;
 pub(crate) mod recheck;
 pub(crate) mod recovery;

@@ -4,6 +4,8 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::model::pod::{ContainerState, ContainerTermination, ContainerView};
+use crate::core::rollout::health::raise::unrelated_crash;
+use crate::core::startup::StartupFailure;
 
 fn fake_cluster(pods: usize, steps: &str, target: &str, server_minor: u32) -> FakeCluster {
     let policy = Policy { steps: steps.parse().unwrap(), min_ready: Duration::ZERO, ..Policy::default() };
@@ -198,4 +200,78 @@ fn isolated_reverts_do_not_stop_the_run(#[case] steps: &str, #[case] reverts: us
     cluster.run_for(3);
     cluster.revert(reverts);
     assert_eq!(cluster.failure(), None);
+}
+
+/// A run whose pods also have the container `agent`. It is resumed after its first resize.
+fn resumed_with_agent(target: &str, restarting: &[&str]) -> FakeCluster {
+    let mut cluster = fake_cluster(2, "1,100%", target, SERVER_MINOR);
+    for view in cluster.pods.values_mut() {
+        view.containers = pod(&[BASELINE[0], ("agent", "limits.memory=64Mi")]).containers;
+    }
+    let Entry::RunStarted(started) = &mut cluster.appends[0].entries[0] else { panic!("no run") };
+    started.restarting = restarting.iter().copied().map(Box::from).collect();
+    cluster.process = None;
+    cluster.run_for(8);
+    cluster.process = None;
+    cluster
+}
+
+#[rstest]
+#[case::already_restarting("requests.cpu=200m", &["app"], &["app"], false)]
+#[case::unchanged_container("requests.cpu=200m", &[], &["agent"], false)]
+#[case::first_crash("requests.cpu=200m", &["agent"], &["app"], true)]
+#[case::first_crash_behind_another("requests.cpu=200m", &["agent"], &["agent", "app"], true)]
+#[case::cut("requests.cpu=50m", &["app"], &["app"], true)]
+#[case::raise_and_cut("requests.cpu=200m,requests.memory=512Mi", &[], &["agent"], true)]
+fn a_raise_is_denied_only_if_a_raised_container_begins_to_crash(
+    #[case] target: &str,
+    #[case] restarting: &[&str],
+    #[case] crashing: &[&str],
+    #[case] is_denied: bool,
+    #[values(restart, oom_kill, back_off)] crash: fn(&mut ContainerView),
+) {
+    let mut cluster = resumed_with_agent(target, restarting);
+    let canary = cluster.pods.values_mut().find(|pod| is_patched(pod)).unwrap();
+    for name in crashing {
+        crash(canary.containers.get_mut(name).unwrap());
+    }
+    cluster.run_for(1);
+    cluster.update(is_patched, restart);
+    assert_eq!(cluster.failure().unwrap().denies_revision(), is_denied);
+    assert_eq!(cluster.record().compacted.denied.len(), usize::from(is_denied));
+}
+
+fn failed_analysis(evaluator: &str, killed: &[&str]) -> Cause {
+    Cause::Analysis {
+        evaluator: evaluator.into(),
+        message: String::new(),
+        query: String::new(),
+        seen: Vec::new(),
+        oom_containers: killed.iter().copied().map(Box::from).collect(),
+    }
+}
+
+fn failed_startup(container: &str) -> Cause {
+    let container = container.into();
+    Cause::StartupFailed(StartupFailure { pod: "trial".into(), container, message: String::new(), oom_killed: true })
+}
+
+/// `agent` is in a crash loop, and the run raises `app`.
+#[rstest]
+#[case(failed_analysis("restarts", &[]), false)]
+#[case(failed_analysis("memory-headroom", &["agent"]), false)]
+#[case(failed_analysis("memory-headroom", &["agent", "app"]), true)]
+#[case(failed_analysis("latency", &[]), true)]
+#[case(failed_startup("agent"), false)]
+#[case(failed_startup("app"), true)]
+#[case(Cause::NotReady { pod: "web-0".into(), waited: Duration::ZERO }, false)]
+#[case(Cause::Infeasible { pod: "web-0".into(), message: String::new() }, true)]
+fn every_check_that_sees_a_crash_spares_a_raise(#[case] cause: Cause, #[case] is_denied: bool) {
+    let mut cluster = resumed_with_agent("requests.cpu=200m", &[]);
+    for view in cluster.pods.values_mut() {
+        back_off(view.containers.get_mut("agent").unwrap());
+    }
+    let observation = Observation::new(cluster.now, &cluster.pods, &cluster.workload);
+    let reported = unrelated_crash(&cluster.record().run.unwrap(), &cause, &observation).unwrap_or(cause);
+    assert_eq!(reported.denies_revision(), is_denied);
 }

@@ -346,6 +346,7 @@ async fn a_suspended_process_fails_no_pod() {
 
 /// The pods need 200Mi to start. Before Kubernetes 1.37, the pod-level cgroup may keep the old limit, so a failure does
 /// not deny the revision. `expected` is the exit code, the number of ready pods and the number of denied revisions.
+/// The harness records no containers as already restarting, like versions up to 0.5.0.
 #[rstest::rstest]
 #[case::recovered(37, "256Mi", (0, 11, 0))]
 #[case::still_too_low(37, "160Mi", (3, 0, 1))]
