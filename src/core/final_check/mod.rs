@@ -233,9 +233,10 @@ impl Live<'_> {
     fn pending_resizes(&self, run: &Run) -> Option<Problem> {
         let is_pending = |pod: &PodView| {
             let is_unapplied = |container: &ContainerView| resize::applied_resources(container) != container.desired;
+            let mut containers = run.started.target.keys().filter_map(|name| pod.containers.get(name.as_str()));
             run.pods.get(&pod.uid).is_some_and(|recorded| recorded.disposition != PodDisposition::Foreign)
                 && !resize::is_accepted(pod)
-                && run.started.target.keys().filter_map(|name| pod.containers.get(name.as_str())).any(is_unapplied)
+                && (containers.any(is_unapplied) || resize::shows_withdrawn_resize(pod))
         };
         self.named(is_pending).map(|pods| Problem::ResizePending { pods })
     }

@@ -79,12 +79,14 @@ fn terminating_pods_and_those_of_other_workloads_do_not_count() {
     assert_eq!(problems(RunOutcome::Persisted, NEW, &pods), [""; 0]);
 }
 
-#[test]
-fn an_abort_must_leave_no_resize_pending() {
+#[rstest::rstest]
+#[case::not_withdrawn(NEW)]
+#[case::withdrawal_not_acknowledged(OLD)]
+fn an_abort_must_leave_no_resize_pending(#[case] spec: &str) {
     let deferred =
         ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };
     let mut pod = PodView { resize_pending: Some(deferred), ..pod(0, OLD) };
-    pod.containers.get_mut("app").unwrap().desired = parse_resources(NEW);
+    pod.containers.get_mut("app").unwrap().desired = parse_resources(spec);
     let aborted = RunOutcome::Aborted { by: "ann@desk".into() };
     assert_eq!(problems(aborted, OLD, &[pod]), ["1 pod still has a pending resize: web-0"]);
 }

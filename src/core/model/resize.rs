@@ -125,6 +125,12 @@ pub fn is_accepted(view: &PodView) -> bool {
     matches!(state, ResizeState::InProgress | ResizeState::Unsettled(_) | ResizeState::Applied)
 }
 
+/// Whether status still reports a pending resize that the spec no longer asks for.
+pub(crate) fn shows_withdrawn_resize(view: &PodView) -> bool {
+    view.resize_pending.is_some()
+        && view.containers.values().all(|container| applied_resources(container) == container.desired)
+}
+
 /// The container's applied resources. Each key keeps its spec value, unless status reports only other values: then
 /// the allocated value is used, or else the actual one.
 pub(crate) fn applied_resources(container: &ContainerView) -> Resources {

@@ -267,6 +267,9 @@ impl PodReconciler<'_> {
                 needs_patch(&pod.progress)
             } else if let PodGoal::RestoreAbandoned(why) = &pod.goal {
                 PodProgress::NotRestored(why.clone())
+            } else if resize::shows_withdrawn_resize(view) && !view.is_node_unready {
+                // Until the kubelet has seen the withdrawal, it may still apply the resize.
+                PodProgress::Resizing(ResizeState::Pending)
             } else {
                 self.at_target(recorded, view, &pod.progress)
             };
