@@ -59,6 +59,7 @@ pub enum Invariant {
     SuggestionsSettle,
     OnlyBranchValues,
     MergedValuesValidated,
+    UndoRestoresDeployed,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -111,6 +112,7 @@ impl Invariant {
             Self::SuggestionsSettle => "five suggested commands bring status --exit-code back to 0",
             Self::OnlyBranchValues => "only the branch's values are rolled out, and no stale or rejected ones",
             Self::MergedValuesValidated => "no resizable value is merged unvalidated",
+            Self::UndoRestoresDeployed => "undoing a merged change restores what the deployed branch had before it",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }
     }

@@ -193,6 +193,7 @@ mod tests {
             "review: allow lifts one of the items",
             "review: allow lifts one of the withdrawn",
             "review: commit changes the branch",
+            "review: a merge is undone after an edit between two canaries",
         ];
         explore(|seed| Case::Months(Months::of(seed)), 40, &required);
     }

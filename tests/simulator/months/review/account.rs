@@ -9,7 +9,7 @@ use super::forge::Branch;
 use crate::command_line::text;
 use crate::months::intent::{Values, has, target_of};
 use crate::months::steps::SLOTS;
-use crate::months::world::State;
+use crate::months::world::{Quantities, State};
 
 #[derive(Default, Debug)]
 pub struct Account {
@@ -25,6 +25,39 @@ pub struct Account {
     persisted: Values,
     /// The last run of `rollout`.
     last_canary: Option<Canary>,
+    /// The canaries since git, the template and the pods last agreed, until a merge.
+    change: Option<Change>,
+}
+
+/// Consecutive canaries, which a rollback undoes together.
+#[derive(Debug)]
+struct Change {
+    /// What git, the template and the pods had before the first.
+    origin: Quantities,
+    validated_runs: BTreeSet<u64>,
+}
+
+/// A change that `adopt` has merged.
+#[derive(Clone, Debug)]
+pub struct Merge {
+    before: Quantities,
+    after: Quantities,
+    pub canaries: usize,
+}
+
+impl Merge {
+    /// What is wrong with the workload after this merge was undone.
+    pub fn check_undo(&self, now: &State) -> Option<String> {
+        let is_restored = now.git == self.before && now.is_in_sync();
+        (!is_restored)
+            .then(|| format!("{:?} was merged over {:?}, and the undo leaves {now:?}", self.after, self.before))
+    }
+}
+
+impl State {
+    fn is_in_sync(&self) -> bool {
+        self.template == self.git && self.pods.iter().all(|pod| *pod == self.git)
+    }
 }
 
 #[derive(Debug)]
@@ -33,6 +66,8 @@ struct Canary {
     values: Values,
     /// `adopt` has taken it into the template, in place of other values.
     is_merged: bool,
+    /// Set if nothing else has changed the values between the first canary of its change and the merge.
+    merge: Option<Merge>,
 }
 
 /// What a command has printed about a workload's run.
@@ -65,8 +100,14 @@ impl Branch {
 }
 
 impl Account {
-    pub fn note_rollout(&mut self, run: &Run, after: &State) {
+    pub fn note_rollout(&mut self, run: &Run, before: &State, after: &State) {
+        if before.is_in_sync() {
+            self.change = Some(Change { origin: before.git.clone(), validated_runs: BTreeSet::new() });
+        }
         if run.is_validated() {
+            if let Some(change) = &mut self.change {
+                change.validated_runs.insert(run.number);
+            }
             self.proven.extend(run.values.clone());
             self.ever_validated.extend(run.values.clone());
             self.revived.retain(|(slot, _)| !run.values.contains_key(slot));
@@ -80,18 +121,30 @@ impl Account {
             }
         }
         if self.last_canary.as_ref().is_none_or(|last| last.number != run.number) {
-            self.last_canary = Some(Canary { number: run.number, values: run.values.clone(), is_merged: false });
+            self.last_canary =
+                Some(Canary { number: run.number, values: run.values.clone(), is_merged: false, merge: None });
         }
     }
 
-    pub fn note_adoption(&mut self, run: &Run, before: &State) {
+    pub fn note_adoption(&mut self, run: &Run, before: &State, after: &State) {
         if run.outcome != "Persisted" {
             return;
         }
         self.persisted.extend(run.values.clone());
+        let change =
+            self.change.take().filter(|change| change.origin == before.git && change.origin == before.template);
         if let Some(canary) = self.last_canary.as_mut().filter(|canary| canary.number == run.number) {
             canary.is_merged |= canary.values.iter().all(|(slot, quantity)| before.template[*slot] != *quantity);
+            if let Some(Change { origin, validated_runs }) = change {
+                canary.merge = Some(Merge { before: origin, after: after.git.clone(), canaries: validated_runs.len() });
+            }
         }
+    }
+
+    /// The merge that a rollback would undo, if the workload is still as that merge left it.
+    pub fn last_merge(&self, now: &State) -> Option<Merge> {
+        let merge = self.last_canary.as_ref()?.merge.as_ref()?;
+        (merge.after == now.git && now.is_in_sync()).then(|| merge.clone())
     }
 
     pub fn note_rollback(&mut self, run: &Run, before: &State, after: &State) {
@@ -110,6 +163,8 @@ impl Account {
         let is_rejected =
             |(slot, quantity): &&(usize, String)| self.rejected.iter().any(|values| values.get(slot) == Some(quantity));
         self.revived = self.ever_validated.iter().filter(|value| !is_rejected(value)).cloned().collect();
+        // A rollback passes over the quantities that a review has replaced.
+        self.revived.retain(|(slot, quantity)| !run.values.contains_key(slot) || after.pods[0][*slot] == *quantity);
     }
 
     /// The team has reverted a merge, and deployed that.

@@ -51,6 +51,8 @@ pub enum Action {
     /// `adopt --from git`, around a squash merge and a sync.
     Merge,
     Rollback(usize),
+    /// `rollback`, then `commit` on a new branch, which is pushed and merged with `adopt --from git`.
+    Undo(usize),
     /// `allow` for everything that `denied` lists.
     Allow(usize),
     /// `commit` without a file, on the branch.
@@ -77,11 +79,14 @@ struct Generator {
     actions: Vec<Action>,
 }
 
-/// One or two months, each with a pull request.
+/// One to three months, each with a pull request.
 pub fn draw(rng: SeededRng, workloads: usize) -> Vec<Step> {
     let mut generator = Generator { rng, workloads, values: 0, changes: Vec::new(), actions: Vec::new() };
     for _ in 0..generator.rng.pick(&[1, 2, 2]) {
         generator.month();
+    }
+    if generator.one_in(3) {
+        generator.regretted_edit();
     }
     generator.actions.into_iter().map(Step::Review).collect()
 }
@@ -210,14 +215,25 @@ impl Generator {
         self.regret();
     }
 
+    /// A month in which each edit of a reviewer gets its own canary, and the merge is undone.
+    fn regretted_edit(&mut self) {
+        self.changes = self.draw_changes();
+        self.open();
+        self.actions.push(Action::Rollout);
+        let (workload, values) = self.changes[0].clone();
+        for _ in 0..self.rng.pick(&[1, 1, 2]) {
+            let (slot, _) = self.rng.pick(&values);
+            let value = self.value(slot);
+            self.actions.extend([Action::Edit { workload, value }, Action::Pull, Action::Rollout]);
+        }
+        self.actions.extend([Action::Merge, Action::Undo(workload)]);
+    }
+
     /// The team may take a merge back.
     fn regret(&mut self) {
         let (workload, _) = self.place();
         match self.rng.below(7) {
-            0 => {
-                let undo = Action::Open(Author::Person, Vec::new());
-                self.actions.extend([Action::Rollback(workload), undo, Action::Commit, Action::Push, Action::Merge]);
-            }
+            0 => self.actions.push(Action::Undo(workload)),
             1 => {
                 self.actions.push(Action::RevertMerge);
                 self.open();

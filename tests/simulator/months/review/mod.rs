@@ -98,14 +98,9 @@ impl Simulation {
             Action::Rollout => self.roll_out_branch(review).await,
             Action::Merge => self.merge_branch(review).await,
             Action::Rollback(workload) => self.roll_back(&mut review.accounts[workload], workload).await,
+            Action::Undo(workload) => self.undo(review, workload).await,
             Action::Allow(workload) => self.allow(&mut review.accounts[workload], workload).await,
-            Action::Commit => {
-                let before = forge.head();
-                self.commit_in_clone(forge, "").await;
-                if forge.head() != before {
-                    self.cover("commit changes the branch");
-                }
-            }
+            Action::Commit => self.commit_standing_values(forge).await,
         }
     }
 
@@ -140,6 +135,14 @@ impl Simulation {
         let head = forge.head();
         self.run_in_clone(forge, "commit", flags).await;
         forge.redate_since(&head);
+    }
+
+    async fn commit_standing_values(&mut self, forge: &Forge) {
+        let before = forge.head();
+        self.commit_in_clone(forge, "").await;
+        if forge.head() != before {
+            self.cover("commit changes the branch");
+        }
     }
 
     async fn open(&mut self, forge: &mut Forge, author: Author, changes: &Changes) {
@@ -193,7 +196,7 @@ impl Simulation {
             if run.values.keys().any(|slot| !changes.contains_key(slot)) {
                 self.cover("rollout puts a vetoed value back");
             }
-            account.note_rollout(&run, after);
+            account.note_rollout(&run, before, after);
         }
     }
 
@@ -227,7 +230,7 @@ impl Simulation {
                 self.cover("adopt meets unvalidated values");
             }
             if let Some(run) = ran.run_of(workload) {
-                account.note_adoption(&run, before);
+                account.note_adoption(&run, before, after);
             }
         }
     }
@@ -238,6 +241,22 @@ impl Simulation {
         self.world.settle().await;
         if let Some(run) = ran.run_of(workload) {
             account.note_rollback(&run, &before, &self.world.states()[workload]);
+        }
+    }
+
+    async fn undo(&mut self, review: &mut Review, workload: usize) {
+        let merge = review.accounts[workload].last_merge(&self.world.states()[workload]);
+        self.roll_back(&mut review.accounts[workload], workload).await;
+        review.forge.create_branch();
+        self.commit_standing_values(&review.forge).await;
+        review.forge.push().unwrap();
+        self.merge_branch(review).await;
+        let Some(merge) = merge else { return };
+        if merge.canaries > 1 {
+            self.cover("a merge is undone after an edit between two canaries");
+        }
+        if let Some(problem) = merge.check_undo(&self.world.states()[workload]) {
+            self.violate(Invariant::UndoRestoresDeployed, workload, &problem);
         }
     }
 
