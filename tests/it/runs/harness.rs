@@ -308,6 +308,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         has_pod_level_resources: false,
         restarting: [].into(),
         job: None,
+        template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: [].into(),
         version: "test".to_owned(),
