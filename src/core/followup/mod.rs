@@ -114,14 +114,14 @@ impl ChangedWorkload {
     }
 
     /// When the value was below the cut's amount. A request and its limit share symptoms, so the times count too in which
-    /// the other one was lower than it is now.
+    /// a later cut of the other one was in force. Throttling is the limit's alone.
     fn times_below(&self, cut: &Cut) -> OtherTimes {
         let mut times = Vec::new();
         for timeline in self.values.iter() {
             if timeline.slot == cut.slot {
                 times.extend(timeline.times_below(Some(cut.new)));
-            } else if is_same_resource(&timeline.slot, &cut.slot) {
-                times.extend(timeline.times_below(timeline.amount()));
+            } else if is_same_resource(&timeline.slot, &cut.slot) && cut.slot.key != ResourceKey::LimitsCpu {
+                times.extend(timeline.times_below(timeline.amount()).filter(|time| time.start > cut.completed));
             }
         }
         OtherTimes(times)

@@ -49,7 +49,7 @@ pub(crate) fn held_table(held: &[(&Slot, &Hold)], wide: bool) -> String {
             hold.until().map_or_else(|| "<unknown>".to_owned(), |until| until.strftime("%Y-%m-%d").to_string()),
         ]);
     }
-    table.to_string()
+    table.with_details(held.iter().map(|(slot, hold)| vec![hold.event(slot.key)]).collect::<Vec<_>>())
 }
 
 pub(super) fn held_json(slot: &Slot, hold: &Hold) -> Value {

@@ -242,7 +242,7 @@ async fn hand_written_values_are_taken_out_of_a_review_branch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_edit_goes_back_to_the_value_that_stands() {
+async fn the_rollback_of_an_edit_goes_back_to_the_value_before_the_branch() {
     let shop = Shop::start().await;
     shop.git("switch --quiet --create resize");
     for cpu in ["50m", "40m"] {
@@ -250,9 +250,9 @@ async fn a_failed_edit_goes_back_to_the_value_that_stands() {
         let fleet = shop.kapr(&format!("rollout --from git --parallel=2 {PACE}"), 0);
         assert_has(&fleet, "to keep the values kubectl kapr adopt -n shop --from git -- gh pr merge");
     }
-    shop.kapr("rollback deployment/web --yes", 0);
+    assert_has(&shop.kapr("rollback deployment/web --yes", 0), "also undoes the branch's earlier runs");
     shop.kapr("commit --yes", 0);
-    assert!(shop.has("50m"));
+    assert!(shop.has("100m"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -74,7 +74,7 @@ impl Cut {
 
 impl ValueTimeline {
     /// The last period before this index that no rollback has cancelled.
-    fn previous(&self, index: usize) -> Option<usize> {
+    pub(super) fn previous(&self, index: usize) -> Option<usize> {
         self.periods[..index].iter().rposition(|period| !period.is_cancelled())
     }
 
@@ -141,10 +141,14 @@ impl ValueTimeline {
         cuts.collect()
     }
 
-    /// When the value was lower than `amount`. Symptoms of those times say nothing about it.
+    /// When the value was lower than `amount`. Symptoms of those times say nothing about it. A period that has ended at an
+    /// unknown time is left out, because it would hide every later symptom.
     pub(crate) fn times_below(&self, amount: Option<u64>) -> impl Iterator<Item = Range<Timestamp>> {
         let lower = self.periods.iter().filter(move |period| self.is_cut(amount, period.amount));
-        lower.filter_map(|period| Some(period.since?..period.until.unwrap_or(Timestamp::MAX)))
+        lower.filter_map(|period| {
+            let end = if period.ending.is_some() { period.until? } else { Timestamp::MAX };
+            Some(period.since?..end)
+        })
     }
 
     /// The period at a time. A change that nothing dates has not happened yet.
@@ -188,8 +192,9 @@ impl ValueTimelines {
             let Some(timeline) = self.get(&setting.slot) else { continue };
             let Some(edit) = timeline.edit_before(run, &setting) else { continue };
             let Some(edited) = timeline.setting_of(&timeline.periods[edit]) else { continue };
-            replaced.edits.set(edited);
+            // A resize cannot remove a value that the branch has added.
             if let Some(amount) = timeline.periods[timeline.start_of_change(edit)].before {
+                replaced.edits.set(edited);
                 replaced.before.set(Setting { amount, ..setting });
             }
         }

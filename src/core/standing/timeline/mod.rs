@@ -78,10 +78,11 @@ impl ValueTimelines {
         }
         timelines.add_templates(facts.revisions, facts.template, None);
         if facts.unfinished.is_none() {
+            let created = facts.pods.iter().filter_map(|pod| pod.created_at).min();
             for timeline in &mut timelines.values {
                 let containers = facts.pods.iter().filter_map(|pod| pod.containers.get(&timeline.slot.container));
                 let amounts = containers.map(|container| timeline.amount_of(&container.desired)).collect::<Vec<_>>();
-                timeline.see_pods(&amounts, None);
+                timeline.see_pods(&amounts, None, created);
             }
         }
         timelines.lift_allowed(facts.history);

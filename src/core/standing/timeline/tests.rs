@@ -77,6 +77,7 @@ fn these_cuts_have_led_to_the_value(#[case] events: &str, #[case] want: &str) {
     "a release raised it to 800m after the cut to 230m in run 1"
 )]
 #[case::validated_again("adopt 230, release 750, run 230", "")]
+#[case::vetoed("branch 230, branch 1000, rollback", "a run raised it to 1 after the cut to 230m in run 1")]
 #[case::not_deployed_yet("run 230, restart", "")]
 #[case::raise_rolled_back("adopt 230, run 300, rollback", "")]
 #[case::no_cut("adopt 1000, release 2000", "")]
@@ -108,6 +109,7 @@ fn the_revisions_show_that_a_plain_merge_was_reverted() {
 #[case::vetoed("branch 200, branch 1000, rollback", 1000, None)]
 #[case::past_a_failure("branch 200, fail-branch 250, branch 300, rollback", 1000, None)]
 #[case::second_week("branch 500, merge, branch 200, branch 300, rollback", 500, Some(500))]
+#[case::merged_after_a_failure("branch 500, fail 100, merge, branch 300, rollback", 500, Some(500))]
 #[case::failed_canary("branch 300, fail-branch 200", 300, Some(300))]
 #[case::explicit_values("run 200, run 300, rollback", 200, Some(200))]
 fn the_runs_of_a_branch_are_undone_together(#[case] events: &str, #[case] on_pod: u64, #[case] stands: Option<u64>) {
@@ -137,4 +139,10 @@ fn a_cut_and_a_hold_outlast_any_number_of_runs_in_bounded_size() {
     assert!(sizes[299] < sizes[149] * 11 / 10, "{sizes:?}");
     story.apply("allow", 2);
     assert_eq!(holds(&story), "");
+}
+
+#[test]
+fn a_period_with_an_unknown_end_hides_no_later_time() {
+    let timelines = Story::of("adopt 400, run 200, resize 500").timelines();
+    assert_eq!(timelines.get(&slot(CPU)).unwrap().times_below(Some(500)).count(), 1);
 }

@@ -22,8 +22,15 @@ pub(crate) struct ValueTimeline {
     template: Option<u64>,
     /// What new pods get. Admission can make that differ from the template.
     for_new_pods: Option<u64>,
-    /// The last run that has put the value into the template.
-    persisted_by: Option<u32>,
+    last_persisted: Option<Persisted>,
+}
+
+/// A run that has put its value into the template.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Persisted {
+    run: u32,
+    /// What the template had.
+    replaced: Option<u64>,
 }
 
 /// The template had this amount at this time.
@@ -44,7 +51,7 @@ pub(super) struct Revert {
 
 impl ValueTimeline {
     pub(super) const fn new(slot: Slot) -> Self {
-        Self { slot, periods: Vec::new(), holds: Vec::new(), template: None, for_new_pods: None, persisted_by: None }
+        Self { slot, periods: Vec::new(), holds: Vec::new(), template: None, for_new_pods: None, last_persisted: None }
     }
 
     pub(crate) fn current(&self) -> Option<&Period> {
@@ -101,7 +108,7 @@ impl ValueTimeline {
         if self.periods.is_empty() {
             self.begin(run, befores.first().copied().flatten());
         } else if selected >= run.started.eligible.max(1) && !undoes_edits {
-            self.see_pods(&befores, Some(run.at));
+            self.see_pods(&befores, Some(run.at), None);
         }
         let Some(amount) = run.started.target.amount(&self.slot) else { return };
         let previous = self.amount();
@@ -123,7 +130,7 @@ impl ValueTimeline {
             }
         }
         if run.outcome == RunOutcome::Persisted && run.started.template_target().amount(&self.slot).is_some() {
-            self.persisted_by = Some(run.started.run);
+            self.last_persisted = Some(Persisted { run: run.started.run, replaced: self.template });
             self.mark_in_template(self.periods.len() - 1);
         }
     }
@@ -147,7 +154,8 @@ impl ValueTimeline {
             let previous = self.periods.iter().rfind(|period| !period.is_cancelled());
             period.origin = previous.and_then(|period| period.origin).or(Some(own));
         }
-        if run.is_validated() || run.leaves_values() {
+        // A reviewer's raise counts although the whole change is rolled back.
+        if run.is_validated() || run.leaves_values() || run.undone_edits.amount(&self.slot).is_some() {
             self.hold_after(&period);
         }
         self.push(period);
@@ -172,11 +180,22 @@ impl ValueTimeline {
             period.ending = Some(Ending::RolledBack);
         }
         let cancelled = self.periods[first..].iter().filter_map(Period::run_number).collect::<Vec<_>>();
-        self.holds.retain(|hold| hold.run.number == run.started.run || !cancelled.contains(&hold.run.number));
+        // The run's own hold stands for those of the edits, so that one `allow` is enough.
+        let is_own = |hold: &Hold| hold.follows_cut() && hold.run.number == run.started.run;
+        let has_own = self.holds.iter().any(is_own);
+        self.holds
+            .retain(|hold| is_own(hold) || !cancelled.contains(&hold.run.number) || (hold.follows_cut() && !has_own));
         self.push(Period::new(SetBy::Rollback, self.amount(), restored, Some(run.ended)));
     }
 
     fn mark_in_template(&mut self, index: usize) {
+        // A rollback continues the period that it has returned to.
+        if self.periods[index].set_by == SetBy::Rollback
+            && let Some(restored) = self.previous(index)
+            && self.periods[restored].amount == self.periods[index].amount
+        {
+            self.periods[restored].in_template = true;
+        }
         let period = &mut self.periods[index];
         period.in_template = true;
         if self.template != period.amount {
@@ -192,6 +211,10 @@ impl ValueTimeline {
     }
 
     pub(super) fn see_edited_revision(&mut self, amount: Option<u64>) {
+        if amount == self.template {
+            // No newer revision has preceded the adoption.
+            self.last_persisted = None;
+        }
         if amount != self.template
             && let Some(index) = self.awaiting_deploy(amount)
             && self.periods[index].is_set_by_run()
@@ -203,8 +226,10 @@ impl ValueTimeline {
     /// `sightings` are those since the start of run `last_run`, oldest first.
     pub(super) fn see_templates(&mut self, sightings: &[Sighting], last_run: u32) -> Vec<Revert> {
         // A persisted run is in the template at once, but releases of other changes may have preceded its adoption.
-        let was_persisted = self.persisted_by == Some(last_run);
-        let adoption = sightings.iter().position(|sighting| was_persisted && sighting.amount == self.template);
+        let is_replaced =
+            |one: &Sighting| self.last_persisted == Some(Persisted { run: last_run, replaced: one.amount });
+        let adoption = sightings.iter().position(|one| !is_replaced(one));
+        let adoption = adoption.filter(|index| sightings[*index].amount == self.template);
         let since_adoption = &sightings[adoption.unwrap_or(0)..];
         let reverts = since_adoption.iter().filter_map(|sighting| self.see_template(*sighting)).collect();
         if !sightings.is_empty()
@@ -257,8 +282,9 @@ impl ValueTimeline {
         Some(Revert { run, setting, at: release.since })
     }
 
-    /// `amounts` are those of all pods. A period lasts while any pod has its amount.
-    pub(super) fn see_pods(&mut self, amounts: &[Option<u64>], at: Option<Timestamp>) {
+    /// `amounts` are those of all pods. A period lasts while any pod has its amount. `created` is when the oldest
+    /// was created.
+    pub(super) fn see_pods(&mut self, amounts: &[Option<u64>], at: Option<Timestamp>, created: Option<Timestamp>) {
         let Some(current) = self.current() else { return };
         let Some(amount) = amounts.iter().copied().reduce(|one, other| self.higher(one, other)) else { return };
         let is_from_template = amount == self.template || amount == self.for_new_pods;
@@ -267,7 +293,7 @@ impl ValueTimeline {
             return;
         }
         if is_from_template {
-            self.push(Period::new(SetBy::NewPods, current.amount, amount, at));
+            self.push(Period::new(SetBy::NewPods, current.amount, amount, created.or(at)));
         } else {
             let period = Period::new(SetBy::Resize, current.amount, amount, at);
             self.hold_after(&period);
