@@ -3,7 +3,7 @@
 #
 #   right-size.sh propose [FLAGS of recommend]   on the deployed branch: opens or updates one pull request
 #   right-size.sh apply [FLAGS of rollout]       on the approved commit: runs the canary, and merges what has passed
-#   right-size.sh verify [FLAGS of status]       anywhere: fails if a value has regressed since its run
+#   right-size.sh verify [FLAGS of status]       anywhere: fails if a value needs attention since its cut
 #
 # NAMESPACE is required. HOLD_TIMEOUT is how long `apply` waits for the merge and the sync.
 # SUBJECT_PREFIX starts the commit subjects and the pull request's title. SIGNOFF=true signs off each commit.

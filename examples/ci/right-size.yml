@@ -50,7 +50,7 @@ jobs:
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
         exec .github/right-size.sh propose
 
-  # Fails if a lowered value has regressed. It changes nothing.
+  # Fails if a lowered value needs attention. It changes nothing.
   verify:
     if: github.event.schedule == '0 5 * * *' || github.event_name == 'workflow_dispatch'
     runs-on: self-hosted

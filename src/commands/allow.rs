@@ -12,7 +12,9 @@ use super::ui::printer::{show, stdout_columns};
 use super::validated_values::Present;
 use crate::clock::Clock;
 use crate::core::exit::Exit;
+use crate::core::followup::acceptance::acceptable;
 use crate::core::journal::{Entry, Record};
+use crate::core::model::resources::format_values;
 use crate::core::model::revision::{Revision, SHORT_LENGTH};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::standing::Standing;
@@ -36,10 +38,13 @@ pub struct DeniedArgs {
     pub workload: WorkloadArg,
 }
 
-/// Allow a failed recommendation to be tried again
+/// Allow failed values again, or accept the symptoms of a cut
 ///
 /// Specify at least the first four hex digits of a revision listed by `kubectl kapr denied`. Without a revision, this
 /// command lists the denied ones. A run in progress is not affected.
+///
+/// For a run whose lowered values stand, accepts the symptoms that `status --verify` reports: pressure, throttling and
+/// added pods until the value changes again, and the OOM kills, evictions and restarts so far.
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
     /// The workload, as TYPE/NAME or TYPE NAME, and the revision or a prefix of it
@@ -121,16 +126,25 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
     let workload = session.workload(&reference).await?;
     // Only a resize by another client needs them.
     let pods = session.cluster.cached_pods(&workload).await.unwrap_or_default();
-    let mut allowed = String::new();
+    let mut result = String::new();
     let entry = |record: &Record| {
-        let timelines = Standing::of(record, Some(&workload), pods.iter()).timelines;
-        let listed = listed_revisions(record, &Liftable::of(&timelines, session.clock.now()));
+        let standing = Standing::of(record, Some(&workload), pods.iter());
+        let listed = listed_revisions(record, &Liftable::of(&standing.timelines, session.clock.now()));
+        let mut standing_runs = acceptable(record, &standing.cuts());
+        standing_runs.retain(|run| run.revision.starts_with(prefix));
+        // Lifting a denial or a hold accepts nothing.
+        if let [run] = &standing_runs[..]
+            && !listed.iter().any(|revision| revision.starts_with(prefix))
+        {
+            result = format!("{}: the symptoms of {} are accepted", run.revision, format_values(&run.values));
+            return Ok(Some(Entry::Accepted { values: run.values.clone() }));
+        }
         let revision = find_revision(&listed, prefix, &reference)?;
-        allowed = revision.to_string();
-        Ok(Some(Entry::Allowed { revision, amounts: Some(timelines.amounts()) }))
+        result = format!("{revision} allowed");
+        Ok(Some(Entry::Allowed { revision, amounts: Some(standing.timelines.amounts()) }))
     };
     session.append_entry(&workload, entry).await?;
-    print(&format!("{reference} revision {allowed} allowed\n"))?;
+    print(&format!("{reference} revision {result}\n"))?;
     Ok(Exit::Done)
 }
 

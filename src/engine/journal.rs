@@ -98,7 +98,8 @@ impl Journal {
     /// an active run, because an older version would mistake the rewrite for a takeover. Not for `SupersedeRequested`
     /// or `Persisted`, because their writers cannot show the warning.
     fn should_redact(&self, append: &Append) -> bool {
-        let is_allow_or_clear = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
+        let is_allow_or_clear =
+            |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::Accepted { .. } | Entry::PersistenceCleared);
         let cannot_warn = |entry: &Entry| matches!(entry, Entry::SupersedeRequested { .. } | Entry::Persisted { .. });
         let entries = &append.entries;
         let may_rewrite = !entries.iter().any(cannot_warn)

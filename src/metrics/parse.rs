@@ -227,6 +227,9 @@ impl RawSeries {
         let mut labels = Labels::default();
         for (name, value) in &self.metric {
             labels.set(&options.label_names, name, value);
+            if options.keeps_points {
+                labels.keep(&options.label_names, name, value);
+            }
         }
         result.series.push(Series { labels, summary });
         if options.keeps_points {

@@ -313,8 +313,13 @@ fn pages(
     status.workload.name = payload.into();
     status.workload.namespace = payload.into();
     status.gone = Some(payload.into());
-    let view =
-        workload::StatusView { context: Some(payload), status: &status, now, flags: &ConnectionFlags::default() };
+    let view = workload::StatusView {
+        follow_up: None,
+        context: Some(payload),
+        status: &status,
+        now,
+        flags: &ConnectionFlags::default(),
+    };
     let entries = history_entries(&record, &holder, now);
     let mut reference = record_fixtures::reference();
     reference.name = payload.into();

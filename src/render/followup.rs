@@ -6,7 +6,7 @@ use super::connection_flags::ConnectionFlags;
 use super::rollout::change::key_label;
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
-use crate::core::followup::{CheckedCut, Cut, CutVerdict, FollowUp};
+use crate::core::followup::{Attention, Basis, CheckedCut, Cut, CutVerdict, FollowUp, Held};
 use crate::core::model::workload::WorkloadRef;
 
 const COLUMNS: &[Column] = &[
@@ -31,12 +31,22 @@ pub(crate) fn change(cut: &Cut) -> String {
     format!("{} {old}→{}", key_label(key), key.display(cut.new))
 }
 
-/// A row for each lowered value, with the regressed workloads last. A symptom, or what is missing, is below its row.
+/// The `STATE` of a workload that needs attention.
+pub(crate) fn state(follow_up: &FollowUp) -> Option<&'static str> {
+    let worst = follow_up.worst()?;
+    Some(match worst.held() {
+        Held::Regressed => Held::Regressed.name(),
+        Held::Confirmed | Held::Unconfirmed if worst.attention == Attention::Blind => "Unchecked",
+        Held::Confirmed | Held::Unconfirmed => "Suspect",
+    })
+}
+
+/// A row for each lowered value, with the workloads that need attention last. A symptom, or what is missing, is below its row.
 pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &ConnectionFlags, columns: usize) -> String {
     if rows.is_empty() {
         return "no lowered value stands, so there is nothing to verify\n".to_owned();
     }
-    rows.sort_by_key(|row| row.follow_up.held());
+    rows.sort_by_key(|row| (row.follow_up.needs_attention(), row.follow_up.held()));
     let mut table = Table::new(COLUMNS, false);
     let mut details = Vec::new();
     for Row { context, workload, follow_up } in rows {
@@ -55,18 +65,23 @@ pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &Conn
             let next = values.get(index + 1);
             let is_repeated = next.is_some_and(|next| next.message() == value.message());
             let mut lines = Vec::new();
-            let is_plain = matches!(value.verdict, CutVerdict::Confirmed { doubt: None, .. });
+            let is_plain = matches!(
+                value.verdict,
+                CutVerdict::Confirmed { doubt: None, basis: Basis::Baseline | Basis::LastWeek, .. }
+            );
             if !is_plain && !is_repeated {
                 let message = value.message();
                 let message = text::sanitize(&message);
                 let room = columns.saturating_sub(DETAIL_INDENT.len());
                 lines.extend(text::wrap(&message, room, usize::MAX).into_iter().map(String::from));
             }
-            if next.is_none() && follow_up.has_regressed() {
+            if next.is_none() && follow_up.troubled().next().is_some() {
                 lines.push(match &follow_up.undo {
                     Some(undo) => format!("to undo it: {}", flags.for_member(context).show(undo.clone())),
                     None => "to undo it, deploy a manifest without the limit".to_owned(),
                 });
+                let accept = follow_up.accept.iter().map(|allow| flags.for_member(context).show(allow.clone()));
+                lines.extend(accept.map(|allow| format!("to accept it: {allow}")));
             }
             details.push(lines);
         }
@@ -80,6 +95,8 @@ pub(crate) fn json(follow_up: &FollowUp) -> Value {
         "verdict": follow_up.held(),
         "values": follow_up.values.iter().map(value_json).collect::<Vec<_>>(),
         "undo": follow_up.undo,
+        "accept": follow_up.accept,
+        "needsAttention": follow_up.needs_attention(),
     })
 }
 
@@ -91,6 +108,7 @@ fn value_json(value: &CheckedCut) -> Value {
         CutVerdict::Unconfirmed { missing, doubt } => (doubt.as_ref(), &missing[..]),
         CutVerdict::Regressed(finding) => (Some(finding), &[][..]),
     };
+    let basis = if let CutVerdict::Confirmed { basis, .. } = value.verdict { Some(basis) } else { None };
     json!({
         "container": cut.slot.container,
         "key": key,
@@ -98,6 +116,8 @@ fn value_json(value: &CheckedCut) -> Value {
         "to": key.exact(cut.new),
         "run": cut.run,
         "verdict": value.held(),
+        "attention": value.attention,
+        "basis": basis,
         "message": value.message(),
         "finding": finding,
         "missing": missing,

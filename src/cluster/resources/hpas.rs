@@ -29,6 +29,7 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let metrics = spec.metrics.iter().flatten();
     Hpa {
         scaled_object: keda_owner.map(|owner| owner.name.clone()),
+        has_other_metrics: metrics.clone().count() > 1,
         targets: metrics.filter_map(|metric| utilization_target(metric, current_metrics)).collect(),
         replicas: count(status.current_replicas.unwrap_or_default()),
         min_replicas: count(spec.min_replicas.unwrap_or(1)),

@@ -41,6 +41,7 @@ fn hpa_of(object: &DynamicObject, reference: &WorkloadRef) -> Option<Hpa> {
         name: format!("keda-hpa-{name}"),
         scaled_object: Some(name),
         targets,
+        has_other_metrics: spec["triggers"].as_array()?.len() > 1,
         replicas: 0,
         min_replicas: spec["minReplicaCount"].as_u64().unwrap_or(0).max(1),
         max_replicas: spec["maxReplicaCount"].as_u64().unwrap_or(DEFAULT_MAX_REPLICAS),

@@ -146,7 +146,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     })
 }
 
-/// For each candidate, the lowered values that have regressed since their runs.
+/// For each candidate, the lowered values whose symptoms need attention.
 async fn regressions(
     session: &Session,
     source: &PrometheusSource,
@@ -160,7 +160,7 @@ async fn regressions(
     let histories = progress::during(session.mode(), "checking past runs", Some(0), query).await?;
     let regressed = changed.iter().zip(&histories).map(|(workload, usage)| {
         let follow_up = workload.as_ref().zip(usage.as_ref()).and_then(|(workload, usage)| workload.follow_up(usage));
-        follow_up.iter().flat_map(FollowUp::regressed).cloned().collect()
+        follow_up.iter().flat_map(FollowUp::troubled).cloned().collect()
     });
     Ok(regressed.collect())
 }

@@ -55,7 +55,7 @@ pub struct StatusArgs {
     /// Check in Prometheus whether lowered values have held up since their runs
     #[arg(long, conflicts_with = "watch")]
     pub verify: bool,
-    /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, has regressed, or has an unfinished run
+    /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run
     #[arg(long, conflicts_with = "watch")]
     pub exit_code: bool,
     /// List records across all namespaces
@@ -98,13 +98,13 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         let mut followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
         follow_up = followed.pop().and_then(|followed| followed.follow_up);
     }
-    let has_regressed = follow_up.as_ref().is_some_and(FollowUp::has_regressed);
-    if has_regressed && status.record.active().is_none() {
+    let needs_attention = follow_up.as_ref().is_some_and(FollowUp::needs_attention);
+    if needs_attention && status.record.active().is_none() {
         // The follow-up check has the undo, and the values must not be kept.
         status.subcommands.clear();
     }
     let exit = print_status(args, session, &status, follow_up.as_ref(), &pending)?;
-    Ok(if args.exit_code && has_regressed { exit.max(Exit::ChangesPending) } else { exit })
+    Ok(if args.exit_code && needs_attention { exit.max(Exit::ChangesPending) } else { exit })
 }
 
 /// The read-only status client.
@@ -136,6 +136,7 @@ fn print_status(
     pending: &[PendingEviction],
 ) -> CommandResult {
     let view = StatusView {
+        follow_up,
         context: session.connection.context.as_deref(),
         status,
         now: session.clock.now(),
@@ -197,7 +198,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     }
     warn(&Vec::from_iter(record_only_warning(&all_rows)));
     let row_exit = |row: &StatusRow| match (&row.record, &row.final_check) {
-        _ if row.has_regressed() => Exit::ChangesPending,
+        _ if row.needs_attention() => Exit::ChangesPending,
         (Ok(record), Some(check)) => scheduled_check_exit(record, check),
         (Ok(_), None) => Exit::Done,
         (Err(_), _) => Exit::Unexpected,

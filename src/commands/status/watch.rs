@@ -58,7 +58,7 @@ async fn watch_as_documents(session: &Session, workload: WorkloadView) -> Comman
     let mut last_digest = None;
     let mut print_error = None;
     let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
-        let view = StatusView { context, status, now, flags: &session.connection_flags };
+        let view = StatusView { follow_up: None, context, status, now, flags: &session.connection_flags };
         let mut compared = json::json(&view);
         // A lease renewal is not a change.
         compared.fields["holder"]["renewedAt"] = Value::Null;

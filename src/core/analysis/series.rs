@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
@@ -143,6 +144,8 @@ pub struct Labels {
     pub scraper: u64,
     /// Fingerprint of all labels that have no text field above.
     pub fingerprint: u64,
+    /// The labels that do not name the container, as text. Only history queries keep them.
+    pub all: BTreeMap<Box<str>, Box<str>>,
 }
 
 /// The labels that differ between two copies of a series, and that no application uses for anything else.
@@ -164,6 +167,17 @@ impl Labels {
             "cluster" => self.cluster = value.into(),
             _ => self.fingerprint = self.fingerprint.wrapping_add(fingerprint(name, value)),
         }
+    }
+
+    pub(crate) fn keep(&mut self, names: &LabelNames, name: &str, value: &str) {
+        if ![names.namespace.as_str(), &names.pod, &names.container, WORKLOAD_LABEL, "__name__", "le"].contains(&name) {
+            self.all.insert(name.into(), value.into());
+        }
+    }
+
+    /// A label that [`Self::keep`] has kept.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.all.get(name).map(|value| &**value)
     }
 
     /// Sets the fields that several labels can supply.

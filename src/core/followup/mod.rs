@@ -8,23 +8,30 @@
 //! | 60% for the last minutes, and still now | `Regressed` |
 //! | 60% in one hour, and 3% at the peaks of three days | `Confirmed` |
 //! | 3% during a weekend with half of the load | `Unconfirmed` |
+//! | 60% at the peak of every day, and Prometheus has lost the week before | `Unconfirmed`, and needs [`Attention`] |
 //!
 //! The timelines of `core::standing` have the cuts, `case` judges one by its `symptoms`, and `verdict` has the result.
 
+pub(crate) mod acceptance;
 mod autoscaler;
+mod baseline;
 mod case;
+mod confirmation;
+mod incidents;
 mod symptoms;
 mod verdict;
 mod windows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
 
+use self::acceptance::{Acceptable, acceptable};
+use self::baseline::is_within_reach;
 use self::case::Case;
 pub(crate) use self::symptoms::CPU_MARGIN;
-pub use self::verdict::{CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing, Symptom};
+pub use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing, Symptom};
 use self::windows::{OtherTimes, Sample, Sides, length};
 use super::analysis::pod_names::PodNames;
 use super::control::with_edits_undone;
@@ -38,19 +45,19 @@ pub use super::standing::timeline::Cut;
 use super::standing::timeline::ValueTimelines;
 use super::standing::{Standing, lowered, raised};
 use super::suggestion::{Suggestion, command};
-use super::time::elapsed;
-use super::usage::{Incident, MIN_HISTORY, Signal, Timeline, UsageQuery, UsageTarget, WorkloadUsage};
+use super::time::{after, elapsed};
+use super::usage::{INCIDENT_DELAY, Incident, MIN_HISTORY, Signal, Timeline, UsageQuery, UsageTarget, WorkloadUsage};
 
 /// How much of the time before a run is compared with. It has every weekly peak.
 const BASELINE: Duration = Duration::from_hours(7 * 24);
 
-/// Bounds the cost of the queries. A run that is older than four weeks has less than its whole baseline.
-const MAX_WEEKS: u32 = 5;
+/// Bounds the cost of the queries, and keeps them below the 32 days that Azure Monitor allows.
+const MAX_WEEKS: u32 = 4;
 
 /// What the history is read for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Purpose {
-    /// Only `Regressed` is reliable.
+    /// Only the symptoms that need attention are reliable.
     Regressions,
     Verdicts,
     /// Also the usage of every workload that a run has changed.
@@ -61,9 +68,10 @@ pub enum Purpose {
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangedWorkload {
     pub reference: WorkloadRef,
-    /// Ordered by slot and time. One that does not stand counts only if it has regressed.
+    /// Ordered by slot and time. One that does not stand counts only if it needs attention.
     pub cuts: Vec<Cut>,
     values: ValueTimelines,
+    acceptable: Vec<Acceptable>,
     /// Those with utilization targets, or why they cannot be read.
     pub hpas: Result<Vec<Hpa>, String>,
     /// Including those that have failed.
@@ -79,8 +87,10 @@ pub struct ChangedWorkload {
 pub struct FollowUp {
     /// Never empty.
     pub values: Vec<CheckedCut>,
-    /// The command that undoes the regressed values. `None` if there are none, or only limits that were added.
+    /// The command that undoes the values whose symptoms need attention. `None` if there are none, or only limits that were added.
     pub undo: Option<Suggestion>,
+    /// The commands that accept their symptoms instead.
+    pub accept: Vec<Suggestion>,
 }
 
 impl ChangedWorkload {
@@ -93,9 +103,11 @@ impl ChangedWorkload {
             let restored = with_edits_undone(run, &standing.timelines).distinct_baselines();
             raised(&run.started.target, &restored).is_empty() && !lowered(&run.started.target, &restored).is_empty()
         });
+        let cuts = standing.cuts();
         Self {
             reference: workload.reference.clone(),
-            cuts: standing.cuts(),
+            acceptable: acceptable(record, &cuts),
+            cuts,
             values: standing.timelines,
             hpas: Ok(Vec::new()),
             pods: pods.iter().filter(|pod| workload.owns(pod)).cloned().collect(),
@@ -108,9 +120,21 @@ impl ChangedWorkload {
         self.cuts.iter().any(|cut| !cut.slot.key.is_limit())
     }
 
-    /// Those that stand, and the earlier ones whose baseline is within the history that is read.
-    fn checked_cuts(&self, now: Timestamp) -> impl Iterator<Item = &Cut> {
-        self.cuts.iter().filter(move |cut| cut.stands || elapsed(cut.started, now) + BASELINE <= BASELINE * MAX_WEEKS)
+    /// Whether a resize around this time may have restarted the container, as its `resizePolicy` can ask.
+    fn may_have_resized(&self, container: &str, time: Timestamp) -> bool {
+        let mut containers = self.pods.iter().filter_map(|pod| pod.containers.get(container));
+        if !containers.any(|view| view.restarts_on.cpu || view.restarts_on.memory) {
+            return false;
+        }
+        let own = self.values.iter().filter(|timeline| timeline.slot.container == container);
+        own.flat_map(|timeline| &timeline.periods).any(|period| {
+            let Some(since) = period.since else { return false };
+            let completed = match &period.run {
+                Some(run) if period.is_set_by_run() => run.completed,
+                Some(_) | None => since,
+            };
+            (since..after(completed, INCIDENT_DELAY)).contains(&time)
+        })
     }
 
     /// When the value was below the cut's amount. A request and its limit share symptoms, so the times count too in which
@@ -139,15 +163,17 @@ impl ChangedWorkload {
     /// How much history to read, in whole weeks, so that workloads share their queries. `None` if it needs none.
     pub(crate) fn span(&self, purpose: Purpose, now: Timestamp) -> Option<Duration> {
         let charted = if purpose == Purpose::Charts { self.changed_at } else { None };
-        let first = self.checked_cuts(now).map(|cut| cut.started).chain(charted).min()?;
+        // An old cut is judged by the last week alone.
+        let ends_of_first_week = self.cuts.iter().map(|cut| if is_within_reach(cut, now) { cut.started } else { now });
+        let first = ends_of_first_week.chain(charted).min()?;
         let weeks = (elapsed(first, now) + BASELINE).as_secs().div_ceil(BASELINE.as_secs());
         Some(BASELINE * u32::try_from(weeks).unwrap_or(MAX_WEEKS).min(MAX_WEEKS))
     }
 
     pub(crate) fn usage_target(&self, purpose: Purpose) -> UsageTarget {
-        let mut signals = vec![Signal::Pods];
+        let mut signals = vec![Signal::Pods, Signal::CpuMean];
         let mut symptoms = Vec::new();
-        let mut queries = Vec::new();
+        let mut queries = vec![UsageQuery::CurrentSeries, UsageQuery::Restarts];
         for cut in &self.cuts {
             match cut.slot.key {
                 ResourceKey::RequestsCpu => symptoms.push(Signal::CpuPressure),
@@ -166,7 +192,7 @@ impl ChangedWorkload {
         }
         // Blaming one of several cuts needs their load.
         if purpose >= Purpose::Verdicts || self.cuts.iter().any(|cut| !cut.stands) {
-            signals.extend([Signal::CpuMean, Signal::MemoryPeak]);
+            signals.push(Signal::MemoryPeak);
         }
         if purpose == Purpose::Charts {
             signals.push(Signal::CpuPeak);
@@ -180,24 +206,23 @@ impl ChangedWorkload {
 
     /// `None` if no lowered value stands.
     pub(crate) fn follow_up(&self, usage: &WorkloadUsage) -> Option<FollowUp> {
-        let cuts = self.checked_cuts(usage.period.end).collect::<Vec<_>>();
-        let by_slot = cuts.chunk_by(|one, next| one.slot == next.slot);
+        let by_slot = self.cuts.chunk_by(|one, next| one.slot == next.slot);
         let values = by_slot.filter_map(|cuts| self.check(cuts, usage)).collect::<Vec<_>>();
         let undo = self.undo(&values);
-        (!values.is_empty()).then_some(FollowUp { values, undo })
+        let accept = self.accept(&values);
+        (!values.is_empty()).then_some(FollowUp { values, undo, accept })
     }
 
     /// The verdict on the cuts of one value, oldest first. Each is compared with its own baseline, which finds small cuts
     /// that add up. The blame then moves on past every amount that has held up.
-    fn check(&self, cuts: &[&Cut], usage: &WorkloadUsage) -> Option<CheckedCut> {
-        let judge = |cut: &&Cut| CheckedCut {
-            cut: (*cut).clone(),
-            compared_with: cut.run,
-            verdict: Case::new(self, cut, usage).verdict(),
-        };
-        let mut checked = cuts.iter().map(judge).collect::<Vec<_>>();
-        let Some(first) = checked.iter().position(|one| one.held() == Held::Regressed) else {
-            return checked.into_iter().rfind(|one| one.cut.stands);
+    fn check(&self, cuts: &[Cut], usage: &WorkloadUsage) -> Option<CheckedCut> {
+        let mut checked = cuts.iter().map(|cut| Case::new(self, cut, usage).check()).collect::<Vec<_>>();
+        let worst = checked.iter().map(|one| one.attention).max()?;
+        let Some(first) = checked.iter().position(|one| one.attention == worst && one.held() == Held::Regressed) else {
+            // Nothing tells when a symptom began, so the last cut that has it is taken back first.
+            return checked
+                .into_iter()
+                .rfind(|one| one.attention == worst && (one.cut.stands || worst != Attention::None));
         };
         let follows_good_amount = |index: &usize| {
             let Some(amount) = cuts[*index].old else { return false };
@@ -205,14 +230,21 @@ impl ChangedWorkload {
             Case::new(self, &until_then, usage).has_held_up()
         };
         let blamed = (first + 1..cuts.len()).rfind(follows_good_amount).unwrap_or(first);
-        if checked[blamed].held() == Held::Regressed {
+        if checked[blamed].attention == worst && checked[blamed].held() == Held::Regressed {
             return Some(checked.swap_remove(blamed));
         }
         Some(CheckedCut { cut: cuts[blamed].clone(), ..checked.swap_remove(first) })
     }
 
+    fn accept(&self, values: &[CheckedCut]) -> Vec<Suggestion> {
+        let troubled = values.iter().filter(|value| value.attention == Attention::Symptom);
+        let runs = troubled.filter_map(|value| self.acceptable.iter().find(|run| run.values.has(&value.cut.setting())));
+        let revisions = runs.map(|run| run.revision.to_string()).collect::<BTreeSet<_>>();
+        revisions.iter().map(|revision| command("allow", &self.reference).operand(revision)).collect()
+    }
+
     fn undo(&self, values: &[CheckedCut]) -> Option<Suggestion> {
-        let regressed = values.iter().filter(|value| value.held() == Held::Regressed).map(|value| &value.cut);
+        let regressed = values.iter().filter(|value| value.attention == Attention::Symptom).map(|value| &value.cut);
         let regressed = regressed.collect::<Vec<_>>();
         if regressed.is_empty() {
             return None;
@@ -245,12 +277,18 @@ impl FollowUp {
         self.values.iter().map(CheckedCut::held).max().unwrap_or(Held::Unconfirmed)
     }
 
-    pub(crate) fn has_regressed(&self) -> bool {
-        self.held() == Held::Regressed
+    pub(crate) fn needs_attention(&self) -> bool {
+        self.values.iter().any(CheckedCut::needs_attention)
     }
 
-    pub(crate) fn regressed(&self) -> impl Iterator<Item = &CheckedCut> {
-        self.values.iter().filter(|value| value.held() == Held::Regressed)
+    /// The value that needs attention most.
+    pub(crate) fn worst(&self) -> Option<&CheckedCut> {
+        self.values.iter().filter(|value| value.needs_attention()).max_by_key(|value| (value.attention, value.held()))
+    }
+
+    /// The values whose symptoms need attention.
+    pub(crate) fn troubled(&self) -> impl Iterator<Item = &CheckedCut> {
+        self.values.iter().filter(|value| value.attention == Attention::Symptom)
     }
 }
 

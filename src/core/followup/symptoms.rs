@@ -1,12 +1,12 @@
 //! Compares one symptom since a cut with the time before it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::baseline::Baseline;
 use super::windows::{Sample, Sides, daily_level, length, recurring_level, repeats_weekly, samples, worst};
-use super::{BASELINE, Cut, Finding, Symptom};
+use super::{Cut, Finding, Symptom};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::time::{after, elapsed};
 use crate::core::usage::{MIN_HISTORY, Timeline, WHOLE};
@@ -30,11 +30,44 @@ const MAX_AGE: Duration = Duration::from_mins(5);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Evidence {
     Absent,
-    /// It came once, or the time before the cut is too short to compare with.
+    /// It came once.
     Doubtful(Finding),
     /// Too serious for a confirmation, although the value may not be its cause.
     Unexplained(Finding),
+    /// It is new and recurs, although the value may not be its cause.
+    Suspect(Finding),
+    /// It would be harm, but no baseline shows whether it is new.
+    Unattributed(Finding),
     Harm(Finding),
+}
+
+impl Evidence {
+    pub(super) const fn needs_attention(&self) -> bool {
+        matches!(self, Self::Suspect(_) | Self::Unattributed(_) | Self::Harm(_))
+    }
+
+    /// The strongest has the lowest.
+    pub(super) const fn rank(&self) -> u8 {
+        match self {
+            Self::Harm(_) => 0,
+            Self::Unattributed(_) => 1,
+            Self::Suspect(_) => 2,
+            Self::Unexplained(_) => 3,
+            Self::Doubtful(_) => 4,
+            Self::Absent => 5,
+        }
+    }
+
+    pub(super) fn into_finding(self) -> Option<Finding> {
+        match self {
+            Self::Absent => None,
+            Self::Doubtful(finding)
+            | Self::Unexplained(finding)
+            | Self::Suspect(finding)
+            | Self::Unattributed(finding)
+            | Self::Harm(finding) => Some(finding),
+        }
+    }
 }
 
 pub(super) fn decimal(millionths: u64) -> Decimal {
@@ -55,12 +88,35 @@ pub(super) struct Share<'a> {
 }
 
 impl Share<'_> {
+    /// A rise is harm only in the hours that the baseline covers.
+    pub(super) fn evidence(&self, cut: &Cut, baseline: &Baseline, now: Timestamp) -> Evidence {
+        let evidence = self.compare(cut, now);
+        let (Evidence::Harm(finding), Baseline::Partial { .. }) = (&evidence, baseline) else { return evidence };
+        if self.had_none(cut) {
+            return evidence;
+        }
+        let [hourly, recent] = [self.hourly, self.recent].map(|timeline| {
+            let mut covered = timeline.clone();
+            covered.retain(|at, _| baseline.covers(*at));
+            covered
+        });
+        let covered = Share { hourly: &hourly, recent: &recent, ..*self };
+        if matches!(covered.compare(cut, now), Evidence::Harm(_)) {
+            evidence
+        } else {
+            Evidence::Unattributed(Finding { before: None, ..finding.clone() })
+        }
+    }
+
+    /// Without a limit, there was no throttling and no series.
+    fn had_none(&self, cut: &Cut) -> bool {
+        self.symptom == Symptom::Throttling && cut.old.is_none()
+    }
+
     /// Harm if it recurs or is still going on, above what there was before.
-    pub(super) fn evidence(&self, cut: &Cut, now: Timestamp) -> Evidence {
+    fn compare(&self, cut: &Cut, now: Timestamp) -> Evidence {
         let hours = Sides::of(self.hourly, cut);
-        // Without a limit, there was no throttling and no series.
-        let had_none = self.symptom == Symptom::Throttling && cut.old.is_none();
-        let has_history = had_none || length(&hours.before) >= MIN_HISTORY;
+        let has_history = self.had_none(cut) || length(&hours.before) >= MIN_HISTORY;
         if has_history && let Some(finding) = self.lasting(&hours) {
             return Evidence::Harm(finding);
         }
@@ -77,9 +133,16 @@ impl Share<'_> {
         let Some(finding) = self.finding(before, &troubled) else { return Evidence::Absent };
         let highest_before = worst(&hours.before).map_or(0, |sample| sample.value);
         let is_weekly = repeats_weekly(&above(&hours.after, self.cutoff(highest_before)));
-        let recurs = has_history && (is_weekly || recurring_level(&hours.after) > cutoff);
-        let has_begun = ongoing.is_some() && before.is_some();
-        if recurs || has_begun { Evidence::Harm(finding) } else { Evidence::Doubtful(finding) }
+        let recurs = is_weekly || recurring_level(&hours.after) > cutoff;
+        // A few hours before the cut say something about the hours after it, but not about other days.
+        let is_comparable = has_history || (before.is_some() && elapsed(cut.started, now) < MIN_HISTORY);
+        if (recurs && has_history) || (ongoing.is_some() && is_comparable) {
+            Evidence::Harm(finding)
+        } else if recurs {
+            Evidence::Unattributed(Finding { before: None, ..finding })
+        } else {
+            Evidence::Doubtful(finding)
+        }
     }
 
     /// A long incident before the cut raises that week's level, so the time above a usual day is compared too.
@@ -125,40 +188,5 @@ impl Share<'_> {
             return worst(&last);
         }
         None
-    }
-}
-
-/// Harm if incidents are new, or more than twice as frequent as before. `history` is how much of the time before the cut
-/// has data.
-pub(super) fn of_incidents(
-    symptom: Symptom,
-    times: &BTreeSet<(&str, Timestamp)>,
-    cut: &Cut,
-    history: Duration,
-    now: Timestamp,
-) -> Evidence {
-    let times = times.iter().map(|(_, at)| *at);
-    let since = times.clone().filter(|at| *at > cut.started).collect::<Vec<_>>();
-    let Some(last) = since.iter().max().copied() else { return Evidence::Absent };
-    let before = times.filter(|at| *at <= cut.started && elapsed(*at, cut.started) <= BASELINE).count() as u64;
-    let count = since.len() as u64;
-    let age = elapsed(cut.started, now);
-    // Retention has removed part of the baseline, which may have had a weekly incident.
-    let has_lost_history = age > BASELINE && history + MIN_HISTORY < BASELINE;
-    let expected = if before == 0 && has_lost_history {
-        age.as_secs().div_ceil(BASELINE.as_secs())
-    } else {
-        (before * age.as_secs()).div_ceil(history.max(MIN_HISTORY).as_secs()).max(before)
-    };
-    let is_known = before > 0 || !(history.is_zero() || has_lost_history);
-    let shown_before = is_known.then(|| Decimal::from_integer(before));
-    let finding =
-        Finding { symptom, at: last, before: shown_before, after: Decimal::from_integer(count), times: since };
-    if expected == 0 || count > 2 * expected + 2 {
-        Evidence::Harm(finding)
-    } else if count > 2 * expected || before == 0 {
-        Evidence::Unexplained(finding)
-    } else {
-        Evidence::Absent
     }
 }

@@ -1,5 +1,7 @@
 //! Each case has a week before the run and up to a week after it, with a peak at noon of every day.
 
+mod months;
+
 use rstest::rstest;
 
 use super::*;
@@ -43,13 +45,14 @@ impl Week {
             pods: vec![testing::pod(&[("app", &format!("{key}={}", key.exact(new)))])],
             cuts: vec![cut],
             values: ValueTimelines::default(),
+            acceptable: Vec::new(),
             changed_at: Some(at(RUN_HOUR)),
             undoable_run: Some(4),
         };
         Self { workload, timelines: Timelines::default(), evictions: Timelines::default(), end: RUN_HOUR + hours }
             .with(Signal::Pods, |_| 2 * WHOLE)
             .with(Signal::CpuMean, |hour| if is_peak(hour) { 200 } else { 100 })
-            .with(Signal::CpuPeak, |hour| if is_peak(hour) { 300 } else { 120 })
+            .with(Signal::SteadyCpuPeak, |hour| if is_peak(hour) { 300 } else { 120 })
             .with(Signal::MemoryPeak, |_| 200 * MIB)
             .with(Signal::CpuPressure, |_| percent(3))
             .with(Signal::MemoryPressure, |_| 0)
@@ -201,24 +204,25 @@ fn the_start_of_a_container_is_no_ongoing_symptom() {
 )]
 #[case::history(
     Week::after_cut(ResourceKey::RequestsCpu, 48).keeping(|hour| hour > 160),
-    "there is less than a day of history from before the run"
+    "needs a day of history from before the run, or a whole week since"
 )]
 #[case::gap(
-    Week::after_cut(ResourceKey::RequestsCpu, 100).keeping(|hour| hour <= 218),
+    Week::after_cut(ResourceKey::RequestsCpu, 100).keeping(|hour| !(200..250).contains(&hour)),
     "only 50% of the time since the run has data"
 )]
 #[case::zeros_for_psi(
     Week::after_cut(ResourceKey::RequestsCpu, 48).with(Signal::CpuPressure, |_| 0),
-    "there is no PSI to show pressure, and usage was above the request in 2 of 48 hours"
+    "usage reached the request in 2 of 48 hours, and there is no PSI (container_pressure_cpu_waiting_seconds_total)"
 )]
 #[case::no_data(
     Week::after_cut(ResourceKey::RequestsCpu, 48).keeping(|_| false),
-    "Prometheus has no container_memory_working_set_bytes series for these pods"
+    "Prometheus has no container_memory_working_set_bytes series for these pods: check the server, its tenant, \
+     --prometheus-label and the scrape of cAdvisor"
 )]
 #[case::no_data_yet(
     Week::after_cut(ResourceKey::LimitsCpu, 0).keeping(|_| false),
-    "Prometheus has no container_cpu_cfs_periods_total series for these pods; needs a day of data since the run; there is \
-     less than a day of history from before the run"
+    "Prometheus has no container_cpu_cfs_periods_total series for these pods; needs a day of data since the run; needs a \
+     day of history from before the run, or a whole week since"
 )]
 #[case::memory_peak(
     Week::after_cut(ResourceKey::RequestsMemory, 48).with(Signal::MemoryPeak, |hour| if hour == 50 { 400 * MIB } else { 200 * MIB }),
@@ -233,7 +237,7 @@ fn a_weekly_peak_with_a_symptom_confirms_nothing() {
     let week = Week::after_cut(ResourceKey::RequestsCpu, 168)
         .with(Signal::CpuMean, |hour| if hour % 168 == 30 { 400 } else { 100 })
         .with(Signal::CpuPressure, |hour| percent(if hour == RUN_HOUR + 30 { 50 } else { 3 }));
-    assert!(week.verdict().starts_with("Unconfirmed: the load has reached only 25%"), "{}", week.verdict());
+    assert!(week.verdict().contains("; the load has reached only 25%"), "{}", week.verdict());
 }
 
 #[test]
@@ -255,22 +259,13 @@ fn oom_kills_are_compared_by_number(#[case] hours: &[i64], #[case] want: Held) {
 }
 
 #[rstest]
-#[case::weekly(168, Held::Unconfirmed)]
-#[case::daily(24, Held::Regressed)]
-fn without_its_baseline_an_old_cut_is_blamed_only_for_frequent_kills(#[case] period: usize, #[case] want: Held) {
-    let mut week = Week::after_cut(ResourceKey::LimitsMemory, 400).keeping(|hour| hour > 200);
-    week.timelines.incidents.insert("web-0".into(), (210..560).step_by(period).map(at).collect());
-    assert_eq!(week.follow_up().held(), want, "{}", week.verdict());
-}
-
-#[rstest]
 #[case::above_the_request(700, Held::Unconfirmed)]
 #[case::below_it(200, Held::Confirmed)]
 fn oom_kills_above_a_lowered_request_confirm_nothing(#[case] mebibytes: u64, #[case] want: Held) {
     let mut week = Week::after_cut(ResourceKey::RequestsMemory, 72).with(Signal::MemoryPeak, |_| mebibytes * MIB);
     week.timelines.incidents.insert("web-0".into(), [at(200)].into());
     assert_eq!(week.follow_up().held(), want, "{}", week.verdict());
-    assert_eq!(week.verdict().contains("no certain cause; OOM kills: 1"), want == Held::Unconfirmed);
+    assert_eq!(week.verdict().contains("that has no certain cause"), want == Held::Unconfirmed);
 }
 
 #[rstest]

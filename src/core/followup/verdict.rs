@@ -35,6 +35,30 @@ pub struct CheckedCut {
     /// The run before which the baseline lies. For small cuts that add up, it is an earlier one.
     pub compared_with: u32,
     pub verdict: CutVerdict,
+    pub attention: Attention,
+}
+
+/// Whether a user has to act, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub enum Attention {
+    None,
+    /// `allow` has accepted the symptom.
+    Accepted,
+    /// The pods cannot be seen.
+    Blind,
+    /// The value should be raised again, or its symptom accepted.
+    Symptom,
+}
+
+/// What a confirmation rests on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub enum Basis {
+    /// The symptoms, compared with the time before the cut.
+    Baseline,
+    /// The symptoms of the last week alone.
+    LastWeek,
+    /// There is no PSI, and usage has stayed below the value.
+    Usage,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,6 +66,7 @@ pub enum CutVerdict {
     Confirmed {
         /// How much time since the run has data.
         observed: Duration,
+        basis: Basis,
         /// A symptom that came only once.
         doubt: Option<Finding>,
     },
@@ -61,6 +86,7 @@ pub enum Symptom {
     OomKills,
     Evictions,
     MorePods,
+    Restarts,
 }
 
 /// A symptom since the run. The figures are shares, or numbers of incidents or pods.
@@ -99,13 +125,23 @@ pub enum Missing {
     Series {
         metric: &'static str,
     },
-    /// The nodes report no pressure. For a request, the hours since the run in which usage exceeded it.
+    /// The nodes report no pressure. For a request, the hours since the run in which usage reached it.
     Psi {
+        metric: &'static str,
         #[serde(skip_serializing_if = "Option::is_none")]
         above_request: Option<HoursAbove>,
     },
+    /// There is neither a baseline nor a whole week since the run.
     History,
-    /// There are more OOM kills, evictions or pods than before, and the value may or may not be the cause.
+    /// There is no baseline, and the last week has gaps.
+    Week {
+        covered_percent: u64,
+    },
+    /// There is no baseline, and the workload was idle in the last week.
+    Work,
+    /// No baseline shows whether a symptom is new.
+    Baseline,
+    /// There are more OOM kills, evictions, restarts or pods than before, and the value may or may not be the cause.
     Cause,
     /// Symptoms of pods with another value say nothing about this one.
     PodsWithValue,
@@ -130,23 +166,51 @@ impl CheckedCut {
         }
     }
 
-    pub(crate) const fn regression(&self) -> Option<&Finding> {
-        if let CutVerdict::Regressed(finding) = &self.verdict { Some(finding) } else { None }
+    pub(crate) const fn needs_attention(&self) -> bool {
+        matches!(self.attention, Attention::Blind | Attention::Symptom)
+    }
+
+    /// The symptom that needs attention, or would if it were not accepted.
+    pub(crate) fn symptom(&self) -> Option<&Finding> {
+        match &self.verdict {
+            CutVerdict::Regressed(finding) => Some(finding),
+            CutVerdict::Unconfirmed { doubt, .. } if self.attention != Attention::None => doubt.as_ref(),
+            CutVerdict::Unconfirmed { .. } | CutVerdict::Confirmed { .. } => None,
+        }
     }
 
     /// The reason for the verdict.
     pub(crate) fn message(&self) -> String {
+        let reason = self.reason();
+        match self.attention {
+            Attention::Accepted => format!("accepted: {reason}"),
+            Attention::Blind if self.lacks_series() => {
+                format!("{reason}: check the server, its tenant, --prometheus-label and the scrape of cAdvisor")
+            }
+            Attention::None | Attention::Blind | Attention::Symptom => reason,
+        }
+    }
+
+    fn lacks_series(&self) -> bool {
+        matches!(&self.verdict, CutVerdict::Unconfirmed { missing, .. } if matches!(missing[..], [Missing::Series { .. }]))
+    }
+
+    fn reason(&self) -> String {
         let run = self.compared_with;
         match &self.verdict {
             CutVerdict::Confirmed { doubt: Some(finding), .. } => {
                 format!("{}, but only once", finding.describe(run))
             }
-            CutVerdict::Confirmed { observed, doubt: None } => {
+            CutVerdict::Confirmed { observed, basis: Basis::Usage, .. } => {
+                format!("judged by usage, for lack of PSI: it stayed below the value for {}", short_duration(*observed))
+            }
+            CutVerdict::Confirmed { basis: Basis::LastWeek, .. } => "no symptom in the last week".to_owned(),
+            CutVerdict::Confirmed { observed, basis: Basis::Baseline, .. } => {
                 format!("no new symptom in {}, with load near the earlier peak", short_duration(*observed))
             }
             CutVerdict::Unconfirmed { missing, doubt } => {
                 let doubt = doubt.iter().map(|finding| finding.describe(run));
-                missing.iter().map(ToString::to_string).chain(doubt).collect::<Vec<_>>().join("; ")
+                doubt.chain(missing.iter().map(ToString::to_string)).collect::<Vec<_>>().join("; ")
             }
             CutVerdict::Regressed(finding) => finding.describe(run),
         }
@@ -162,6 +226,7 @@ impl Symptom {
             Self::OomKills => "OOM kills",
             Self::Evictions => "evictions for node memory",
             Self::MorePods => "more pods",
+            Self::Restarts => "restarts",
         }
     }
 
@@ -170,7 +235,7 @@ impl Symptom {
             Self::CpuPressure | Self::MemoryPressure | Self::Throttling => {
                 format!("{:.0}%", value.times(Decimal::from_integer(100)))
             }
-            Self::OomKills | Self::Evictions | Self::MorePods => format!("{value:.0}"),
+            Self::OomKills | Self::Evictions | Self::Restarts | Self::MorePods => format!("{value:.0}"),
         }
     }
 }
@@ -185,7 +250,9 @@ impl Finding {
             Symptom::CpuPressure | Symptom::MemoryPressure | Symptom::Throttling => {
                 format!("{label} reached {after} around {at}")
             }
-            Symptom::OomKills | Symptom::Evictions => format!("{label}: {after}, the last around {at}"),
+            Symptom::OomKills | Symptom::Evictions | Symptom::Restarts => {
+                format!("{label}: {after}, the last around {at}")
+            }
             Symptom::MorePods => format!("the HPA ran {after} pods around {at}"),
         };
         let Some(before) = self.before else { return seen };
@@ -209,12 +276,17 @@ impl fmt::Display for Missing {
                 write!(f, "memory usage has reached only {percent_of_peak}% of its earlier peak")
             }
             Self::Series { metric } => write!(f, "Prometheus has no {metric} series for these pods"),
-            Self::Psi { above_request: None } => f.write_str("there is no PSI to show pressure"),
-            Self::Psi { above_request: Some(HoursAbove { hours, of }) } => {
-                write!(f, "there is no PSI to show pressure, and usage was above the request in {hours} of {of} hours")
+            Self::Psi { metric, above_request: None } => write!(f, "there is no PSI ({metric}) to show pressure"),
+            Self::Psi { metric, above_request: Some(HoursAbove { hours, of }) } => {
+                write!(f, "usage reached the request in {hours} of {of} hours, and there is no PSI ({metric})")
             }
-            Self::History => f.write_str("there is less than a day of history from before the run"),
-            Self::Cause => f.write_str("a symptom has no certain cause"),
+            Self::History => f.write_str("needs a day of history from before the run, or a whole week since"),
+            Self::Week { covered_percent } => write!(f, "only {covered_percent}% of the last week has data"),
+            Self::Work => f.write_str("the workload was idle in the last week"),
+            Self::Baseline => {
+                f.write_str("no history from before the run covers that, so it is unknown whether it is new")
+            }
+            Self::Cause => f.write_str("that has no certain cause"),
             Self::PodsWithValue => f.write_str("not every running pod has the value"),
             Self::Read { reason } => f.write_str(reason),
         }

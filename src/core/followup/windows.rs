@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::{BASELINE, Cut};
 use crate::core::time::{after, elapsed};
-use crate::core::usage::{HOUR, Timeline};
+use crate::core::usage::{HOUR, Timeline, Timelines};
 
 const HOURS_PER_DAY: usize = 24;
 
@@ -25,6 +25,10 @@ impl OtherTimes {
     /// Whether a point that covers the `window` before its time lies outside of them.
     pub(super) fn spare(&self, at: Timestamp, window: Duration) -> bool {
         self.0.iter().all(|other| at <= other.start || at >= after(other.end, window))
+    }
+
+    pub(super) fn remove_from(&self, timelines: &Timelines) -> Timelines {
+        timelines.filtered(|at, window| self.spare(at, window))
     }
 
     /// The length of a span without them.

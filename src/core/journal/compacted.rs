@@ -10,7 +10,7 @@ use super::entry::RunStarted;
 use super::run::StepRecord;
 use super::snapshot::RunSnapshot;
 use super::takeover::Takeover;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
 use crate::core::run::cause::Cause;
@@ -99,6 +99,14 @@ pub struct Denial {
     pub target: ContainerResources,
 }
 
+/// `allow` has accepted the symptoms of a value.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Acceptance {
+    pub slot: Slot,
+    pub amount: u64,
+    pub at: Timestamp,
+}
+
 /// The compacted history of a record, stored as one value next to the entries.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -116,6 +124,9 @@ pub struct CompactedHistory {
     /// For each of those, the amounts that were in force at that time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub allowed_amounts: BTreeMap<u32, ContainerResources>,
+    /// The last one of each value.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<Acceptance>,
     /// The run whose values admission policies persist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistence: Option<Persistence>,

@@ -154,6 +154,10 @@ pub enum Entry {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         amounts: Option<ContainerResources>,
     },
+    /// `allow` has accepted the symptoms of these values.
+    Accepted {
+        values: ContainerResources,
+    },
     /// Another process requests to supersede the run with this revision.
     #[serde(rename = "wish")]
     SupersedeRequested {
@@ -312,6 +316,8 @@ const APPROVAL_AND_HTTP_METRICS_SCHEMA: u32 = 6;
 const STARVATION_AND_THRASHING_SCHEMA: u32 = 7;
 /// The first format whose rollback undoes several runs. An older reader would take the first of them for valid.
 const UNDONE_EDITS_SCHEMA: u32 = 8;
+/// The first format with accepted symptoms.
+const ACCEPTANCE_SCHEMA: u32 = 9;
 
 /// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
 fn policy_schema(policy: &Policy) -> Option<u32> {
@@ -350,6 +356,9 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
+        if matches!(self, Self::Accepted { .. }) {
+            return ACCEPTANCE_SCHEMA;
+        }
         if matches!(self, Self::EditsUndone(_)) {
             return UNDONE_EDITS_SCHEMA;
         }
@@ -419,6 +428,7 @@ impl Entry {
             Self::Stopped(_) => "stopped",
             Self::Ended { .. } => "ended",
             Self::Denied { .. } => "denied",
+            Self::Accepted { .. } => "accepted",
             Self::Allowed { .. } => "allowed",
             Self::SupersedeRequested { .. } => "wish",
         }

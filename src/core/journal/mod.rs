@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-pub use self::compacted::{CompactedHistory, Denial, Persistence};
+pub use self::compacted::{Acceptance, CompactedHistory, Denial, Persistence};
 pub(crate) use self::compacted::{RunSummary, outcome_name};
 pub use entry::{Append, Entry, Reference, RunStarted};
 pub(crate) use entry::{ExclusionReason, GIT_ORIGIN, Generations, SelectedPod};
@@ -39,7 +39,7 @@ use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 8;
+pub const SCHEMA: u32 = 9;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;
@@ -192,6 +192,15 @@ impl Record {
                 self.compacted.denied.insert(revision.full().to_owned(), denial);
             }
             Entry::Allowed { revision, amounts } => self.apply_allowed(&revision, amounts.as_ref()),
+            Entry::Accepted { values } => {
+                let accepted = &mut self.compacted.accepted;
+                accepted.retain(|earlier| values.amount(&earlier.slot).is_none());
+                accepted.extend(values.settings().map(|value| Acceptance {
+                    slot: value.slot,
+                    amount: value.amount,
+                    at,
+                }));
+            }
             Entry::SupersedeRequested { revision } => self.supersede_request = Some((revision, by.to_owned())),
             Entry::Persisted { revision } => self.apply_persisted(&revision, at),
             Entry::PersistenceCleared => self.apply_persistence_cleared(),

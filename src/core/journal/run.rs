@@ -276,6 +276,7 @@ impl Run {
             // `Record` applies these itself.
             entry @ (Entry::RunStarted(_)
             | Entry::Denied { .. }
+            | Entry::Accepted { .. }
             | Entry::Allowed { .. }
             | Entry::Persisted { .. }
             | Entry::PersistenceCleared

@@ -24,6 +24,9 @@ pub struct Hpa {
     pub min_replicas: u64,
     #[serde(rename = "most")]
     pub max_replicas: u64,
+    /// It scales on more than one metric, of any type.
+    #[serde(skip)]
+    pub has_other_metrics: bool,
 }
 
 /// A utilization target, as a percentage of a request.
@@ -96,6 +99,12 @@ impl UtilizationTarget {
 }
 
 impl Hpa {
+    /// Whether this target, rather than another metric, can account for the current replicas.
+    pub(crate) fn follows(&self, target: &UtilizationTarget) -> bool {
+        let asks_for_them = |used| self.desired_replicas(target.percent, used, 1, 1) >= self.replicas;
+        !self.has_other_metrics || target.current_percent.is_some_and(asks_for_them)
+    }
+
     /// The targets that the pod's change shifts.
     pub(crate) fn shifted_targets<'a>(
         &'a self,

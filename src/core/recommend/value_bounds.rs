@@ -8,7 +8,7 @@ use super::sizing::{
     HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, MIN_HISTORY_FOR_DEEP_CUTS, RECENT_USAGE_IS_UNKNOWN, Sizing,
 };
 use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
-use crate::core::followup::{CheckedCut, CutVerdict};
+use crate::core::followup::Held;
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::runtime::{Heap, safe_limit};
 use crate::core::usage::{is_fully_covered, short_duration};
@@ -85,15 +85,16 @@ impl Sizing<'_> {
         Some(Proposal::new(values.get(key)?, origin.to_string()))
     }
 
-    /// The old amount of a value that has regressed.
+    /// The old amount of a value whose symptom needs attention.
     fn before_regression(&self, key: ResourceKey) -> Option<Proposal> {
-        let CheckedCut { cut, verdict: CutVerdict::Regressed(finding), .. } =
-            self.regressed.iter().find(|one| one.cut.slot.key == key)?
-        else {
-            return None;
-        };
-        let reason = format!("as before run {}, whose cut has regressed: {}", cut.run, finding.symptom.label());
-        Some(Proposal::new(cut.old?, reason))
+        let value = self.regressed.iter().find(|one| one.cut.slot.key == key)?;
+        let verb = if value.held() == Held::Regressed { "has" } else { "may have" };
+        let reason = format!(
+            "as before run {}, whose cut {verb} regressed: {}",
+            value.cut.run,
+            value.symptom()?.symptom.label()
+        );
+        Some(Proposal::new(value.cut.old?, reason))
     }
 
     /// What raises a request whatever its usage: the team, a regression, and an HPA that has no pods left to add.

@@ -133,7 +133,7 @@ impl RunEffect {
         });
         let Some(change) = changes.reduce(RequestsChange::plus) else { return Self::Lost };
         // A lower request makes an HPA add pods. Replicas that a person has added are no effect of the run.
-        let may_scale = has_hpa(workload) && change.before != change.after;
+        let may_scale = change.moves_an_hpa(workload);
         let added = all_pods.values().filter(|pod| may_scale && occupies_node(pod));
         let added = added.skip(history_entry.summary.started.eligible.max(resized_count));
         Self::Changed(
@@ -209,10 +209,6 @@ fn reserves_values(pod: &PodView, target: &ContainerResources) -> bool {
     has_values && occupies_node(pod)
 }
 
-fn has_hpa(workload: &WorkloadView) -> bool {
-    workload.conflicting_controllers.iter().any(|one| matches!(one, ConflictingController::Hpa(_)))
-}
-
 const fn occupies_node(pod: &PodView) -> bool {
     pod.node.is_some() && !pod.terminating && !matches!(pod.phase, PodPhase::Succeeded | PodPhase::Failed)
 }
@@ -238,6 +234,18 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
 }
 
 impl RequestsChange {
+    /// Whether an HPA follows a utilization target on a request that has changed.
+    fn moves_an_hpa(&self, workload: &WorkloadView) -> bool {
+        // The added pods are in `after` only.
+        let per_pod = |total: Amounts, pods: usize, key| total.get(key).map(|total| total / pods.max(1) as u64);
+        let has_changed =
+            |key| per_pod(self.before, self.pods - self.added_pods, key) != per_pod(self.after, self.pods, key);
+        workload.conflicting_controllers.iter().any(|controller| {
+            let ConflictingController::Hpa(hpa) = controller else { return false };
+            hpa.targets.iter().any(|target| has_changed(target.key) && hpa.follows(target))
+        })
+    }
+
     /// The change in one pod's effective requests, so that init containers and pod-level resources count as they do for
     /// the scheduler. `template` is the pod-level resources of the workload's template.
     fn of_pod(pod: &PodView, template: &Resources, before: &ContainerResources) -> Self {
@@ -260,12 +268,17 @@ impl RequestsChange {
     }
 
     /// The same change for the mean numbers of pods. The present counts all pods, also those that lack the values.
-    pub(super) fn for_mean_pods(&self, mean: MeanPods, live: &LiveWorkload) -> Option<Self> {
+    pub(super) fn for_mean_pods(&self, mean: MeanPods, live: &LiveWorkload, has_added_pods: bool) -> Option<Self> {
         let LiveWorkload::Present { workload, pods } = live else { return None };
         let running = pods.values().filter(|pod| occupies_node(pod));
         let now = running.map(|pod| Self::of_added_pod(pod, &workload.pod_level)).reduce(Self::plus)?;
-        // Without an HPA, fewer pods are a person's decision, and no saving of the run.
-        let mean_before = if has_hpa(workload) { mean.before } else { mean.before.min(mean.after) };
+        // Pods that a person or another metric adds or removes are neither a cost nor a saving of the run.
+        let common = mean.before.min(mean.after);
+        let mean = if has_added_pods || self.moves_an_hpa(workload) {
+            mean
+        } else {
+            MeanPods { before: common, after: common }
+        };
         let scaled = |total: Amounts, counted: usize, mean: u64| {
             let divisor = (counted.max(1) as u128) * u128::from(WHOLE);
             let scale = |amount, _| u64::try_from(u128::from(amount) * u128::from(mean) / divisor).unwrap_or(u64::MAX);
@@ -274,7 +287,7 @@ impl RequestsChange {
         Some(Self {
             pods: usize::try_from((mean.after + WHOLE / 2) / WHOLE).ok()?,
             added_pods: 0,
-            before: scaled(self.before, self.pods - self.added_pods, mean_before),
+            before: scaled(self.before, self.pods - self.added_pods, mean.before),
             after: scaled(now.after, now.pods, mean.after),
         })
     }

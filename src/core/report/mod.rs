@@ -52,7 +52,9 @@ pub(crate) struct Totals {
     pub unchanged: usize,
     /// Workloads excluded from the sums.
     pub unknown: usize,
-    /// Also excluded: their values should not stay.
+    /// Also excluded: their values may not stay.
+    pub needing_attention: usize,
+    /// Those of them that have regressed.
     pub regressed: usize,
 }
 
@@ -60,7 +62,11 @@ impl Report {
     pub(crate) fn totals(&self) -> Totals {
         let start = Totals { unknown: self.unread.len(), ..Totals::default() };
         self.runs.iter().fold(start, |totals, run_report| match run_report.effect {
-            _ if run_report.has_regressed() => Totals { regressed: totals.regressed + 1, ..totals },
+            _ if run_report.needs_attention() => Totals {
+                needing_attention: totals.needing_attention + 1,
+                regressed: totals.regressed + usize::from(run_report.has_regressed()),
+                ..totals
+            },
             RunEffect::Changed(change) => {
                 Totals { change: totals.change.plus(change), changed: totals.changed + 1, ..totals }
             }

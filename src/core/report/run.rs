@@ -10,7 +10,7 @@ use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::FinalCheck;
-use crate::core::followup::FollowUp;
+use crate::core::followup::{FollowUp, Held};
 use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::resources::{self, ContainerResources, ResourceKey};
@@ -173,7 +173,11 @@ impl ReportInputs<'_> {
 
 impl RunReport {
     pub(crate) fn has_regressed(&self) -> bool {
-        self.follow_up.as_ref().is_some_and(FollowUp::has_regressed)
+        self.follow_up.as_ref().and_then(FollowUp::worst).is_some_and(|value| value.held() == Held::Regressed)
+    }
+
+    pub(crate) fn needs_attention(&self) -> bool {
+        self.follow_up.as_ref().is_some_and(FollowUp::needs_attention)
     }
 
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.

@@ -71,7 +71,7 @@ impl RunReport {
                 let Some(start) = usage_by_hour.keys().next().copied() else { continue };
                 let own = checked().filter(|one| one.cut.slot.container == *container);
                 let own = own.filter(|one| one.cut.slot.key.is_cpu() == key.is_cpu());
-                let findings = own.filter_map(|value| value.regression());
+                let findings = own.filter_map(|value| value.symptom());
                 charts.push(UsageChart {
                     container: container.clone(),
                     key,
@@ -97,7 +97,9 @@ impl RunReport {
         let first = runs.iter().find(|run| run.started.run >= first_number)?;
         let container = last.started.target.keys().next()?;
         let pods = MeanPods::of(usage.timelines(container).hourly(Signal::Pods), first.at, last.at)?;
-        self.effect.change()?.for_mean_pods(pods, live)
+        let mut symptoms =
+            self.follow_up.iter().flat_map(|follow_up| &follow_up.values).filter_map(|value| value.symptom());
+        self.effect.change()?.for_mean_pods(pods, live, symptoms.any(|finding| finding.symptom == Symptom::MorePods))
     }
 }
 

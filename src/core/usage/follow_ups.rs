@@ -76,8 +76,9 @@ fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> 
     let queries = [
         (UsageQuery::Timeline(Signal::Throttling), may_be_throttled),
         (UsageQuery::RecentTimeline(Signal::Throttling), may_be_throttled),
-        (UsageQuery::Timeline(Signal::CpuPeak), lowers(ResourceKey::RequestsCpu) && lacks_psi),
+        (UsageQuery::Timeline(Signal::SteadyCpuPeak), lowers(ResourceKey::RequestsCpu) && lacks_psi),
         (UsageQuery::Timeline(Signal::MemoryPeak), !usage.evictions().is_empty()),
+        (UsageQuery::Incidents(Incident::Restart), any(&|one| one.restarts > Some(0))),
         (UsageQuery::Incidents(Incident::OomKill), lowers_memory && any(&|one| one.has_oom_reason)),
         (UsageQuery::Incidents(Incident::ChildOomKill), limits_memory && any(&|one| one.child_oom_kills > Some(0))),
         (UsageQuery::RunningPods, usage.lacks_pods_of(target)),

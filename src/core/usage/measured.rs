@@ -11,8 +11,8 @@ use super::query_kind::{LATENCY_OFFSET_SECONDS, MILLICORES_PER_CORE};
 use super::recent::Recent;
 use super::timeline::{self, Timelines};
 use super::{
-    Batch, DailyThrottling, LastWeek, MIN_HISTORY, Patterns, Period, Signal, UsageHistory, UsageQuery, UsageSummary,
-    UsageTarget,
+    Batch, DailyThrottling, Incident, LastWeek, MIN_HISTORY, Patterns, Period, Signal, UsageHistory, UsageQuery,
+    UsageSummary, UsageTarget,
 };
 use crate::core::analysis::series::{Point, Series, round_to_u64};
 use crate::core::model::resources::{ResourceKey, Resources};
@@ -32,6 +32,8 @@ pub struct WorkloadUsage {
     /// The data is `incomplete` because some or all of it may be that of another cluster.
     pub(crate) may_be_foreign: bool,
     pub(super) has_running_pod: bool,
+    /// See [`UsageQuery::CurrentSeries`].
+    pub(crate) has_current_series: bool,
     pub(super) containers: BTreeMap<String, ContainerUsage>,
 }
 
@@ -50,7 +52,7 @@ pub(super) struct ContainerUsage {
     pub starts: BTreeSet<Timestamp>,
     /// See [`UsageQuery::OomReason`].
     pub has_oom_reason: bool,
-    restarts: Option<u64>,
+    pub restarts: Option<u64>,
     /// See [`UsageQuery::ChildOomKills`].
     pub child_oom_kills: Option<u64>,
     pub memory: IntervalPeaks,
@@ -141,6 +143,7 @@ impl WorkloadUsage {
             warning: None,
             may_be_foreign: false,
             has_running_pod: false,
+            has_current_series: false,
             containers: BTreeMap::new(),
         }
     }
@@ -173,6 +176,7 @@ impl WorkloadUsage {
                 memory().for_each(|(index, bytes)| usage.uncached_memory.add(period, index, bytes, pod));
             }
             UsageQuery::RunningPods => {}
+            UsageQuery::CurrentSeries => self.has_current_series = true,
             // A running container always uses memory.
             UsageQuery::MemoryPercentile | UsageQuery::UncachedPercentile if scaled(1.0) == Some(0) => {}
             UsageQuery::MemoryPercentile
@@ -233,6 +237,9 @@ impl WorkloadUsage {
             UsageQuery::ThrottlingPeak => keep_highest(&mut usage.throttling_peak, 1e3),
             UsageQuery::Timeline(signal) => timeline::add(&mut usage.timelines.hourly, *signal, points),
             UsageQuery::RecentTimeline(signal) => timeline::add(&mut usage.timelines.recent, *signal, points),
+            UsageQuery::Incidents(Incident::Restart) => {
+                usage.timelines.restarts.entry(pod.into()).or_default().extend(points.map(|point| point.at));
+            }
             UsageQuery::Incidents(_) => {
                 usage.timelines.incidents.entry(pod.into()).or_default().extend(points.map(|point| point.at));
             }
@@ -245,7 +252,7 @@ impl WorkloadUsage {
     }
 
     pub(super) fn has_memory_data(&self) -> bool {
-        let has_timeline = |usage: &ContainerUsage| !usage.timelines.hourly(Signal::MemoryPeak).is_empty();
+        let has_timeline = |usage: &ContainerUsage| !usage.timelines.hourly(Signal::Pods).is_empty();
         self.containers.values().any(|usage| usage.memory.peak().is_some() || has_timeline(usage))
     }
 
@@ -255,8 +262,12 @@ impl WorkloadUsage {
     }
 
     pub(crate) fn timelines(&self, container: &str) -> &Timelines {
-        static NONE: Timelines =
-            Timelines { hourly: BTreeMap::new(), recent: BTreeMap::new(), incidents: BTreeMap::new() };
+        static NONE: Timelines = Timelines {
+            hourly: BTreeMap::new(),
+            recent: BTreeMap::new(),
+            incidents: BTreeMap::new(),
+            restarts: BTreeMap::new(),
+        };
         self.containers.get(container).map_or(&NONE, |usage| &usage.timelines)
     }
 

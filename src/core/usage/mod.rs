@@ -4,6 +4,7 @@
 //! results, and `follow_ups` adds the expensive queries where those results call for them. `levels` combines the
 //! percentiles of a workload's pods, and `patterns` finds what a percentile hides.
 
+mod clusters;
 mod follow_ups;
 mod history;
 mod levels;

@@ -149,6 +149,7 @@ impl<'a> QueryWriter<'a> {
                 peak(&self.sum_over_pods(&self.over("max_over_time", MEMORY, &window)), &window)
             }
             UsageQuery::PageCache => self.by_workload("max", &self.over("max_over_time", CACHE, &seconds(RECENT))),
+            UsageQuery::CurrentSeries => self.with_workload_label(&self.select(MEMORY)),
             UsageQuery::RunningPods => self.running_pods(),
             UsageQuery::CpuRecent => self.sustained(&self.steady_cpu()),
             UsageQuery::CpuRecentWithStarts => self.sustained(&self.cpu(rate)),

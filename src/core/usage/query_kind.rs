@@ -1,6 +1,7 @@
 //! The kinds of usage queries, and the intervals that each covers.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use super::{Incident, Period, Signal};
 
@@ -39,6 +40,8 @@ pub enum UsageQuery {
     PageCache,
     /// A series if the history has one of the oldest running pods.
     RunningPods,
+    /// The working set of each container now, with all of its labels.
+    CurrentSeries,
     /// Each pod's percentile of its 5-minute averages.
     CpuPercentile,
     /// Like `CpuPercentile`, without containers that have just started. Three times as expensive.
@@ -107,6 +110,9 @@ pub(super) const MILLICORES_PER_CORE: f64 = 1e3;
 /// `VictoriaMetrics` replaces the points of a subquery that are this close to the present, or in the future.
 pub(super) const LATENCY_OFFSET_SECONDS: u64 = 60;
 
+/// Azure Monitor allows 32 days, and some queries look back a day before their range.
+const MAX_RANGE: Duration = Duration::from_hours(30 * 24);
+
 impl UsageQuery {
     /// Whether the result has the peak of each interval.
     pub(super) const fn has_interval_peaks(&self) -> bool {
@@ -146,7 +152,11 @@ impl UsageQuery {
                 (first_alone + 1..=end).map(at).chain([(0, first_alone)]).collect()
             }
             Self::MemoryRecent | Self::CpuRecent | Self::CpuRecentWithStarts => vec![at(end), at(last_week)],
-            Self::PageCache | Self::CpuStartup | Self::ThrottlingNow | Self::RecentTimeline(_) => vec![at(end)],
+            Self::CurrentSeries
+            | Self::PageCache
+            | Self::CpuStartup
+            | Self::ThrottlingNow
+            | Self::RecentTimeline(_) => vec![at(end)],
             Self::Histogram(query) | Self::Medians(query) => return query.ranges(period),
             Self::MemoryPercentile | Self::CpuPercentile | Self::CpuSteady | Self::CpuOfJobs => {
                 vec![(0, last_week), (last_week, end)]
@@ -156,7 +166,13 @@ impl UsageQuery {
             Self::UncachedPercentile | Self::ThrottlingPeak => vec![(last_week, end)],
             _ => vec![(0, end)],
         };
-        bounds.into_iter().map(|(start, end)| start..end).filter(|range| !range.is_empty()).collect()
+        let longest = usize::try_from(MAX_RANGE.as_secs() / period.interval.as_secs()).unwrap_or(usize::MAX).max(1);
+        let parts = bounds.into_iter().flat_map(|(start, end)| {
+            let count = end.saturating_sub(start).div_ceil(longest);
+            let bound = move |part: usize| start + (end - start) * part / count;
+            (0..count).map(move |part| bound(part)..bound(part + 1))
+        });
+        parts.collect()
     }
 }
 

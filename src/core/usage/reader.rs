@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::clusters::selector_of_own;
 use super::follow_ups::follow_ups;
 use super::queries::QueryWriter;
 use super::{Batch, Period, UsageQuery, UsageTarget, WorkloadUsage};
@@ -134,10 +135,15 @@ impl<'a> UsageReader<'a> {
 
     pub fn record(&mut self, batch: &Batch, result: &QueryResult) {
         if let Some(warning) = result.warnings.first() {
-            self.mark_incomplete(batch, &format!("Prometheus returned a partial result: {warning}"));
+            self.mark_incomplete(
+                batch,
+                &format!("Prometheus returned a partial result: {warning}; check its stores, and try again"),
+            );
         }
         for index in &batch.targets {
-            let (target, usage, mut clusters) = (&self.targets[*index], &mut self.usage[*index], BTreeSet::new());
+            let target = &self.targets[*index];
+            let usage = &mut self.usage[*index];
+            let mut labels = Vec::new();
             for (position, series) in result.series.iter().enumerate() {
                 // Raw samples have no workload label, but their query selects a single pod.
                 let is_for_workload = matches!(batch.query, UsageQuery::MemoryPeakTime { .. })
@@ -146,12 +152,14 @@ impl<'a> UsageReader<'a> {
                     usage.add(batch, series, result.points.get(position).map_or(&[], Vec::as_slice));
                     usage.has_running_pod |= batch.query == UsageQuery::RunningPods
                         || target.running.iter().any(|(_, name)| *name == series.labels.pod);
-                    clusters.extend(Some(&series.labels.cluster).filter(|cluster| !cluster.is_empty()));
+                    labels.push(&series.labels);
                 }
             }
-            if clusters.len() > 1 {
-                let reason = "the series come from several clusters: select one with --prometheus-label cluster=NAME";
-                (usage.incomplete, usage.may_be_foreign) = (Some(reason.to_owned()), true);
+            if let Some(selector) = selector_of_own(target, &labels, batch.query == UsageQuery::CurrentSeries) {
+                let reason =
+                    format!("the series come from several clusters: select one with --prometheus-label {selector}");
+                usage.incomplete = Some(reason);
+                usage.may_be_foreign = true;
             }
         }
     }

@@ -28,6 +28,8 @@ pub enum Signal {
     CpuMean,
     /// The busiest pod's highest 5-minute average.
     CpuPeak,
+    /// The same, without containers that have just started.
+    SteadyCpuPeak,
     /// The mean working set of a pod.
     MemoryMean,
     MemoryPeak,
@@ -44,7 +46,7 @@ impl Signal {
     #[expect(clippy::cast_precision_loss, reason = "a million is exact")]
     const fn scale(self) -> f64 {
         match self {
-            Self::CpuMean | Self::CpuPeak => MILLICORES_PER_CORE,
+            Self::CpuMean | Self::CpuPeak | Self::SteadyCpuPeak => MILLICORES_PER_CORE,
             Self::MemoryMean | Self::MemoryPeak => 1.0,
             Self::Pods | Self::CpuPressure | Self::MemoryPressure | Self::Throttling => WHOLE as f64,
         }
@@ -57,6 +59,8 @@ pub enum Incident {
     OomKill,
     /// The container kept running.
     ChildOomKill,
+    /// For any reason.
+    Restart,
     /// For any reason. It belongs to no container.
     Eviction,
 }
@@ -72,6 +76,8 @@ pub(crate) struct Timelines {
     pub recent: BTreeMap<Signal, Timeline>,
     /// By pod, the steps of the query at which an incident was recent.
     pub incidents: BTreeMap<Box<str>, BTreeSet<Timestamp>>,
+    /// The same for restarts, which `incidents` does not have.
+    pub restarts: BTreeMap<Box<str>, BTreeSet<Timestamp>>,
 }
 
 static EMPTY: Timeline = Timeline::new();
@@ -90,8 +96,16 @@ impl Timelines {
         let mut kept = self.clone();
         kept.hourly.values_mut().for_each(|points| points.retain(|at, _| is_kept(*at, HOUR + CPU_RATE_WINDOW)));
         kept.recent.values_mut().for_each(|points| points.retain(|at, _| is_kept(*at, CPU_RATE_WINDOW)));
-        kept.incidents.values_mut().for_each(|times| times.retain(|at| is_kept(*at, INCIDENT_DELAY)));
+        kept.incidents
+            .values_mut()
+            .chain(kept.restarts.values_mut())
+            .for_each(|times| times.retain(|at| is_kept(*at, INCIDENT_DELAY)));
         kept
+    }
+
+    /// Each restart with its pod. Those within one step of the query are one.
+    pub(crate) fn distinct_restarts(&self) -> Vec<(&str, Timestamp)> {
+        self.restarts.iter().flat_map(|(pod, times)| times.iter().map(|at| (&**pod, *at))).collect()
     }
 
     /// Each OOM kill of a container, or each eviction of the pods, with its pod. A query sees one at several steps.

@@ -24,6 +24,7 @@ pub(crate) fn json(report: &Report) -> Value {
             "unchanged": totals.unchanged,
             "unknown": totals.unknown,
             "regressed": totals.regressed,
+            "needingAttention": totals.needing_attention,
         },
         "workloads": report.runs.iter().map(|run| run_json(run, report)).collect::<Vec<_>>(),
         "unread": report.unread.iter().map(|(workload, why)| json!({"workload": workload, "reason": why})).collect::<Vec<_>>(),

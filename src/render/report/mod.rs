@@ -89,11 +89,11 @@ impl Page {
         }
     }
 
-    /// The tables of workloads. Those that have regressed come first, and are not in the totals.
+    /// The tables of workloads. Those that need attention come first, and are not in the totals.
     fn groups(&self) -> Vec<Group<'_>> {
-        let (regressed, others) = self.sections.iter().partition(|section| section.has_regressed);
+        let (regressed, others) = self.sections.iter().partition(|section| section.needs_attention);
         let groups = [
-            Group { id: "regressed", title: "Regressed", has_total: false, sections: regressed },
+            Group { id: "regressed", title: "Needs attention", has_total: false, sections: regressed },
             Group { id: "workloads", title: "Workloads", has_total: true, sections: others },
         ];
         groups.into_iter().filter(|group| !group.sections.is_empty()).collect()
@@ -124,7 +124,7 @@ fn content_security_policy() -> String {
 /// Notes that explain the totals.
 fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     let mut notes = Vec::new();
-    let has_mean_pods = report.runs.iter().any(|run| run.has_mean_pods && !run.has_regressed());
+    let has_mean_pods = report.runs.iter().any(|run| run.has_mean_pods && !run.needs_attention());
     if has_mean_pods {
         notes.push(
             "Totals show the capacity that the scheduler reserves, for the mean number of pods in the week before and \
@@ -137,8 +137,8 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
              scheduler reserves, including init containers and sidecars."
                 .to_owned(),
         );
-    } else if totals.regressed > 0 {
-        notes.push("No total: values that have regressed are no saving.".to_owned());
+    } else if totals.needing_attention > 0 {
+        notes.push("No total: values that need attention are no saving.".to_owned());
     } else if let Some(run) = report.single_run() {
         notes.push(match no_change_reason(&run.effect) {
             Some(reason) if run.effect != RunEffect::Unchanged => format!("No total: {reason}."),
@@ -157,8 +157,8 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
         let workloads_are = count_with_verb(totals.unknown, "workload", "is", "are");
         notes.push(format!("{workloads_are} left out of the totals; the table gives the reason."));
     }
-    if totals.changed > 0 && totals.regressed > 0 {
-        notes.push("Workloads that have regressed are listed apart, and left out of the totals.".to_owned());
+    if totals.changed > 0 && totals.needing_attention > 0 {
+        notes.push("Workloads that need attention are listed apart, and left out of the totals.".to_owned());
     }
     if totals.change.added_pods > 0 {
         notes.push(format!(

@@ -14,6 +14,7 @@ use crate::core::report::{
 };
 use crate::core::status::history::HistoryEntry;
 use crate::core::usage::{UsageHistory, short_duration};
+use crate::render::followup;
 use crate::render::rollout::checks;
 use crate::render::rollout::wording::{outcome_label, preempted_summary};
 use crate::render::term::text::{age, plural, sanitize};
@@ -41,7 +42,7 @@ pub(crate) struct Section {
     /// Shown if there are no figures.
     pub no_change_reason: Option<String>,
     pub values: Vec<ValueRow>,
-    pub has_regressed: bool,
+    pub needs_attention: bool,
     /// A sentence for each lowered value, with `--verify`.
     pub verdicts: Vec<String>,
     pub usage_plots: Vec<UsagePlot>,
@@ -102,15 +103,16 @@ impl Section {
         // Any problem gets the "Needs attention" badge of an incomplete rollback.
         let status = if alarm.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let is_lost = status == ReportStatus::Done && run_report.effect == RunEffect::Lost;
+        let attention = run_report.follow_up.as_ref().and_then(followup::state);
         let (symbol, label, class) = match run_report.follow_up.as_ref().map(FollowUp::held) {
-            Some(Held::Regressed) => ("✖", Held::Regressed.name(), "bad"),
+            _ if attention.is_some() => ("✖", attention.unwrap_or_default(), "bad"),
             _ if is_lost => ("!", "Values lost", "attention"),
             Some(Held::Confirmed) if status == ReportStatus::Done => ("✔", Held::Confirmed.name(), "good"),
             Some(Held::Unconfirmed) if status == ReportStatus::Done => ("?", Held::Unconfirmed.name(), "quiet"),
             _ => status_badge(status),
         };
         let checked = run_report.follow_up.iter().flat_map(|follow_up| &follow_up.values);
-        let has_regressed = run_report.has_regressed();
+        let needs_attention = run_report.needs_attention();
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
         Self {
@@ -130,7 +132,7 @@ impl Section {
                 .map_or(0, |saved| -saved.get_millionths()),
             no_change_reason: no_change_reason(&run_report.effect),
             values: value_rows(run_report, format),
-            has_regressed,
+            needs_attention,
             verdicts: checked.map(|value| verdict_text(value, format)).collect(),
             usage_plots: run_report.usage_charts.iter().filter_map(|chart| UsagePlot::of(chart, format)).collect(),
             usage: run.started.history.iter().map(usage_section).collect(),
@@ -142,7 +144,7 @@ impl Section {
                 ReportPods::Counted(_) => Vec::new(),
             },
             gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
-            next_step: if has_regressed { None } else { format.next_step(run_report) },
+            next_step: if needs_attention { None } else { format.next_step(run_report) },
             undo: undo_advice(run_report),
             metadata: metadata(run_report, report.generated_at, format),
             other_runs: other_runs(run_report),

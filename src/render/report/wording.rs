@@ -101,8 +101,9 @@ impl Format {
         let restored = restored.to_owned() + &standing;
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, _) if finds(FinalCheck::has_unhealthy_pods) => format!("{passed}, but {UNHEALTHY}."),
-            (ReportStatus::Done, _) if run_report.has_regressed() => {
-                format!("{passed}, but a lowered value has regressed since.{standing}")
+            (ReportStatus::Done, _) if run_report.needs_attention() => {
+                let verb = if run_report.has_regressed() { "has" } else { "may have" };
+                format!("{passed}, but a lowered value {verb} regressed since.{standing}")
             }
             (ReportStatus::Done, RunEffect::Changed(change)) => {
                 // A step that added no pod tested nothing.
@@ -176,13 +177,16 @@ impl Format {
         let workloads = report.runs.len() + report.unread.len();
         let mut out = format!(
             "{} of {} new values.",
-            totals.changed + totals.regressed,
+            totals.changed + totals.needing_attention,
             count_with_verb(workloads, "workload", "has", "have")
         );
         if let Some(requests) = requests_text(&totals.change) {
             let pods = plural(totals.change.pods, "pod");
-            let pods =
-                if totals.regressed > 0 { format!("the {pods} without a regression") } else { format!("their {pods}") };
+            let pods = if totals.needing_attention > 0 {
+                format!("the {pods} without a finding")
+            } else {
+                format!("their {pods}")
+            };
             out = format!("{out} The cluster now reserves {requests} for {pods}.");
         }
         let count = |status, one: &str, many: &str| match report.count(status) {
@@ -190,8 +194,10 @@ impl Format {
             1 => Some(format!("1 {one}")),
             n => Some(format!("{n} {many}")),
         };
+        let unconfirmed = totals.needing_attention - totals.regressed;
         let others = [
             (totals.regressed > 0).then(|| format!("{} regressed", totals.regressed)),
+            (unconfirmed > 0).then(|| format!("{unconfirmed} may have regressed")),
             count(ReportStatus::RollbackIncomplete, "needs attention", "need attention"),
             count(ReportStatus::Stopped, "is stopped", "are stopped"),
             count(ReportStatus::InProgress, "is in progress", "are in progress"),
@@ -313,9 +319,9 @@ pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
 
 pub(crate) fn undo_advice(run: &RunReport) -> Advice {
     if let Some(undo) = run.follow_up.as_ref().and_then(|follow_up| follow_up.undo.as_ref())
-        && run.has_regressed()
+        && run.needs_attention()
     {
-        return Advice::new("To restore the values that have regressed:", Some(&undo.to_string()));
+        return Advice::new("To restore the values that need attention:", Some(&undo.to_string()));
     }
     let text = match &run.undo {
         RollbackOption::Command(command) => {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::core::final_check::{FinalCheck, Problem};
-use crate::core::followup::{FollowUp, Held};
+use crate::core::followup::FollowUp;
 use crate::core::journal::{PodDisposition, Record, Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
@@ -34,8 +34,8 @@ pub(crate) struct StatusRow {
 }
 
 impl StatusRow {
-    pub(crate) fn has_regressed(&self) -> bool {
-        self.follow_up.as_ref().is_some_and(FollowUp::has_regressed)
+    pub(crate) fn needs_attention(&self) -> bool {
+        self.follow_up.as_ref().is_some_and(FollowUp::needs_attention)
     }
 
     /// The subcommands to suggest, most likely first.
@@ -45,7 +45,7 @@ impl StatusRow {
             Some(FinalCheck::WorkloadGone) => Vec::new(),
             Some(check) if run.is_ended() && check.keeps_values() => vec!["rollback"],
             // The follow-up check has the undo, and the values must not be kept.
-            Some(_) if run.is_ended() && self.has_regressed() => Vec::new(),
+            Some(_) if run.is_ended() && self.needs_attention() => Vec::new(),
             Some(check) if run.is_ended() && check.alarm().is_some() => vec!["status"],
             _ => self
                 .subcommands
@@ -128,7 +128,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         return [workload, dash(), dash(), state, dash(), dash(), holder, dash(), dash()];
     };
     let state = state_name(run, &status.holder);
-    let regressed = status.has_regressed().then_some(Held::Regressed.name());
+    let regressed = status.follow_up.as_ref().and_then(followup::state);
     let step = step_of(run).and_then(|step| run.started.policy.steps.shares().get(step));
     [
         workload,
@@ -155,7 +155,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
 }
 
 /// One word for what the cluster shows now, if that differs from the record.
-fn present_state(check: &FinalCheck) -> Option<&'static str> {
+pub(super) fn present_state(check: &FinalCheck) -> Option<&'static str> {
     if *check == FinalCheck::WorkloadGone {
         return Some("Deleted");
     }

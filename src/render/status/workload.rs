@@ -5,9 +5,11 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 
+use super::list::present_state;
 use crate::core::evidence::recheck;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::Problem;
+use crate::core::followup::FollowUp;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::resize_errors::shorten_capacity_error;
@@ -21,6 +23,7 @@ use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{Drift, LeaseHolder, PodStatus, Status, owner_advice, state_name, state_since, step_of};
 use crate::core::suggestion::{Suggestion, Verb, command, hint};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::followup;
 use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
 use crate::render::term::page::Page;
@@ -31,6 +34,7 @@ use crate::render::term::text;
 pub(crate) struct StatusView<'a> {
     pub context: Option<&'a str>,
     pub status: &'a Status,
+    pub follow_up: Option<&'a FollowUp>,
     pub now: Timestamp,
     pub flags: &'a ConnectionFlags,
 }
@@ -204,6 +208,13 @@ pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
 
 /// The state line: the state and its age, the current step, and why the run stopped if no process is running it.
 fn state(view: &StatusView<'_>, run: &Run) -> String {
+    let of_run = state_of_run(view, run);
+    let present = if run.is_ended() { present_state(&view.status.final_check) } else { None };
+    let findings = present.into_iter().chain(view.follow_up.and_then(followup::state)).collect::<Vec<_>>();
+    if findings.is_empty() { of_run } else { format!("{}. The run: {of_run}", findings.join(", ")) }
+}
+
+fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
     let since = text::age_at(state_since(run, &view.status.holder), view.now);
     let label = wording::short_state(state_name(run, &view.status.holder));
     let result = view.status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref());

@@ -34,7 +34,7 @@ pub(crate) use self::rejections::{Rejection, RejectionKind};
 use self::value::Sighting;
 pub(crate) use self::value::ValueTimeline;
 use super::{Facts, lowered};
-use crate::core::journal::{CompactedHistory, RunSummary};
+use crate::core::journal::{Acceptance, CompactedHistory, RunSummary};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::template_revision::TemplateRevision;
 
@@ -49,6 +49,8 @@ pub struct ValueTimelines {
     rejections: Vec<Rejection>,
     /// What each run has lowered. The stored form has only the runs on the deny-list.
     lowered: BTreeMap<u32, ContainerResources>,
+    #[serde(skip)]
+    accepted: Vec<Acceptance>,
 }
 
 /// How far the fold has come.
@@ -85,6 +87,7 @@ impl ValueTimelines {
                 timeline.see_pods(&amounts, None, created);
             }
         }
+        timelines.accepted.clone_from(&facts.history.accepted);
         timelines.lift_allowed(facts.history);
         timelines.add_denials(facts);
         timelines
@@ -113,6 +116,13 @@ impl ValueTimelines {
             Some(Setting { slot: timeline.slot.clone(), amount })
         });
         highest.collect()
+    }
+
+    /// When `allow` accepted the symptoms of a value, unless it has changed since.
+    pub(crate) fn accepted_at(&self, value: &Setting) -> Option<Timestamp> {
+        let at = self.accepted.iter().find(|one| one.slot == value.slot && one.amount == value.amount)?.at;
+        let is_change = |period: &Period| !period.is_cancelled() && period.since > Some(at);
+        (!self.get(&value.slot)?.periods.iter().any(is_change)).then_some(at)
     }
 
     /// Does nothing if the fold has already passed the run.

@@ -68,6 +68,7 @@ impl Story {
             "restart" => self.release(cpu(self.in_template())),
             "resize" => self.resize(cpu(number)),
             "rollback" => self.roll_back(),
+            "accept" => self.write(vec![Entry::Accepted { values: [cpu(number)].into_iter().collect() }]),
             "allow" => {
                 let amounts = Some(self.timelines().amounts());
                 self.write(vec![Entry::Allowed { revision: revision(number), amounts }]);

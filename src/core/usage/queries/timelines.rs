@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{GAP, QueryWriter, RESTART_STEP, STARTUP, both, seconds};
+use super::{GAP, QueryWriter, RESTART_STEP, RESTARTS, STARTUP, both, seconds};
 use crate::core::usage::metrics::{
     CFS_PERIODS, CPU_WAITING, MEMORY, MEMORY_STALLED, OOM_EVENTS, POD_STATUS_REASON, THROTTLED_CFS_PERIODS,
 };
@@ -21,11 +21,11 @@ impl QueryWriter<'_> {
         let quarter = seconds(QUARTER);
         let over_hour = |function: &str, expression: &str| format!("{function}(({expression})[{hour}:{quarter}])");
         // The window must not reach back into a container's first minutes.
-        let age = seconds(QUARTER + STARTUP / 2);
+        let age = QUARTER + STARTUP / 2;
         let value = match signal {
             Signal::Pods => over_hour("avg_over_time", &self.by_workload("count", &self.merged(&self.select(MEMORY)))),
             Signal::CpuMean => {
-                let started = self.cpu(|series| format!("rate({series}[{quarter}]) and {series} offset {age}"));
+                let started = self.cpu(|series| Self::at_age(&format!("rate({series}[{quarter}])"), series, age));
                 over_hour("avg_over_time", &self.by_workload("avg", &self.merged(&started)))
             }
             Signal::CpuPeak => {
@@ -33,6 +33,10 @@ impl QueryWriter<'_> {
                 let rates = self.cpu_kinds(|series| format!("rate({series}[{window}])"));
                 let [whole, parts] = rates.map(|rate| format!("max_over_time(({rate})[{hour}:{window}])"));
                 self.by_workload("max", &both(&whole, &parts))
+            }
+            Signal::SteadyCpuPeak => {
+                let window = seconds(CPU_RATE_WINDOW);
+                format!("max_over_time(({})[{hour}:{window}])", self.by_workload("max", &self.steady_cpu()))
             }
             Signal::MemoryMean => {
                 over_hour("avg_over_time", &self.by_workload("avg", &self.merged(&self.select(MEMORY))))
@@ -43,7 +47,7 @@ impl QueryWriter<'_> {
             }
             Signal::CpuPressure | Signal::Throttling => {
                 let counter = self.select(if signal == Signal::Throttling { CFS_PERIODS } else { CPU_WAITING });
-                let started = format!("{} and {counter} offset {age}", self.share(signal, &quarter));
+                let started = Self::at_age(&self.share(signal, &quarter), &counter, age);
                 over_hour("max_over_time", &self.by_workload("max", &started))
             }
         };
@@ -78,6 +82,12 @@ impl QueryWriter<'_> {
             Incident::ChildOomKill => {
                 let kills = self.over("max_over_time", OOM_EVENTS, &window);
                 (format!("{kills} > {}", self.earlier_child_kills(&window, GAP)), window.as_str())
+            }
+            Incident::Restart => {
+                // The count falls when a StatefulSet's new pod continues the series.
+                let rose =
+                    |series: &str| format!("{series} > last_over_time({series}[{}] offset {window})", seconds(GAP));
+                (self.state(RESTARTS, "", rose), window.as_str())
             }
             Incident::Eviction => {
                 // The pod keeps the reason until it is deleted. By pod, because kube-state-metrics may move.

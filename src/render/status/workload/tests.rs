@@ -12,7 +12,11 @@ use crate::render::record_fixtures::{self, RecordBuilder};
 use crate::render::status::json as status_json;
 
 fn show(status: &Status, now: Timestamp, wide: bool, columns: usize) -> String {
-    table(&StatusView { context: Some("kind-shop"), status, now, flags: &ConnectionFlags::default() }, wide, columns)
+    table(
+        &StatusView { follow_up: None, context: Some("kind-shop"), status, now, flags: &ConnectionFlags::default() },
+        wide,
+        columns,
+    )
 }
 
 #[rstest]
@@ -101,9 +105,14 @@ fn json_names_every_pod_with_its_values() {
     let (builder, pods) = record_fixtures::record_with_deferred_pod(500, record_fixtures::CPU_TARGET);
     let now = record_fixtures::at(builder.now);
     let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held_lease(), now);
-    let json =
-        status_json::json(&StatusView { context: None, status: &status, now, flags: &ConnectionFlags::default() })
-            .to_value();
+    let json = status_json::json(&StatusView {
+        follow_up: None,
+        context: None,
+        status: &status,
+        now,
+        flags: &ConnectionFlags::default(),
+    })
+    .to_value();
     assert_eq!(json["pods"].as_array().unwrap().len(), 500);
     assert_eq!(json["run"]["waiting"]["reason"], "Deferred");
     assert_eq!(json["holder"]["atWork"], true);

@@ -1,0 +1,147 @@
+//! The check on default monitoring: ten days of retention, and often no PSI. The cut is on a Monday.
+
+use super::*;
+
+fn on_day(key: ResourceKey, day: i64, signal: Signal, value: impl Fn(i64) -> u64) -> Week {
+    Week::after_cut(key, day * 24).with(signal, value).keeping(|hour| hour > RUN_HOUR + (day - 10) * 24)
+}
+
+fn quiet(key: ResourceKey, day: i64) -> Week {
+    on_day(key, day, Signal::Throttling, |_| 0)
+}
+
+fn result(week: &Week) -> String {
+    let value = &week.follow_up().values[0];
+    format!("{:?} {:?}", value.held(), value.attention)
+}
+
+const fn since_the_cut(hour: i64) -> bool {
+    hour > RUN_HOUR && (10 <= hour % 24 && hour % 24 < 14)
+}
+
+const fn on_weekdays(hour: i64) -> bool {
+    hour % 168 < 120 && is_peak(hour)
+}
+
+#[rstest]
+#[case(3, since_the_cut, "Regressed Symptom")]
+#[case(8, since_the_cut, "Regressed Symptom")]
+#[case(12, since_the_cut, "Unconfirmed Symptom")]
+#[case(90, since_the_cut, "Unconfirmed Symptom")]
+#[case(3, on_weekdays, "Confirmed None")]
+#[case::a_weekend_says_nothing_about_a_tuesday(8, on_weekdays, "Unconfirmed Symptom")]
+#[case::none(12, |_| false, "Confirmed None")]
+#[case::once(12, |hour| hour == 400, "Unconfirmed None")]
+#[case::before_the_last_week(12, |hour| (220..280).contains(&hour), "Confirmed None")]
+fn pressure_needs_attention_for_as_long_as_it_recurs(
+    #[case] day: i64,
+    #[case] has_pressure: fn(i64) -> bool,
+    #[case] want: &str,
+) {
+    let week = on_day(ResourceKey::RequestsCpu, day, Signal::CpuPressure, |hour| {
+        percent(if has_pressure(hour) { 60 } else { 2 })
+    });
+    assert_eq!(result(&week), want, "{}", week.verdict());
+    assert_eq!(week.follow_up().undo.is_some(), want.ends_with("Symptom"));
+    assert_eq!(
+        week.verdict().contains("unknown whether it is new") && want.ends_with("Symptom"),
+        want == "Unconfirmed Symptom"
+    );
+}
+
+#[rstest]
+#[case::idle(on_day(ResourceKey::RequestsCpu, 40, Signal::CpuMean, |_| 1), "the workload was idle in the last week")]
+#[case::gap(quiet(ResourceKey::RequestsCpu, 12).keeping(|hour| hour > 372), "only 50% of the last week has data")]
+fn a_week_by_itself_must_be_whole_and_have_work(#[case] week: Week, #[case] want: &str) {
+    assert_eq!(week.verdict(), format!("Unconfirmed: {want}"));
+    assert!(!week.follow_up().needs_attention());
+}
+
+#[rstest]
+#[case(3, 14)]
+#[case(21, 28)]
+#[case(22, 7)]
+fn an_old_cut_needs_one_week_of_history(#[case] day: i64, #[case] days_read: u32) {
+    let week = quiet(ResourceKey::RequestsCpu, day);
+    assert_eq!(week.workload.span(Purpose::Verdicts, at(week.end)), Some(MIN_HISTORY * days_read));
+}
+
+#[rstest]
+#[case(ResourceKey::RequestsCpu, Signal::SteadyCpuPeak, 200, true)]
+#[case(ResourceKey::RequestsCpu, Signal::SteadyCpuPeak, 245, false)]
+#[case(ResourceKey::RequestsMemory, Signal::MemoryPeak, 250 * MIB, true)]
+#[case(ResourceKey::RequestsMemory, Signal::MemoryPeak, 260 * MIB, false)]
+#[case(ResourceKey::LimitsMemory, Signal::MemoryPeak, 250 * MIB, false)]
+fn without_psi_usage_decides(
+    #[case] key: ResourceKey,
+    #[case] signal: Signal,
+    #[case] peak: u64,
+    #[case] is_confirmed: bool,
+) {
+    let week = on_day(key, 12, signal, |hour| if is_peak(hour) { peak } else { 1 }).with(Signal::CpuPressure, |_| 0);
+    let want = if is_confirmed { "Confirmed: judged by usage" } else { "no PSI (container_pressure_" };
+    assert!(week.verdict().contains(want), "{}", week.verdict());
+    assert!(!week.follow_up().needs_attention());
+}
+
+#[rstest]
+#[case::not_yet(0, 0, true, "Unconfirmed None")]
+#[case::no_series(3, 0, true, "Unconfirmed Blind")]
+#[case::the_series_have_ended(9, 350, true, "Unconfirmed Blind")]
+#[case::scaled_to_zero(3, 0, false, "Unconfirmed None")]
+fn a_blind_check_needs_attention(#[case] day: i64, #[case] last_hour: i64, #[case] has_pods: bool, #[case] want: &str) {
+    let mut week = quiet(ResourceKey::RequestsCpu, day).keeping(|hour| hour <= last_hour);
+    week.workload.pods.truncate(has_pods.into());
+    assert_eq!(result(&week), want);
+    assert_eq!(week.follow_up().undo, None);
+}
+
+#[rstest]
+#[case::once(3, &[200], "Unconfirmed None")]
+#[case::recurring(3, &[200, 224], "Unconfirmed Symptom")]
+#[case::as_before(3, &[20, 100, 200, 224], "Confirmed None")]
+#[case::without_a_baseline(12, &[400, 424], "Unconfirmed Symptom")]
+fn new_restarts_prevent_a_confirmation(#[case] day: i64, #[case] hours: &[i64], #[case] want: &str) {
+    let mut week = quiet(ResourceKey::LimitsCpu, day);
+    week.timelines.restarts.insert("web-0".into(), hours.iter().copied().map(at).collect());
+    assert_eq!(result(&week), want, "{}", week.verdict());
+}
+
+#[test]
+fn without_a_baseline_oom_kills_need_attention_and_prove_nothing() {
+    let mut week = quiet(ResourceKey::LimitsMemory, 12);
+    week.timelines.incidents.insert("web-0".into(), (220..450).step_by(24).map(at).collect());
+    assert_eq!(result(&week), "Unconfirmed Symptom");
+}
+
+#[rstest]
+#[case::the_target(3, 170, "Regressed Symptom")]
+#[case::without_a_baseline(12, 170, "Unconfirmed Symptom")]
+#[case::a_queue(3, 60, "Confirmed None")]
+#[case::a_queue_without_a_baseline(12, 60, "Confirmed None")]
+fn added_pods_count_if_the_target_explains_them(#[case] day: i64, #[case] usage: u64, #[case] want: &str) {
+    let pods = |hour| if hour > RUN_HOUR { 6 } else { 2 };
+    let mut week = on_day(ResourceKey::RequestsCpu, day, Signal::Pods, |hour| WHOLE * pods(hour))
+        .with(Signal::CpuMean, |hour| usage * 6 / pods(hour))
+        .with_hpa();
+    week.workload.hpas.as_mut().unwrap()[0].has_other_metrics = true;
+    assert_eq!(result(&week), want, "{}", week.verdict());
+}
+
+/// Each story takes three days. There is pressure on all of them.
+#[rstest]
+#[case::accepted("adopt 250, days 2, accept 250, days 1", &[180, 200], "Regressed Accepted")]
+#[case::later_restarts("adopt 250, days 2, accept 250, days 1", &[220, 230], "Unconfirmed Symptom")]
+#[case::changed_again("adopt 250, accept 250, adopt 300, adopt 250, days 3", &[], "Regressed Symptom")]
+#[case::a_failed_run_changes_nothing("adopt 250, accept 250, fail 100, days 3", &[], "Regressed Accepted")]
+#[case::a_lifted_denial("fail 250, allow 1, adopt 250, days 3", &[], "Regressed Symptom")]
+fn an_accepted_symptom_needs_no_attention(#[case] events: &str, #[case] restarts: &[i64], #[case] want: &str) {
+    let story = Story::of(&format!("days 7, {events}"));
+    let mut week = on_day(ResourceKey::RequestsCpu, 3, Signal::CpuPressure, |hour| {
+        percent(if since_the_cut(hour) { 60 } else { 2 })
+    });
+    week.workload = ChangedWorkload::of(&story.record, &story.workload, &[story.pod()]);
+    week.timelines.restarts.insert("web-0".into(), restarts.iter().copied().map(at).collect());
+    assert_eq!(result(&week), want, "{}", week.verdict());
+    assert_eq!(week.follow_up().accept.len(), usize::from(want.ends_with("Symptom")));
+}
