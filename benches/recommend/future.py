@@ -15,7 +15,6 @@ import time
 from collections.abc import Iterator
 
 import harness
-import oracle
 
 
 class Relay(http.server.ThreadingHTTPServer):
@@ -72,6 +71,6 @@ def at(seconds: int) -> Iterator[list[str]]:
         kubeconfig.flush()
         threading.Thread(target=relay.serve_forever, daemon=True).start()
         try:
-            yield ["env", f"KUBECONFIG={kubeconfig.name}", *oracle.at(seconds)]
+            yield ["env", f"KUBECONFIG={kubeconfig.name}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "faketime", "-f", f"{round(relay.offset):+}"]
         finally:
             relay.shutdown()

@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterator
 
 import demand
+import future
 import harness
 import judge
 import synthetic
@@ -96,15 +97,11 @@ def back_fill(workloads: list[Workload], blocks: pathlib.Path, zero: int) -> dic
     return {truth.workload.name: truth for truth, _ in results}
 
 
-def at(seconds: int) -> list[str]:
-    """The start of a command that runs at this time."""
-    return ["env", "FAKETIME_DONT_FAKE_MONOTONIC=1", "faketime", "-f", f"{seconds - int(time.time()):+}"]
-
-
 def ask(url: str, seconds: int, truths: dict[str, Truth], *flags: str) -> tuple[Answers, Answers]:
     """Each workload's values, and the same before rounding and the minimum change."""
-    output, _ = harness.measure([*at(seconds), harness.required_env("KAPR_BENCH_BINARY"), "recommend", "-n", NAMESPACE,
-                                 f"--prometheus-url={url}", "-o=json", *flags])
+    with future.at(seconds) as later:
+        output, _ = harness.measure([*later, harness.required_env("KAPR_BENCH_BINARY"), "recommend", "-n", NAMESPACE,
+                                     f"--prometheus-url={url}", "-o=json", *flags])
     final, unrounded = {}, {}
     for workload in json.loads(output)["workloads"]:
         name = workload["workload"]["name"]
