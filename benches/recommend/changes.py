@@ -5,7 +5,7 @@ import random
 from collections.abc import Callable
 
 import aftermath
-from aftermath import ASK, CHANGE, DAY, END, FROZEN, HOUR, WEEK, Scenario, Truth
+from aftermath import ASKS, CHANGE, DAY, END, FIRST_WEEK, FROZEN, HOUR, WEEK, Scenario
 from demand import HPA_TARGET, Curve
 from judge import Values
 from synthetic import MIB
@@ -44,7 +44,7 @@ def provisioned(name: str, kind: str, rng: random.Random) -> Scenario:
                         memory=memory, others=rng.uniform(0.85, 1), memory_swing=rng.uniform(0.1, 0.4), hot_files=0,
                         burst=rng.uniform(1, 1.5), quiet_waiting=rng.uniform(0.02, 0.06), old=old, new={})
     if rng.random() < 0.3:
-        scenario.releases = [rng.randrange(HOUR, FROZEN) for _ in range(rng.randint(1, 3))]
+        scenario.releases = [rng.randrange(HOUR, FIRST_WEEK.stop - HOUR) for _ in range(rng.randint(1, 3))]
     return scenario
 
 
@@ -91,12 +91,12 @@ def autoscale(scenario: Scenario, rng: random.Random, resource: str, peak_share:
 
 
 def fate(scenario: Scenario, rng: random.Random, event: str, since: int, interval: int) -> None:
-    for start in range(since, FROZEN - interval, interval):
+    for start in range(since, END - interval, interval):
         scenario.fated[start + rng.randrange(interval)] = event
 
 
 def grow(scenario: Scenario, factor: float) -> None:
-    scenario.load = [level * (1 + (factor - 1) * max(0, now - CHANGE) / WEEK) for now, level in enumerate(scenario.load)]
+    scenario.load = [level * (1 + (factor - 1) * min(WEEK, max(0, now - CHANGE)) / WEEK) for now, level in enumerate(scenario.load)]
 
 
 def cpu_request_pressure(scenario: Scenario, rng: random.Random) -> None:
@@ -156,7 +156,7 @@ def growth(scenario: Scenario, rng: random.Random) -> None:
 
 def release(scenario: Scenario, rng: random.Random) -> None:
     cut_safely(scenario, rng)
-    scenario.releases += [rng.randrange(CHANGE + HOUR, FROZEN) for _ in range(rng.randint(1, 5))]
+    scenario.releases += [rng.randrange(CHANGE + HOUR, FIRST_WEEK.stop - HOUR) for _ in range(rng.randint(1, 5))]
     scenario.start_cores = scenario.cores * rng.uniform(2, 6)
 
 
@@ -171,8 +171,8 @@ def weekend(scenario: Scenario, rng: random.Random) -> None:
 
 def noisy_hour(scenario: Scenario, rng: random.Random) -> None:
     cut_safely(scenario, rng)
-    start = rng.randrange(CHANGE + HOUR, FROZEN)
-    scenario.noisy = range(start, start + rng.randint(HOUR // 2, HOUR))
+    start = rng.randrange(CHANGE + HOUR, FIRST_WEEK.stop - HOUR)
+    scenario.noisy = frozenset(range(start, start + rng.randint(HOUR // 2, HOUR)))
 
 
 def there_before(scenario: Scenario, rng: random.Random) -> None:
@@ -235,7 +235,7 @@ def lose_data(scenario: Scenario, rng: random.Random, lack: str) -> None:
         scenario.gap = range(CHANGE + rng.randrange(HOUR, DAY))
     elif lack == "gap":
         start = CHANGE + rng.randrange(2 * DAY)
-        scenario.gap = range(start, min(start + rng.randrange(2 * DAY, 5 * DAY), ASK - 6 * HOUR))
+        scenario.gap = range(start, min(start + rng.randrange(2 * DAY, 5 * DAY), FIRST_WEEK.stop - 6 * HOUR))
     elif lack == "low load":
         factor = rng.uniform(0.2, 0.45)
         scenario.load[CHANGE:] = [level * factor for level in scenario.load[CHANGE:]]
@@ -260,8 +260,17 @@ def complete_values(scenario: Scenario, rng: random.Random) -> None:
     scenario.old = rounded(scenario.old)
 
 
-def draw(seed: int, number: int) -> tuple[Scenario, Truth]:
-    """Two of five workloads are harmed. Of those, one in 13 lacks data; of the others, one in 7."""
+def complete_events(scenario: Scenario) -> None:
+    """The last week repeats the releases and the noisy hour of the first. No pod is replaced while kapr is asked."""
+    shift = max(ASKS.values()) - FIRST_WEEK.stop
+    scenario.noisy |= {now + shift for now in scenario.noisy}
+    releases = scenario.releases + [now + shift for now in scenario.releases if now in FIRST_WEEK]
+    scenario.releases = [now for now in releases if now not in FROZEN]
+    scenario.fated = {now: event for now, event in scenario.fated.items() if now not in FROZEN}
+
+
+def draw(seed: int, number: int) -> Scenario:
+    """Two of five workloads are harmed in the first week. Of those, one in 13 lacks data; of the others, one in 7."""
     group, place = divmod(number, 5)
     is_harmed = place < 2
     classes = HARMED if is_harmed else HARMLESS
@@ -279,6 +288,7 @@ def draw(seed: int, number: int) -> tuple[Scenario, Truth]:
         if index % (13 if is_harmed else 7) == 5:
             lose_data(scenario, rng, lack)
         complete_values(scenario, rng)
-        truth = aftermath.truth(scenario)
-        if scenario.new != scenario.old and truth.is_clear and bool(truth.harms) == is_harmed:
-            return scenario, truth
+        complete_events(scenario)
+        model = aftermath.Counterfactual(scenario, FIRST_WEEK.stop)
+        if scenario.new != scenario.old and (model.harms(FIRST_WEEK) if is_harmed else model.is_harmless(FIRST_WEEK)):
+            return scenario

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import aftermath
 import synthetic
 import tsdb
-from aftermath import ASK, END, FROZEN, HOUR, SCRAPE_SECONDS, Replica, Scenario
+from aftermath import ASKS, HOUR, SCRAPE_SECONDS, Replica, Scenario
 from demand import Curve
 
 Series = tuple[dict[str, str], list[tsdb.Chunk]]
@@ -31,13 +31,22 @@ class Exporter:
     scenario: Scenario
     namespace: str
     zero: int
+    days: list[int]
+    # `encode` fills these once for all days, with invented pod names.
+    pods: dict[str, range] = dataclasses.field(default_factory=dict)
+    encoded: list[Series] = dataclasses.field(default_factory=list)
+
+    def scraped_ms(self, now: int) -> int:
+        """Each value is scraped at the end of its interval."""
+        return (self.zero + (now + 1) * SCRAPE_SECONDS) * 1000
 
     def chunks(self, span: range, values: Curve) -> list[tsdb.Chunk]:
-        """Each value is scraped at the end of its interval, unless Prometheus has a gap there."""
+        """Only what Prometheus holds on one of the days. No chunk crosses the edge of a day's retention."""
         chunks = []
-        for part in split(span, [self.scenario.gap.start, self.scenario.gap.stop]):
-            if part and part.start not in self.scenario.gap:
-                last_ms = (self.zero + part.stop * SCRAPE_SECONDS) * 1000
+        windows = [aftermath.retained(day) for day in self.days]
+        for part in split(span, [edge for each in (self.scenario.gap, *windows) for edge in (each.start, each.stop)]):
+            if part and part.start not in self.scenario.gap and any(part.start in window for window in windows):
+                last_ms = self.scraped_ms(part[-1])
                 chunks += tsdb.encode_series(last_ms, SCRAPE_SECONDS * 1000, values[part.start - span.start:part.stop - span.start])
         return chunks
 
@@ -64,7 +73,8 @@ class Exporter:
         running = range(lives[0].start, lives[-1].stop)
         failed = 0
         if replica.events.get(running.stop) == "Evicted":
-            failed = min(rng.randint(HOUR, 24 * HOUR), ASK - HOUR // 2 - running.stop)
+            next_ask = min(ask for ask in ASKS.values() if ask > running.stop)
+            failed = min(rng.randint(HOUR, 24 * HOUR), next_ask - HOUR // 2 - running.stop)
         listed = range(running.start, running.stop + failed)
         yield {"__name__": "kube_pod_status_reason", "reason": "Evicted", **labels}, self.chunks(listed, [0] * len(running) + [1] * failed)
         labels["container"] = "app"
@@ -76,26 +86,26 @@ class Exporter:
             name = "kube_pod_container_status_last_terminated_reason"
             yield {"__name__": name, "reason": replica.events[since.start], **labels}, self.chunks(since, [1] * len(since))
 
-    def series(self, running: list[str]) -> Iterator[Series]:
-        """The pods that remain at the end get the names in `running`."""
+    def series(self) -> Iterator[Series]:
         scenario = self.scenario
         rng = random.Random(scenario.name)
         counts = aftermath.pod_counts(scenario, scenario.new)
-        names = iter(running)
-        replica = aftermath.simulate(scenario, scenario.new, is_first=True)
+        whole = range(aftermath.retained(max(self.days)).stop)
+        replica = aftermath.simulate(scenario, scenario.new, is_first=True, during=whole)
         encoded: dict[range, dict[str, list[tsdb.Chunk]]] = {}
         for slot in range(max(counts)):
             if slot == 1:
                 # The other replicas are alike, and share their chunks.
-                replica = aftermath.simulate(scenario, scenario.new, is_first=False)
+                replica = aftermath.simulate(scenario, scenario.new, is_first=False, during=whole)
                 encoded = {}
             replaced = scenario.releases + [now for now, event in replica.events.items() if event == "Evicted"]
-            scaled = [now for now in range(1, FROZEN) if (counts[now] > slot) != (counts[now - 1] > slot)]
+            scaled = [now for now in whole[1:] if (counts[now] > slot) != (counts[now - 1] > slot)]
             restarted = [now for now, event in replica.events.items() if event in ("OOMKilled", "Error")]
-            for span in split(range(END), replaced + scaled):
+            for span in split(whole, replaced + scaled):
                 if counts[span.start] <= slot:
                     continue
-                pod = next(names) if span.stop == END else synthetic.generated_name(self.replicaset(span, running), 5, rng)
+                pod = synthetic.generated_name(self.replicaset(span.start), 5, rng)
+                self.pods[pod] = span
                 lives = split(span, restarted)
                 yield from self.state_series(replica, pod, lives, rng)
                 node = f"node-{rng.randrange(20)}"
@@ -105,12 +115,26 @@ class Exporter:
                     labels = {**synthetic.cadvisor_labels(self.namespace, pod, rng), "node": node, "instance": f"{node}:10250"}
                     yield from (({"__name__": name, **labels}, chunks) for name, chunks in encoded[life].items())
 
-    def replicaset(self, span: range, running: list[str]) -> str:
-        later_releases = sum(release > span.start for release in self.scenario.releases)
-        if later_releases == 0:
-            return running[0].rsplit("-", 1)[0]
-        return synthetic.generated_name(self.scenario.name, 10, random.Random(later_releases))
+    def replicaset(self, now: int) -> str:
+        releases = sum(release <= now for release in self.scenario.releases)
+        return synthetic.generated_name(self.scenario.name, 10, random.Random(releases))
+
+    def on_day(self, day: int, running: list[str]) -> Iterator[Series]:
+        """The retained samples. The pods of that time, and their ReplicaSet, get the names in `running`."""
+        current = self.replicaset(ASKS[day])
+        names = {pod: pod.replace(current, running[0].rsplit("-", 1)[0]) for pod in self.pods}
+        names.update(zip((pod for pod, span in self.pods.items() if ASKS[day] in span), running))
+        window = aftermath.retained(day)
+        times = range(self.scraped_ms(window.start), self.scraped_ms(window.stop))
+        for labels, chunks in self.encoded:
+            yield {**labels, "pod": names[labels["pod"]]}, [chunk for chunk in chunks if chunk.first_ms in times]
 
 
-def export(exporter: Exporter, running: list[str]) -> list[Series]:
-    return list(exporter.series(running))
+def encode(exporter: Exporter) -> Exporter:
+    """Returns its argument, because it runs in another process."""
+    exporter.encoded = [(labels, chunks) for labels, chunks in exporter.series() if chunks]
+    return exporter
+
+
+def without_psi(series: list[Series]) -> list[Series]:
+    return [(labels, chunks) for labels, chunks in series if not labels["__name__"].startswith("container_pressure_")]

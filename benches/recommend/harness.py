@@ -123,12 +123,14 @@ def prometheus(blocks):
             process.terminate()
 
 
-def measure(command):
+def measure(command: list[str], exit_codes: tuple[int, ...] = (0,)) -> tuple[str, dict[str, float]]:
     """Returns a command's output and resource usage. GNU time keeps this process's memory out of the peak."""
     with tempfile.NamedTemporaryFile("r") as report:
-        output = subprocess.check_output(["time", "-f", "%e %U %S %M", "-o", report.name, *command], text=True)
+        run = subprocess.run(["time", "-q", "-f", "%e %U %S %M", "-o", report.name, *command], text=True, stdout=subprocess.PIPE, check=False)
+        if run.returncode not in exit_codes:
+            raise subprocess.CalledProcessError(run.returncode, command)
         wall, user, system, kib = map(float, report.read().split())
-    return output, {"wall": wall, "cpu": user + system, "mb": kib * 1024 / 1e6}
+    return run.stdout, {"wall": wall, "cpu": user + system, "mb": kib * 1024 / 1e6}
 
 
 def quantity(text):
