@@ -131,6 +131,10 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
         let standing = Standing::of(record, Some(&workload), pods.iter());
         let listed = listed_revisions(record, &Liftable::of(&standing.timelines, session.clock.now()));
         let mut standing_runs = acceptable(record, &standing.cuts());
+        let hints = standing_runs
+            .iter()
+            .map(|run| hint!["to accept the symptoms of a cut: ", command("allow", &reference).operand(&run.revision)])
+            .collect();
         standing_runs.retain(|run| run.revision.starts_with(prefix));
         // Lifting a denial or a hold accepts nothing.
         if let [run] = &standing_runs[..]
@@ -139,7 +143,7 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
             result = format!("{}: the symptoms of {} are accepted", run.revision, format_values(&run.values));
             return Ok(Some(Entry::Accepted { values: run.values.clone() }));
         }
-        let revision = find_revision(&listed, prefix, &reference)?;
+        let revision = find_revision(&listed, prefix, &reference).map_err(|error| CommandError { hints, ..error })?;
         result = format!("{revision} allowed");
         Ok(Some(Entry::Allowed { revision, amounts: Some(standing.timelines.amounts()) }))
     };

@@ -134,7 +134,13 @@ impl<'a> Utilization<'a> {
         let hours = Sides::of(&self.totals, self.case.cut).after;
         let at_least = |pods: u64| pods.max(self.hpa.min_replicas).saturating_mul(WHOLE);
         let unknown_before = |finding| Finding { before: None, ..finding };
-        if let Some(finding) = self.surplus(&hours, |total| at_least(total.div_ceil(self.old_target))) {
+        // A burst needs more pods than the mean of its hour, so the pods themselves are scaled too.
+        let needed = |hour: &Sample| {
+            let in_proportion =
+                u128::from(self.pods_in(hour)) * u128::from(self.new_target) / u128::from(self.old_target);
+            at_least(hour.value.div_ceil(self.old_target)).max(u64::try_from(in_proportion).unwrap_or(u64::MAX))
+        };
+        if let Some(finding) = self.surplus(&hours, needed) {
             return Evidence::Unattributed(unknown_before(finding));
         }
         // Each added pod brings its own memory, so the total cannot show that the old request would have needed it.
@@ -151,13 +157,13 @@ impl<'a> Utilization<'a> {
             return None;
         }
         let scaling = Scaling { hpa: self.hpa, measure, before };
-        self.surplus(&hours.after, |total| scaling.usual_pods(total))
+        self.surplus(&hours.after, |hour| scaling.usual_pods(hour.value))
     }
 
     /// `hours` has the total usage, for which `usual_pods` are expected.
-    fn surplus(&self, hours: &[Sample], usual_pods: impl Fn(u64) -> u64) -> Option<Finding> {
+    fn surplus(&self, hours: &[Sample], usual_pods: impl Fn(&Sample) -> u64) -> Option<Finding> {
         let surplus = |hour: &Sample| {
-            let usual = usual_pods(hour.value);
+            let usual = usual_pods(hour);
             let noise = (usual.saturating_mul(TOLERANCE_PERCENT) / 100).max(WHOLE / 2);
             let added = self.pods_in(hour).saturating_sub(usual.saturating_add(noise));
             Sample { at: hour.at, value: if self.explains(hour) { added } else { 0 } }
@@ -171,7 +177,7 @@ impl<'a> Utilization<'a> {
         Some(Finding {
             symptom: Symptom::MorePods,
             at: highest.at,
-            before: hours.iter().find(|hour| hour.at == highest.at).map(|hour| decimal(usual_pods(hour.value))),
+            before: hours.iter().find(|hour| hour.at == highest.at).map(|hour| decimal(usual_pods(hour))),
             after: decimal(self.pods_in(&highest)),
             times: surpluses.iter().filter(|hour| hour.value > 0).map(|hour| hour.at).collect(),
         })

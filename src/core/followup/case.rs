@@ -8,7 +8,7 @@ use super::autoscaler::{self};
 use super::baseline::Baseline;
 use super::symptoms::{Evidence, Share};
 use super::windows::{OtherTimes, Sides, length, recurring_level};
-use super::{Attention, BASELINE, Basis, ChangedWorkload, CheckedCut, Cut, CutVerdict, Missing, Symptom};
+use super::{Attention, BASELINE, Basis, ChangedWorkload, CheckedCut, Cut, CutVerdict, Finding, Missing, Symptom};
 use crate::core::model::pod::ContainerState;
 use crate::core::model::resources::ResourceKey;
 use crate::core::time::elapsed;
@@ -62,7 +62,12 @@ impl<'a> Case<'a> {
         let evidence = if self.usage.may_be_foreign { Vec::new() } else { self.evidence() };
         let accepted_at = self.workload.values.accepted_at(&self.cut.setting());
         let open = match accepted_at {
-            Some(at) if !evidence.is_empty() => self.incident_evidence(at),
+            Some(at) if !evidence.is_empty() => {
+                // One more incident reopens a series that needed attention.
+                let mut continued = self.incident_evidence(self.cut.started);
+                continued.retain(|one| one.clone().into_finding().is_some_and(|finding| finding.at > at));
+                [self.incident_evidence(at), continued].concat()
+            }
             Some(_) | None => evidence.clone(),
         };
         if open.iter().any(Evidence::needs_attention) {
@@ -107,10 +112,20 @@ impl<'a> Case<'a> {
 
     fn evidence(&self) -> Vec<Evidence> {
         let mut evidence = self.incident_evidence(self.cut.started);
-        evidence.push(self.share_evidence());
+        evidence.push(match self.share_evidence() {
+            Evidence::Unattributed(finding) if !self.can_explain(&finding) => Evidence::Unexplained(finding),
+            share => share,
+        });
         let scaling = self.workload.scaling_on(&self.cut.slot);
         evidence.extend(scaling.map(|(hpa, target)| autoscaler::evidence(hpa, target, self)));
         evidence
+    }
+
+    /// A higher request would not help a container that waits for CPU far below its present one.
+    fn can_explain(&self, finding: &Finding) -> bool {
+        let peaks = self.timelines.hourly(Signal::SteadyCpuPeak);
+        let may_be_starved = |at| peaks.get(at).is_none_or(|peak| *peak >= self.cut.new / 4);
+        finding.symptom != Symptom::CpuPressure || finding.times.iter().any(may_be_starved)
     }
 
     /// From the incidents after `from`.

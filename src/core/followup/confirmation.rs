@@ -8,6 +8,7 @@ use super::baseline::Baseline;
 use super::case::Case;
 use super::windows::{Sample, Sides, length, worst};
 use super::{BASELINE, Finding, HoursAbove, Missing};
+use crate::core::model::pod::ContainerState;
 use crate::core::model::resources::ResourceKey;
 use crate::core::standing::is_on_pod;
 use crate::core::time::elapsed;
@@ -34,6 +35,9 @@ const CPU_CEILING: u64 = 95;
 
 /// The same for a memory limit. The working set of a container that thrashes lacks its inactive file pages.
 const MEMORY_LIMIT_CEILING: u64 = 50;
+
+/// A container that has run for this long has an hour in any timeline.
+const MAX_SILENCE: Duration = Duration::from_hours(2);
 
 const RESTARTS: &str = "kube_pod_container_status_restarts_total";
 
@@ -123,21 +127,29 @@ impl Case<'_> {
 
     /// Why kapr cannot see the pods of a cut that is old enough to have data.
     pub(super) fn blindness(&self) -> Option<Missing> {
-        if self.workload.running_pods().next().is_none() || elapsed(self.cut.completed, self.now()) < MIN_HISTORY {
+        let containers = self.workload.running_pods().filter_map(|pod| pod.containers.get(&self.cut.slot.container));
+        let starts = containers.filter_map(|container| {
+            let ContainerState::Running { since, .. } = container.state else { return None };
+            Some(since)
+        });
+        let oldest_start = starts.min()?;
+        if elapsed(self.cut.completed, self.now()) < MIN_HISTORY {
             return None;
         }
         if let Some(reason) = &self.usage.incomplete {
             return Some(Missing::Read { reason: reason.clone() });
         }
-        let hours_of_last_day = |signal| {
+        let hours_in = |span, signal| {
             let hours = self.usage.timelines(&self.cut.slot.container).hourly(signal).keys();
-            hours.filter(|at| elapsed(**at, self.now()) < MIN_HISTORY).count()
+            hours.filter(|at| elapsed(**at, self.now()) < span).count()
         };
         // Pods that have just started have no whole hour yet, and no CPU usage that counts in their first one.
-        if hours_of_last_day(Signal::Pods) == 0 && !self.usage.has_current_series {
+        let is_young = oldest_start.is_some_and(|start| elapsed(start, self.now()) < MAX_SILENCE);
+        let silence = if is_young { MIN_HISTORY } else { MAX_SILENCE };
+        if hours_in(silence, Signal::Pods) == 0 && !self.usage.has_current_series {
             return Some(Missing::Series { metric: MEMORY });
         }
-        (hours_of_last_day(Signal::Pods) > 2 && hours_of_last_day(Signal::CpuMean) == 0)
+        (hours_in(MIN_HISTORY, Signal::Pods) > 2 && hours_in(MIN_HISTORY, Signal::CpuMean) == 0)
             .then_some(Missing::Series { metric: CPU })
     }
 
@@ -151,6 +163,7 @@ impl Case<'_> {
         let stalls = self.timelines.hourly(Signal::MemoryPressure);
         let mut with_psi = self.timelines.hourly(Signal::CpuPressure).clone();
         with_psi.retain(|at, waiting| *waiting > 0 && (key.is_cpu() || stalls.contains_key(at)));
+        with_psi.retain(|at, _| !self.timelines.hourly(Signal::PodsWithoutPsi).contains_key(at));
         Sides::of(&with_psi, self.cut)
     }
 

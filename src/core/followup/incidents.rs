@@ -34,6 +34,8 @@ impl Case<'_> {
         let history = length(&self.hours(Signal::Pods).before);
         let observed = self.other_times.rest_of(from..self.now());
         let expected = (before * observed.as_secs()).div_ceil(history.max(MIN_HISTORY).as_secs()).max(before);
+        // What is left of a week may have had all of its incidents.
+        let fewest = (before * observed.as_secs()).div_ceil(BASELINE.as_secs()).max(before);
         let covered = since.iter().filter(|at| self.baseline.covers(**at)).count() as u64;
         let is_comparable = match self.baseline {
             Baseline::Whole => true,
@@ -49,7 +51,9 @@ impl Case<'_> {
             Finding { symptom, at: last, before: before_run, after: Decimal::from_integer(count), times: since };
         if expected == 0 || count > 2 * expected + 2 {
             if is_comparable { Evidence::Harm(finding) } else { Evidence::Unattributed(finding) }
-        } else if count > 2 * expected {
+        } else if count > 2 * fewest + 2 {
+            Evidence::Unattributed(finding)
+        } else if count > 2 * fewest {
             Evidence::Unexplained(finding)
         } else {
             Evidence::Absent
@@ -97,7 +101,11 @@ impl Case<'_> {
         let loops_in_status = |pod: &PodView| {
             let is_new = pod.created_at.is_some_and(|at| at > from && self.other_times.spare(at, Duration::ZERO));
             let count = pod.containers.get(&self.cut.slot.container).map_or(0, |container| container.restart_count);
-            is_new && usize::try_from(count).is_ok_and(|count| count >= CRASH_LOOP)
+            // Without kube-state-metrics, nothing dates the restarts before the last.
+            let may_be_new = self.timelines.restarts.is_empty()
+                && count_of(&pod.name) > 0
+                && elapsed(finding.at, self.now()) < MIN_HISTORY;
+            (is_new || may_be_new) && usize::try_from(count).is_ok_and(|count| count >= CRASH_LOOP)
         };
         let loops = restarts.iter().any(|(pod, _)| count_of(pod) >= CRASH_LOOP);
         if !is_spread && !loops && !self.workload.running_pods().any(loops_in_status) {

@@ -194,6 +194,9 @@ impl ChangedWorkload {
         if purpose >= Purpose::Verdicts || self.cuts.iter().any(|cut| !cut.stands) {
             signals.push(Signal::MemoryPeak);
         }
+        if purpose >= Purpose::Verdicts && self.cuts.iter().any(|cut| cut.slot.key != ResourceKey::LimitsCpu) {
+            signals.push(Signal::PodsWithoutPsi);
+        }
         if purpose == Purpose::Charts {
             signals.push(Signal::CpuPeak);
         }

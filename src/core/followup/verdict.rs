@@ -250,9 +250,10 @@ impl Finding {
             Symptom::CpuPressure | Symptom::MemoryPressure | Symptom::Throttling => {
                 format!("{label} reached {after} around {at}")
             }
-            Symptom::OomKills | Symptom::Evictions | Symptom::Restarts => {
+            Symptom::OomKills | Symptom::Evictions => {
                 format!("{label}: {after}, the last around {at}")
             }
+            Symptom::Restarts => format!("{label}: at least {after}, the last around {at}"),
             Symptom::MorePods => format!("the HPA ran {after} pods around {at}"),
         };
         let Some(before) = self.before else { return seen };

@@ -263,14 +263,7 @@ impl Run {
             Entry::TemplateRestored { unrestored } => (self.adoption, self.unrestored_template) = (None, unrestored),
             Entry::RollbackStarted { cause, is_abort } => self.start_rollback(cause, is_abort, at),
             Entry::EditsUndone(replaced) => self.undo_edits(replaced),
-            Entry::Resumed => {
-                self.stopped = None;
-                self.resumed = Some(at);
-                self.clamp_times(at);
-                if let Some(analysis) = &mut self.analysis {
-                    analysis.resumed(at);
-                }
-            }
+            Entry::Resumed => self.resume(at),
             Entry::Stopped(reason) => self.stop(reason, at),
             Entry::Ended { ending, not_restored, preempted } => self.end(ending, not_restored, preempted, at),
             // `Record` applies these itself.
@@ -291,6 +284,15 @@ impl Run {
     fn start_rollback(&mut self, cause: Cause, is_abort: bool, at: Timestamp) {
         self.keeps_validation = is_abort && matches!(self.stage, Stage::Persisting { .. });
         self.enter(Stage::RollingBack { cause, since: at, is_abort });
+    }
+
+    fn resume(&mut self, at: Timestamp) {
+        self.stopped = None;
+        self.resumed = Some(at);
+        self.clamp_times(at);
+        if let Some(analysis) = &mut self.analysis {
+            analysis.resumed(at);
+        }
     }
 
     fn stop(&mut self, reason: StopReason, at: Timestamp) {

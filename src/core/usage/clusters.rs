@@ -13,11 +13,10 @@ use super::UsageTarget;
 use crate::core::analysis::series::Labels;
 
 /// They differ between the containers of one cluster.
-const CONTAINER_LABELS: [&str; 4] = ["id", "name", "image", "uid"];
+const CONTAINER_LABELS: [&str; 8] = ["id", "name", "image", "uid", "instance", "host", "hostname", "shard"];
 
 /// Parts of the names of labels that differ between the pods or nodes of one cluster. Some charts copy all node labels.
-const LOCAL_LABEL_PARTS: [&str; 11] =
-    ["pod", "container", "node", "instance", "host", "zone", "pool", "shard", "_io_", "_com_", "_sh_"];
+const LOCAL_LABEL_PARTS: [&str; 8] = ["pod", "container", "node", "instance_type", "pool", "_io_", "_com_", "_sh_"];
 
 /// Parts of the names of labels that differ between two scrapes of one container.
 const SCRAPER_LABEL_PARTS: [&str; 6] = ["replica", "prometheus", "job", "metrics_path", "service", "endpoint"];

@@ -68,7 +68,9 @@ fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> 
     let lacks_psi = any(&|one| {
         let pressure = one.timelines.hourly(Signal::CpuPressure);
         let hours = one.timelines.hourly(Signal::Pods);
-        hours.keys().filter(|at| pressure.get(at) > Some(&0)).count() * 10 < hours.len() * 9
+        let lacking = one.timelines.hourly(Signal::PodsWithoutPsi);
+        hours.keys().filter(|at| pressure.get(at) > Some(&0) && !lacking.contains_key(at)).count() * 10
+            < hours.len() * 9
     });
     let may_be_throttled = lowers(ResourceKey::RequestsCpu) && has_pressure;
     let limits_memory = lowers(ResourceKey::LimitsMemory);
@@ -76,7 +78,7 @@ fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> 
     let queries = [
         (UsageQuery::Timeline(Signal::Throttling), may_be_throttled),
         (UsageQuery::RecentTimeline(Signal::Throttling), may_be_throttled),
-        (UsageQuery::Timeline(Signal::SteadyCpuPeak), lowers(ResourceKey::RequestsCpu) && lacks_psi),
+        (UsageQuery::Timeline(Signal::SteadyCpuPeak), lowers(ResourceKey::RequestsCpu) && (lacks_psi || has_pressure)),
         (UsageQuery::Timeline(Signal::MemoryPeak), !usage.evictions().is_empty()),
         (UsageQuery::Incidents(Incident::Restart), any(&|one| one.restarts > Some(0))),
         (UsageQuery::Incidents(Incident::OomKill), lowers_memory && any(&|one| one.has_oom_reason)),

@@ -24,6 +24,8 @@ pub(crate) const WHOLE: u64 = 1_000_000;
 pub enum Signal {
     /// The mean number of pods, in millionths.
     Pods,
+    /// The same for those without PSI. An hour in which all have it has no value.
+    PodsWithoutPsi,
     /// The mean usage of a pod in millicores, without pods that have just started.
     CpuMean,
     /// The busiest pod's highest 5-minute average.
@@ -48,7 +50,9 @@ impl Signal {
         match self {
             Self::CpuMean | Self::CpuPeak | Self::SteadyCpuPeak => MILLICORES_PER_CORE,
             Self::MemoryMean | Self::MemoryPeak => 1.0,
-            Self::Pods | Self::CpuPressure | Self::MemoryPressure | Self::Throttling => WHOLE as f64,
+            Self::Pods | Self::PodsWithoutPsi | Self::CpuPressure | Self::MemoryPressure | Self::Throttling => {
+                WHOLE as f64
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use super::figures::{Figure, cost_change, key_label};
 use super::usage_chart::UsagePlot;
 use super::wording::{Advice, Format, baseline_text, format_minute, no_change_reason, status_badge, undo_advice};
 use crate::core::final_check::FinalCheck;
-use crate::core::followup::{CheckedCut, FollowUp, Held};
+use crate::core::followup::{Attention, CheckedCut, FollowUp, Held};
 use crate::core::journal::PodDisposition;
 use crate::core::report::{
     CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue,
@@ -104,9 +104,12 @@ impl Section {
         let status = if alarm.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let is_lost = status == ReportStatus::Done && run_report.effect == RunEffect::Lost;
         let attention = run_report.follow_up.as_ref().and_then(followup::state);
+        let mut values = run_report.follow_up.iter().flat_map(|follow_up| &follow_up.values);
+        let is_accepted = values.any(|value| value.attention == Attention::Accepted);
         let (symbol, label, class) = match run_report.follow_up.as_ref().map(FollowUp::held) {
             _ if attention.is_some() => ("✖", attention.unwrap_or_default(), "bad"),
             _ if is_lost => ("!", "Values lost", "attention"),
+            Some(_) if is_accepted && status == ReportStatus::Done => ("!", "Symptom accepted", "quiet"),
             Some(Held::Confirmed) if status == ReportStatus::Done => ("✔", Held::Confirmed.name(), "good"),
             Some(Held::Unconfirmed) if status == ReportStatus::Done => ("?", Held::Unconfirmed.name(), "quiet"),
             _ => status_badge(status),

@@ -88,6 +88,7 @@ fn without_psi_usage_decides(
 #[case::not_yet(0, 0, true, "Unconfirmed None")]
 #[case::no_series(3, 0, true, "Unconfirmed Blind")]
 #[case::the_series_have_ended(9, 350, true, "Unconfirmed Blind")]
+#[case::they_ended_hours_ago(12, 443, true, "Unconfirmed Blind")]
 #[case::scaled_to_zero(3, 0, false, "Unconfirmed None")]
 fn a_blind_check_needs_attention(#[case] day: i64, #[case] last_hour: i64, #[case] has_pods: bool, #[case] want: &str) {
     let mut week = quiet(ResourceKey::RequestsCpu, day).keeping(|hour| hour <= last_hour);
@@ -132,6 +133,7 @@ fn added_pods_count_if_the_target_explains_them(#[case] day: i64, #[case] usage:
 #[rstest]
 #[case::accepted("adopt 250, days 2, accept 250, days 1", &[180, 200], "Regressed Accepted")]
 #[case::later_restarts("adopt 250, days 2, accept 250, days 1", &[220, 230], "Unconfirmed Symptom")]
+#[case::one_more_restart("adopt 250, days 2, accept 250, days 1", &[180, 200, 230], "Unconfirmed Symptom")]
 #[case::changed_again("adopt 250, accept 250, adopt 300, adopt 250, days 3", &[], "Regressed Symptom")]
 #[case::a_failed_run_changes_nothing("adopt 250, accept 250, fail 100, days 3", &[], "Regressed Accepted")]
 #[case::a_lifted_denial("fail 250, allow 1, adopt 250, days 3", &[], "Regressed Symptom")]
@@ -144,4 +146,23 @@ fn an_accepted_symptom_needs_no_attention(#[case] events: &str, #[case] restarts
     week.timelines.restarts.insert("web-0".into(), restarts.iter().copied().map(at).collect());
     assert_eq!(result(&week), want, "{}", week.verdict());
     assert_eq!(week.follow_up().accept.len(), usize::from(want.ends_with("Symptom")));
+}
+
+#[test]
+fn one_kill_in_the_rest_of_a_baseline_does_not_excuse_daily_ones() {
+    let mut week = quiet(ResourceKey::LimitsMemory, 8);
+    week.timelines.incidents.insert("web-0".into(), (156..360).step_by(24).map(at).collect());
+    assert_eq!(result(&week), "Unconfirmed Symptom");
+}
+
+#[test]
+fn the_psi_of_one_pod_says_nothing_about_another() {
+    let week = on_day(ResourceKey::RequestsCpu, 12, Signal::PodsWithoutPsi, |_| WHOLE);
+    assert!(week.verdict().starts_with("Unconfirmed: usage reached the request"), "{}", week.verdict());
+}
+
+#[test]
+fn a_request_does_not_explain_pressure_far_below_it() {
+    let week = on_day(ResourceKey::RequestsCpu, 12, Signal::CpuPressure, |_| percent(12));
+    assert_eq!(result(&week.with(Signal::SteadyCpuPeak, |_| 20)), "Unconfirmed None");
 }

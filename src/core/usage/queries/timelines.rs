@@ -24,6 +24,14 @@ impl QueryWriter<'_> {
         let age = QUARTER + STARTUP / 2;
         let value = match signal {
             Signal::Pods => over_hour("avg_over_time", &self.by_workload("count", &self.merged(&self.select(MEMORY)))),
+            Signal::PodsWithoutPsi => {
+                let lacking = format!(
+                    "{} unless {} > 0",
+                    self.merged(&self.select(MEMORY)),
+                    self.merged(&self.select(CPU_WAITING))
+                );
+                over_hour("avg_over_time", &self.by_workload("count", &lacking))
+            }
             Signal::CpuMean => {
                 let started = self.cpu(|series| Self::at_age(&format!("rate({series}[{quarter}])"), series, age));
                 over_hour("avg_over_time", &self.by_workload("avg", &self.merged(&started)))
