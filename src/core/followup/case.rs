@@ -112,10 +112,14 @@ impl<'a> Case<'a> {
 
     fn evidence(&self) -> Vec<Evidence> {
         let mut evidence = self.incident_evidence(self.cut.started);
-        evidence.push(match self.share_evidence() {
-            Evidence::Unattributed(finding) if !self.can_explain(&finding) => Evidence::Unexplained(finding),
-            share => share,
-        });
+        let share = self.share_evidence();
+        if let Evidence::Unattributed(finding) = &share
+            && !self.can_explain(finding)
+        {
+            evidence.push(Evidence::Unexplained(finding.clone()));
+        } else {
+            evidence.push(share);
+        }
         let scaling = self.workload.scaling_on(&self.cut.slot);
         evidence.extend(scaling.map(|(hpa, target)| autoscaler::evidence(hpa, target, self)));
         evidence
