@@ -90,7 +90,7 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 #[case(review(&branch("cpu=50m"), "cpu=50m", &[]), "AlreadyDeployed InTemplate", "roll roll hold hold pass pass")]
 #[case(only(NO_LIMIT, VALIDATED), "CannotBeTested RemovedValue", "roll roll pass pass pass pass")]
 #[case(only("requests.memory=32Mi,limits.memory=128Mi", &[]), "CannotBeTested RemovedValue", "pass no pass no pass pass")]
-#[case(only("limits.cpu=100m,limits.memory=32Mi", &["validated mem=32Mi"]), "CannotBeTested NotInPlace", "roll no pass no pass pass")]
+#[case(only("limits.cpu=100m,limits.memory=32Mi", &["validated limits.cpu=100m"]), "CannotBeTested NotInPlace", "roll no pass no pass pass")]
 #[case(with(|one| one.other_changes = vec!["image".into()], "", &[]), "CannotBeTested OtherFields", "pass pass pass pass pass pass")]
 #[case(Review::removed(), "CannotBeTested RemovedWorkload", "pass pass pass pass pass pass")]
 #[case(Review::outside_selection(), "OutsideSelection NotSelected", "pass pass pass pass pass pass")]
