@@ -55,6 +55,18 @@ pub(crate) struct PlanSummary {
     pub has_changes: bool,
 }
 
+impl PlanSummary {
+    /// The exit code of the process, which a fleet's result also reports. `exit_code` is the flag.
+    pub(crate) const fn exit(self, exit_code: bool, is_unread: bool) -> Exit {
+        match exit_code {
+            true if self.is_refused || is_unread => Exit::Refused,
+            false if is_unread => Exit::PartiallyDone,
+            true if self.has_changes => Exit::ChangesPending,
+            _ => Exit::Done,
+        }
+    }
+}
+
 pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let PlanArgs { recommendation, git, exit_code, history, fleet } = args;
     // A fleet's plan is a stream of events, like a rollout.
@@ -65,14 +77,8 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     if args.report_unchanged_branch(&targets, &clusters, &coverage)? {
         return Ok(Exit::Done);
     }
-    let summary = Box::pin(print_plan(&args, targets, &clusters, &coverage)).await?;
-    let is_unread = args.has_unread_values(&coverage);
-    Ok(match exit_code {
-        true if summary.is_refused || is_unread => Exit::Refused,
-        false if is_unread => Exit::PartiallyDone,
-        true if summary.has_changes => Exit::ChangesPending,
-        _ => Exit::Done,
-    })
+    let summary = Box::pin(print_plan(&args, targets, &clusters, &coverage, exit_code)).await?;
+    Ok(summary.exit(exit_code, args.has_unread_values(&coverage)))
 }
 
 /// Prints a table for several workloads, or each workload's plan for one, for `-o wide` and for data formats.
@@ -81,6 +87,7 @@ pub(crate) async fn print_plan(
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
     coverage: &Coverage,
+    exit_code: bool,
 ) -> CommandResult<PlanSummary> {
     let is_table = targets.len() > 1 && clusters.sessions[0].output.output == OutputFormat::default();
     let implied =
@@ -94,7 +101,7 @@ pub(crate) async fn print_plan(
         }
     }
     if args.fleet.is_set() {
-        fleet::plan(targets, clusters, fleet::Options::rollout(args, coverage)).await
+        fleet::plan(targets, clusters, fleet::Options::rollout(args, coverage), exit_code).await
     } else if is_table {
         fleet::sequence::plan(targets, clusters, args.survey_depth()).await
     } else {

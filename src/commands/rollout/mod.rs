@@ -199,7 +199,8 @@ async fn run_targets(
         follow::expect_followable(args, targets.len())?;
     }
     if args.dry_run != DryRun::None && !args.fleet.is_set() {
-        return Box::pin(plan::print_plan(args, targets, clusters, coverage)).await.map(|_| Exit::Done);
+        let exit_code = false;
+        return Box::pin(plan::print_plan(args, targets, clusters, coverage, exit_code)).await.map(|_| Exit::Done);
     }
     for review in &coverage.reviews {
         plan::print_review(&clusters.sessions[0], review, None)?;
