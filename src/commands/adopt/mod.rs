@@ -359,7 +359,8 @@ fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
     let hold = if args.hold {
         Some(format!("until the manifests are applied, for at most {hold_timeout}"))
     } else {
-        args.command.first().map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
+        let name = args.command.first().map(|program| deploy_command::program_name(program));
+        name.map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
     };
     let title = format!(
         "Write validated values into the templates in namespace {namespace} of context {context}, without replacing a pod."
