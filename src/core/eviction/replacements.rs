@@ -65,7 +65,7 @@ fn replacement_differences(workload: &WorkloadView, record: &Record, target: &Co
     for (name, overrides) in record.new_pod_overrides().into_iter().flatten() {
         new_pod.entry(name.clone()).and_modify(|resources| *resources = resources.overlaid(overrides));
     }
-    if contains_values(&new_pod, target) {
+    if new_pod.gives_all(target) {
         return None;
     }
     let mut containers = Vec::new();

@@ -365,7 +365,7 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
     let standing = Standing::of(inputs.record, Some(workload), pods.values());
     let mut values = standing.values();
     values.extend(run.started.target.clone());
-    if resources::contains_values(template, &run.started.target) && standing.todo != Todo::Keep {
+    if template.gives_all(&run.started.target) && standing.todo != Todo::Keep {
         NewPodValues::InTemplate
     } else if persistence.is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending()) {
         NewPodValues::WithNextDeploy

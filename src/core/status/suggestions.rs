@@ -53,7 +53,7 @@ pub(crate) fn evict_deferred(run: &Run, observation: &Observation<'_>) -> Option
     let workload = observation.workload.view()?;
     let target = &run.started.target;
     let was_changed = |setting: &Setting| run.pods.values().any(|pod| !pod.baseline.has(setting));
-    if target.settings().filter(was_changed).any(|setting| workload.template.has(&setting)) {
+    if target.settings().filter(was_changed).any(|setting| workload.template.gives(&setting)) {
         return None;
     }
     let is_deferred = |pod: &&PodView| {
