@@ -125,7 +125,10 @@ impl Facts<'_> {
     /// nothing, or is the one that has brought them.
     pub(super) fn empty_undo(&self) -> Option<Objection> {
         let BranchValues { base, head, deployed, checkout, .. } = self.branch;
-        let rejected = restrict_to_keys(&self.workload.template, &self.standing.restored.as_ref()?.values);
+        let rejected = match &self.standing.restored {
+            Some(restored) => restrict_to_keys(&self.workload.template, &restored.values),
+            None => self.rolled_back_only_in_git()?,
+        };
         let merges_nothing = matches!(checkout, Checkout::Merged { .. });
         let stays = |one: &Setting| deployed.has(one) && (merges_nothing || (head.has(one) && !base.has(one)));
         let values: ContainerResources = rejected.settings().filter(stays).collect();
@@ -134,6 +137,18 @@ impl Facts<'_> {
         }
         let needs_new_branch = values.settings().any(|one| !base.has(&one));
         Some(Objection::EmptyUndo { deployed_branch: self.branch.deployed_branch.clone(), values, needs_new_branch })
+    }
+
+    /// The branch's rolled-back values that the deployed branch has. Without a GitOps owner, the rollback has taken them out
+    /// of the template.
+    fn rolled_back_only_in_git(&self) -> Option<ContainerResources> {
+        let BranchValues { base, head, deployed, .. } = self.branch;
+        let restored = self.standing.restored_in(deployed, None)?;
+        if self.record.compacted.allowed_runs.contains(&restored.run) {
+            return None;
+        }
+        let rejected = restrict_to_keys(deployed, &restored.values);
+        Some(rejected.settings().filter(|one| head.has(one) && !base.has(one)).collect())
     }
 }
 
