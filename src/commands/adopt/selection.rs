@@ -15,13 +15,6 @@ use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
 
-#[derive(Default)]
-pub(super) struct Selection<'a> {
-    pub workloads: Vec<(&'a Session, WorkloadRef)>,
-    /// See [`merge::Merge::waiting`].
-    pub waiting: Vec<String>,
-}
-
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
     match args.workload.len() {
         0 => Selected::Implicitly,
@@ -32,7 +25,10 @@ pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
 
 /// The workloads to check, in every cluster. Those that are named for a single cluster are selected even without a run,
 /// so that preflight reports the error.
-pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Selection<'a>> {
+pub(super) async fn select<'a>(
+    args: &AdoptArgs,
+    sessions: &'a [Session],
+) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
     if args.from.is_some() {
         return select_from_git(args, sessions).await;
     }
@@ -45,9 +41,7 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
         selected.extend(workloads.into_iter().map(|workload| (session, workload)));
     }
     // A misspelled label or namespace must not let a deploy through without its holds.
-    let Some(session) = sessions.first().filter(|_| selected.is_empty() && !exists) else {
-        return Ok(Selection { workloads: selected, waiting: Vec::new() });
-    };
+    let Some(session) = sessions.first().filter(|_| selected.is_empty() && !exists) else { return Ok(selected) };
     let namespace = &session.connection.namespace;
     let message = args.selector.as_ref().map_or_else(
         || "none of these workloads exists".to_owned(),
@@ -57,17 +51,19 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
 }
 
 /// The workloads to hold while the branch is merged. Every cluster must allow the merge.
-async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Selection<'a>> {
-    let mut selection = Selection::default();
+async fn select_from_git<'a>(
+    args: &AdoptArgs,
+    sessions: &'a [Session],
+) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
+    let mut selected = Vec::new();
     for session in sessions {
-        let checking = Box::pin(merge::check(&args.git, session, args.allow_unhealthy));
-        let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
+        let checking = Box::pin(merge::check(&args.git, session));
+        let mut workloads = progress::during(session.mode(), "reading the branch", None, checking).await?;
         // Without a run, the template has the values already.
-        retain_with_a_run(args, session, &mut merge.to_hold).await?;
-        selection.workloads.extend(merge.to_hold.into_iter().map(|workload| (session, workload)));
-        selection.waiting.extend(merge.waiting);
+        retain_with_a_run(args, session, &mut workloads).await?;
+        selected.extend(workloads.into_iter().map(|workload| (session, workload)));
     }
-    Ok(selection)
+    Ok(selected)
 }
 
 async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {

@@ -3,31 +3,31 @@
 use super::review::{PACE, Team};
 use crate::support::eventually::eventually;
 
-pub(super) const ADOPT: &str = "adopt -n shop --from git --yes --hold-timeout=20s -- touch ../merged";
+const ADOPT: &str = "adopt -n shop --from git --yes --hold-timeout=20s -- touch ../merged";
 
-pub(super) fn rollout() -> String {
+fn rollout() -> String {
     format!("rollout -n shop --from git --yes {PACE}")
 }
 
 /// Commits and pushes a change of `web.yaml` on the current branch.
-pub(super) fn edit(team: &Team, from: &str, to: &str) {
+fn edit(team: &Team, from: &str, to: &str) {
     team.tree.put("web.yaml", &team.tree.text("web.yaml").replace(from, to));
     team.tree.git(&["commit", "--quiet", "--all", "--message=Edit"]);
     team.tree.git(&["push", "--quiet", "origin", "HEAD"]);
 }
 
-pub(super) async fn with_branch() -> Team {
+async fn with_branch() -> Team {
     let team = Team::start().await;
     team.tree.git(&["switch", "--quiet", "--create", "resize"]);
     edit(&team, "cpu: 100m", "cpu: 50m");
     team
 }
 
-pub(super) fn words(text: &str) -> String {
+fn words(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-pub(super) fn is_merged(team: &Team) -> bool {
+fn is_merged(team: &Team) -> bool {
     team.home.dir.path().join("merged").exists()
 }
 

@@ -20,7 +20,6 @@ mod exec_plugin;
 mod export;
 mod fleet;
 mod from_git;
-mod gate;
 pub(crate) mod gitops;
 #[cfg(unix)]
 mod manual;

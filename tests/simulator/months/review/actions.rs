@@ -4,7 +4,7 @@ use kapr::sandbox::SeededRng;
 use serde::{Deserialize, Serialize};
 
 use crate::generator::between;
-use crate::months::steps::{SLOTS, Value};
+use crate::months::steps::{SLOTS, Step, Value};
 
 /// Values by workload.
 pub type Changes = Vec<(usize, Vec<Value>)>;
@@ -23,13 +23,6 @@ pub enum Action {
     Veto {
         workload: usize,
         slot: Option<usize>,
-    },
-    /// A reviewer removes the memory limit of this workload's `proxy`, which no resize can.
-    RemoveLimit(usize),
-    /// A reviewer sets a value of the workload's twin.
-    EditTwin {
-        workload: usize,
-        value: Value,
     },
     /// The branch is rebased on the deployed one, and wins the conflicts.
     Rebase,
@@ -57,15 +50,9 @@ pub enum Action {
     Rollout,
     /// `adopt --from git`, around a squash merge and a sync.
     Merge,
-    /// The same on the deployed branch and without `--yes`, if the pods have values of the pull request.
-    MergeOnDeployed,
-    /// The workload's pods are OOM-killed, and the team tries to merge. Nothing follows it.
-    MergeAfterOomKill(usize),
     Rollback(usize),
     /// `rollback`, then `commit` on a new branch, which is pushed and merged with `adopt --from git`.
     Undo(usize),
-    /// The same, after `commit` and `adopt --from git` were tried on the merged branch.
-    UndoOnMerged(usize),
     /// `allow` for everything that `denied` lists.
     Allow(usize),
     /// `commit` without a file, on the branch.
@@ -93,7 +80,7 @@ struct Generator {
 }
 
 /// One to three months, each with a pull request.
-pub fn draw(rng: SeededRng, workloads: usize) -> Vec<Action> {
+pub fn draw(rng: SeededRng, workloads: usize) -> Vec<Step> {
     let mut generator = Generator { rng, workloads, values: 0, changes: Vec::new(), actions: Vec::new() };
     for _ in 0..generator.rng.pick(&[1, 2, 2]) {
         generator.month();
@@ -101,7 +88,7 @@ pub fn draw(rng: SeededRng, workloads: usize) -> Vec<Action> {
     if generator.one_in(3) {
         generator.regretted_edit();
     }
-    generator.actions
+    generator.actions.into_iter().map(Step::Review).collect()
 }
 
 impl Generator {
