@@ -145,7 +145,6 @@ fn started_rollout(count: usize) -> Rollout {
         restarting: [].into(),
         job: None,
         template_revisions: Vec::new(),
-        template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: ContainerResources::new(),
         version: "0".into(),
