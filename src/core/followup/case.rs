@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::autoscaler::{self};
+use super::autoscaler;
 use super::baseline::Baseline;
 use super::symptoms::{Evidence, Share};
 use super::windows::{OtherTimes, Sides, length, recurring_level};
@@ -49,7 +49,7 @@ impl<'a> Case<'a> {
 
     /// Whether the amount has met the earlier load for a day, and had no symptom.
     pub(super) fn has_held_up(&self) -> bool {
-        let hours = Sides::around(self.timelines.hourly(Signal::Pods), self.cut.started, self.cut.completed).after;
+        let hours = self.observed_hours();
         let is_serious = |evidence: &Evidence| !matches!(evidence, Evidence::Absent | Evidence::Doubtful(_));
         length(&hours) >= MIN_HISTORY
             && self.missing_load(&hours, None).is_none()
@@ -107,7 +107,7 @@ impl<'a> Case<'a> {
         } else {
             Basis::Baseline
         };
-        CutVerdict::Confirmed { observed: self.observed(), basis, doubt }
+        CutVerdict::Confirmed { observed: length(&self.observed_hours()), basis, doubt }
     }
 
     fn evidence(&self) -> Vec<Evidence> {

@@ -47,8 +47,8 @@ pub(super) fn percent(part: u64, whole: u64) -> u64 {
 
 impl Case<'_> {
     /// The hours with data since every pod has had the value.
-    pub(super) fn observed(&self) -> Duration {
-        length(&Sides::around(self.timelines.hourly(Signal::Pods), self.cut.started, self.cut.completed).after)
+    pub(super) fn observed_hours(&self) -> Vec<Sample> {
+        Sides::around(self.timelines.hourly(Signal::Pods), self.cut.started, self.cut.completed).after
     }
 
     pub(super) fn missing(&self, doubt: Option<&Finding>) -> Vec<Missing> {
@@ -68,7 +68,7 @@ impl Case<'_> {
         if has_no_hour && self.timelines.recent.is_empty() && !self.usage.has_current_series {
             missing.push(Missing::Series { metric: self.symptom_metric() });
         }
-        let observed = self.observed();
+        let observed = length(&self.observed_hours());
         missing.extend((observed < MIN_HISTORY).then_some(Missing::Time { observed }));
         let measured = if self.measures_symptom() { self.symptom_hours().after } else { pods.after.clone() };
         if self.baseline == Baseline::Gone {
@@ -206,7 +206,7 @@ impl Case<'_> {
     fn missing_data(&self, pods: &Sides) -> Option<Missing> {
         let coverage = |hours: &[Sample], span: Duration| percent(length(hours).as_secs(), span.as_secs()).min(100);
         let usual = coverage(&pods.before, self.other_times.rest_of(pods.before.first()?.at..self.cut.started));
-        let covered_percent = coverage(&pods.after, self.other_times.rest_of(self.cut.started..self.usage.period.end));
+        let covered_percent = coverage(&pods.after, self.other_times.rest_of(self.cut.started..self.now()));
         (percent(covered_percent, usual) < MIN_COVERAGE).then_some(Missing::Data { covered_percent })
     }
 

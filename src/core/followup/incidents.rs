@@ -26,7 +26,7 @@ impl Case<'_> {
     /// Harm if incidents are new, or more than twice as frequent as before. Only those after `from` count.
     pub(super) fn compare(&self, symptom: Symptom, incidents: &Incidents<'_>, from: Timestamp) -> Evidence {
         let started = self.cut.started;
-        let times = incidents.iter().map(|(_, at)| *at).filter(|at| self.other_times.spare(*at, Duration::ZERO));
+        let times = incidents.iter().map(|(_, at)| *at).filter(|at| !self.other_times.overlaps(*at, Duration::ZERO));
         let since = times.clone().filter(|at| *at > from).collect::<Vec<_>>();
         let Some(last) = since.iter().max().copied() else { return Evidence::Absent };
         let before = times.filter(|at| *at <= started && elapsed(*at, started) <= BASELINE).count() as u64;
@@ -99,7 +99,7 @@ impl Case<'_> {
         let is_spread = finding.times.iter().any(|at| elapsed(*at, finding.at) > HOUR);
         let count_of = |pod: &str| restarts.iter().filter(|(name, at)| *name == pod && *at > from).count();
         let loops_in_status = |pod: &PodView| {
-            let is_new = pod.created_at.is_some_and(|at| at > from && self.other_times.spare(at, Duration::ZERO));
+            let is_new = pod.created_at.is_some_and(|at| at > from && !self.other_times.overlaps(at, Duration::ZERO));
             let count = pod.containers.get(&self.cut.slot.container).map_or(0, |container| container.restart_count);
             // Without kube-state-metrics, nothing dates the restarts before the last.
             let may_be_new = self.timelines.restarts.is_empty()
@@ -124,11 +124,11 @@ impl Case<'_> {
             let peaks = self.timelines.hourly(Signal::MemoryPeak).range(..after(at, HOUR)).rev().take(2);
             worst(&samples(peaks)).is_some_and(|peak| percent(peak.value, self.cut.new) >= NEAR_MEMORY_PEAK)
         };
-        let seen = self.usage.evictions().into_iter().filter(|(_, at)| self.other_times.spare(*at, INCIDENT_DELAY));
+        let seen = self.usage.evictions().into_iter().filter(|(_, at)| !self.other_times.overlaps(*at, INCIDENT_DELAY));
         let deleted = seen.filter(|(name, at)| evicted().all(|pod| *pod.name != **name) && was_near_request(*at));
         let existing = evicted().filter_map(|pod| {
             let eviction = pod.eviction.as_ref()?;
-            let at = eviction.at.unwrap_or(self.usage.period.end);
+            let at = eviction.at.unwrap_or(self.now());
             let was_before = at <= self.cut.started && eviction.was_above_memory_request(&self.cut.slot.container);
             (was_before || self.cut.has_evicted(pod)).then_some((&*pod.name, at))
         });

@@ -7,7 +7,7 @@ use rstest::rstest;
 use super::*;
 use crate::core::model::pod::{ContainerState, KubeletEviction};
 use crate::core::standing::timeline::story::Story;
-use crate::core::testing::{self};
+use crate::core::testing;
 use crate::core::usage::{Period, Timelines, WHOLE};
 
 const RUN_HOUR: i64 = 168;

@@ -179,6 +179,11 @@ impl CheckedCut {
         }
     }
 
+    /// How certain a symptom that needs attention is, as the verb of a sentence.
+    pub(crate) fn regression_verb(&self) -> &'static str {
+        if self.held() == Held::Regressed { "has regressed" } else { "may have regressed" }
+    }
+
     /// The reason for the verdict.
     pub(crate) fn message(&self) -> String {
         let reason = self.reason();

@@ -22,13 +22,13 @@ pub(super) struct Sample {
 pub(super) struct OtherTimes(pub Vec<Range<Timestamp>>);
 
 impl OtherTimes {
-    /// Whether a point that covers the `window` before its time lies outside of them.
-    pub(super) fn spare(&self, at: Timestamp, window: Duration) -> bool {
-        self.0.iter().all(|other| at <= other.start || at >= after(other.end, window))
+    /// Whether any of them overlaps the `window` that ends `at` this time.
+    pub(super) fn overlaps(&self, at: Timestamp, window: Duration) -> bool {
+        self.0.iter().any(|other| other.start < at && at < after(other.end, window))
     }
 
     pub(super) fn remove_from(&self, timelines: &Timelines) -> Timelines {
-        timelines.filtered(|at, window| self.spare(at, window))
+        timelines.filtered(|at, window| !self.overlaps(at, window))
     }
 
     /// The length of a span without them.

@@ -5,7 +5,6 @@ use super::demand::{Demand, Starvation};
 use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
-use crate::core::followup::Held;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::usage::{DailyThrottling, Growth, HotPod, Patterns, is_fully_covered, short_duration};
 
@@ -64,10 +63,7 @@ impl Sizing<'_> {
     pub(super) fn risks(&self) -> Vec<String> {
         let regressed = self.regressed.iter();
         let mut risks = regressed
-            .map(|one| {
-                let verb = if one.held() == Held::Regressed { "has" } else { "may have" };
-                format!("{verb} regressed at its {}: {}", one.cut.slot.key, one.message())
-            })
+            .map(|one| format!("{} at its {}: {}", one.regression_verb(), one.cut.slot.key, one.message()))
             .collect::<Vec<_>>();
         for demand in self.demands().collect::<Vec<_>>().into_iter().rev() {
             let Demand { request_key, limit_key, steady, .. } = demand;

@@ -8,7 +8,6 @@ use super::sizing::{
     HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, MIN_HISTORY_FOR_DEEP_CUTS, RECENT_USAGE_IS_UNKNOWN, Sizing,
 };
 use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
-use crate::core::followup::Held;
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::runtime::{Heap, safe_limit};
 use crate::core::usage::{is_fully_covered, short_duration};
@@ -88,12 +87,8 @@ impl Sizing<'_> {
     /// The old amount of a value whose symptom needs attention.
     fn before_regression(&self, key: ResourceKey) -> Option<Proposal> {
         let value = self.regressed.iter().find(|one| one.cut.slot.key == key)?;
-        let verb = if value.held() == Held::Regressed { "has" } else { "may have" };
-        let reason = format!(
-            "as before run {}, whose cut {verb} regressed: {}",
-            value.cut.run,
-            value.symptom()?.symptom.label()
-        );
+        let verb = value.regression_verb();
+        let reason = format!("as before run {}, whose cut {verb}: {}", value.cut.run, value.symptom()?.symptom.label());
         Some(Proposal::new(value.cut.old?, reason))
     }
 

@@ -14,8 +14,7 @@
 use super::runs::is_baseline_of;
 use super::timeline::ValueTimelines;
 use super::{LapseReason, had_before, is_target_of};
-use crate::core::journal::CompactedHistory;
-use crate::core::journal::RunSummary;
+use crate::core::journal::{CompactedHistory, RunSummary};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
 use crate::core::model::template_revision::TemplateRevision;

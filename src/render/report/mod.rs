@@ -91,9 +91,9 @@ impl Page {
 
     /// The tables of workloads. Those that need attention come first, and are not in the totals.
     fn groups(&self) -> Vec<Group<'_>> {
-        let (regressed, others) = self.sections.iter().partition(|section| section.needs_attention);
+        let (needing_attention, others) = self.sections.iter().partition(|section| section.needs_attention);
         let groups = [
-            Group { id: "regressed", title: "Needs attention", has_total: false, sections: regressed },
+            Group { id: "regressed", title: "Needs attention", has_total: false, sections: needing_attention },
             Group { id: "workloads", title: "Workloads", has_total: true, sections: others },
         ];
         groups.into_iter().filter(|group| !group.sections.is_empty()).collect()

@@ -1,6 +1,6 @@
 //! The past of each request and limit. Whether a value was cut, rejected or reverted is answered here.
 //!
-//! A CPU request starts at 1000m. Its timeline has one [`Period`] for each amount:
+//! A CPU request starts at 1000m. Its timeline has one `Period` for each amount:
 //!
 //! | day | event | amount | set by | in the template | ending |
 //! |---|---|---|---|---|---|
@@ -11,7 +11,7 @@
 //! | 30 | a hotfix is deployed | 750m | `Release` | yes | |
 //!
 //! On day 20, the [`Cut`] of run 1 stands, and the symptoms of days 7 to 10 are not its own. Run 2 has left a
-//! [`Rejection`] of 200m, and a [`Hold`] until day 100. The hotfix adds a hold until day 120.
+//! `Rejection` of 200m, and a `Hold` until day 100. The hotfix adds a hold until day 120.
 //!
 //! The timelines are a fold over the runs, and then over the live workload. When the record drops a run, it stores the
 //! state of that fold, from which later readers continue.
