@@ -27,6 +27,9 @@ use super::apiserver::storage::Key;
 use super::ids::fnv;
 use super::state::SandboxState;
 
+/// The scrape job of cAdvisor.
+const KUBELET_JOB: &str = "kubelet";
+
 /// The manifests of a Service that kapr's Prometheus discovery finds, for the `sandbox` and `demo` commands.
 pub const PROMETHEUS_SERVICE: &str = "
 apiVersion: v1
@@ -112,7 +115,7 @@ impl PrometheusConfig {
     /// The scrape jobs, each with the offset of its scrapes.
     fn jobs(&self) -> impl Iterator<Item = (&'static str, i64)> {
         let second = self.is_scraped_twice.then(|| ("duplicate", millis(self.interval) / 2));
-        std::iter::once(("kubelet", 0)).chain(second)
+        std::iter::once((KUBELET_JOB, 0)).chain(second)
     }
 }
 
@@ -294,7 +297,7 @@ fn history_samples(state: &SandboxState, selector: &Selector, start: i64, end: i
     for (meter, history) in predecessors {
         let is_measured = |metric: &str| state.prometheus.has_psi || !metric.starts_with("container_pressure_");
         for (metric, _) in METRICS.iter().filter(|(metric, _)| !state.prometheus.drops(metric) && is_measured(metric)) {
-            let labels = labels(metric, meter, &[("pod", &history.pod)]);
+            let labels = labels(metric, meter, &[("pod", &history.pod), ("job", KUBELET_JOB)]);
             if selector.matches(&labels) {
                 series.entry(labels).or_insert_with(|| history.samples(metric, start, end));
             }
