@@ -137,7 +137,10 @@ impl Case<'_> {
             return None;
         }
         if let Some(reason) = &self.usage.incomplete {
-            return Some(Missing::Read { reason: reason.clone() });
+            // The reason for another cluster's series has its own remedy.
+            let remedy =
+                if self.usage.may_be_foreign { "" } else { "; check the server and its stores, and try again" };
+            return Some(Missing::Read { reason: format!("{reason}{remedy}") });
         }
         let hours_in = |span, signal| {
             let hours = self.usage.timelines(&self.cut.slot.container).hourly(signal).keys();

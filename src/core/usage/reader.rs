@@ -135,10 +135,7 @@ impl<'a> UsageReader<'a> {
 
     pub fn record(&mut self, batch: &Batch, result: &QueryResult) {
         if let Some(warning) = result.warnings.first() {
-            self.mark_incomplete(
-                batch,
-                &format!("Prometheus returned a partial result: {warning}; check its stores, and try again"),
-            );
+            self.mark_incomplete(batch, &format!("Prometheus returned a partial result: {warning}"));
         }
         for index in &batch.targets {
             let target = &self.targets[*index];
