@@ -94,7 +94,7 @@ async fn the_saving_counts_the_pods_that_ran() {
     cluster.sandbox.apply(deployment("web", 4, "100m")).await.unwrap();
     sleep(Duration::from_hours(26)).await;
     let cpu = async |line: &str| cluster.run(line, 0).await.document()["totals"]["change"]["cpuMillicores"].clone();
-    assert_eq!(cpu("report --verify -o json").await, json!({"before": 2000, "after": 400, "difference": -1600}));
+    assert_eq!(cpu("report --verify -o json").await, json!({"before": 2000, "after": 200, "difference": -1800}));
     assert_eq!(cpu("report -o json").await["after"], 200, "a person has added the pods");
     let target = json!({"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 70}});
     let spec = json!({"scaleTargetRef": {"kind": "Deployment", "name": "web"}, "minReplicas": 2, "maxReplicas": 9,
@@ -103,6 +103,7 @@ async fn the_saving_counts_the_pods_that_ran() {
     let hpa =
         json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata, "spec": spec});
     cluster.sandbox.apply(hpa).await.unwrap();
+    assert_eq!(cpu("report --verify -o json").await, json!({"before": 2000, "after": 400, "difference": -1600}));
     assert_eq!(cpu("report -o json").await, json!({"before": 2000, "after": 400, "difference": -1600}));
 }
 
