@@ -143,6 +143,7 @@ fn started_rollout(count: usize) -> Rollout {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        not_admitted: None,
         job: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),

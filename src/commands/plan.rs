@@ -12,8 +12,8 @@ use super::args::rollout::{DryRun, RolloutArgs};
 use super::branch::GitArgs;
 use super::fleet;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
-use super::session::{Session, inform, print};
-use super::ui::printer::show;
+use super::session::{Session, inform, notice, print};
+use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::core::exit::Exit;
 use crate::core::preflight::error::PreflightError;
@@ -23,6 +23,7 @@ use crate::engine::preflight::{PreflightDepth, PreflightFailure};
 use crate::error::CommandResult;
 use crate::metrics::validate_address;
 use crate::render::plan;
+use crate::render::review::{self, BranchReview};
 
 /// Show what a rollout would do, without changing anything
 ///
@@ -54,6 +55,18 @@ pub(crate) struct PlanSummary {
     pub has_changes: bool,
 }
 
+impl PlanSummary {
+    /// The exit code of the process, which a fleet's result also reports. `exit_code` is the flag.
+    pub(crate) const fn exit(self, exit_code: bool, is_unread: bool) -> Exit {
+        match exit_code {
+            true if self.is_refused || is_unread => Exit::Refused,
+            false if is_unread => Exit::PartiallyDone,
+            true if self.has_changes => Exit::ChangesPending,
+            _ => Exit::Done,
+        }
+    }
+}
+
 pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let PlanArgs { recommendation, git, exit_code, history, fleet } = args;
     // A fleet's plan is a stream of events, like a rollout.
@@ -64,14 +77,8 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     if args.report_unchanged_branch(&targets, &clusters, &coverage)? {
         return Ok(Exit::Done);
     }
-    let summary = Box::pin(print_plan(&args, targets, &clusters, &coverage)).await?;
-    let is_unread = args.has_unread_values(&coverage);
-    Ok(match exit_code {
-        true if summary.is_refused || is_unread => Exit::Refused,
-        false if is_unread => Exit::PartiallyDone,
-        true if summary.has_changes => Exit::ChangesPending,
-        _ => Exit::Done,
-    })
+    let summary = Box::pin(print_plan(&args, targets, &clusters, &coverage, exit_code)).await?;
+    Ok(summary.exit(exit_code, args.has_unread_values(&coverage)))
 }
 
 /// Prints a table for several workloads, or each workload's plan for one, for `-o wide` and for data formats.
@@ -80,18 +87,40 @@ pub(crate) async fn print_plan(
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
     coverage: &Coverage,
+    exit_code: bool,
 ) -> CommandResult<PlanSummary> {
     let is_table = targets.len() > 1 && clusters.sessions[0].output.output == OutputFormat::default();
     let implied =
         args.with_implied_fleet(targets.iter().filter_map(Target::spec)).filter(|_| is_table || args.fleet.is_set());
     let args = implied.as_ref().unwrap_or(args);
+    // A document of its own would break a reader that expects only plans, so the first plan has the decisions.
+    let is_text = matches!(clusters.sessions[0].output.output, OutputFormat::Table | OutputFormat::Wide);
+    if is_text || args.fleet.is_set() {
+        for review in &coverage.reviews {
+            print_review(&clusters.sessions[0], review, None)?;
+        }
+    }
     if args.fleet.is_set() {
-        fleet::plan(targets, clusters, fleet::Options::rollout(args, coverage)).await
+        fleet::plan(targets, clusters, fleet::Options::rollout(args, coverage), exit_code).await
     } else if is_table {
         fleet::sequence::plan(targets, clusters, args.survey_depth()).await
     } else {
-        print_each(&targets).await
+        print_each(&targets, coverage.reviews.first()).await
     }
+}
+
+/// Prints the decisions on a branch, and then the `message`. In JSON, they are one `Notice`.
+pub(crate) fn print_review(session: &Session, review: &BranchReview, message: Option<&str>) -> CommandResult<()> {
+    match session.output.output {
+        OutputFormat::Json => {
+            let mut line = notice(message.unwrap_or("the decisions on the branch"));
+            line["review"] = review::json(review);
+            return print(&format!("{line}\n"));
+        }
+        OutputFormat::Table | OutputFormat::Wide => print(&review::table(review, stdout_columns()))?,
+        _ => {}
+    }
+    message.map_or(Ok(()), |message| session.print_notice(message))
 }
 
 /// The usage history of a target's containers. Empty if none was requested.
@@ -161,7 +190,7 @@ pub(crate) async fn read_only_preflight(
 }
 
 /// Prints the full plan of each rollout.
-async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
+async fn print_each(targets: &[Target<'_>], mut review: Option<&BranchReview>) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     let histories = read_histories(targets).await;
     for (index, (Target { session, operation, .. }, history)) in targets.iter().zip(histories).enumerate() {
@@ -181,7 +210,14 @@ async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
             preflight: &report,
             flags: &session.connection_flags,
         };
-        show(session, || plan::json(&view), |wide, columns| plan::table(&view, wide, columns))?;
+        let document = || {
+            let mut document = plan::json(&view);
+            if let Some(review) = review.take() {
+                document.fields["review"] = review::json(review);
+            }
+            document
+        };
+        show(session, document, |wide, columns| plan::table(&view, wide, columns))?;
     }
     Ok(summary)
 }

@@ -231,13 +231,7 @@ impl Session {
     pub(crate) fn print_notice(&self, message: &str) -> CommandResult<()> {
         match self.mode().output {
             OutputFlag::Text => print_wrapped(&format!("{}\n", sanitize(message))),
-            OutputFlag::Json => {
-                let at = environment::current().now();
-                print(&format!(
-                    "{}\n",
-                    serde_json::json!({"at": at, "kind": "Notice", "level": "info", "message": message})
-                ))
-            }
+            OutputFlag::Json => print(&format!("{}\n", notice(message))),
         }
     }
 
@@ -353,6 +347,10 @@ pub(crate) fn shared_flags(sessions: &[Session]) -> ConnectionFlags {
 /// Writes preformatted text to stderr, ignoring errors.
 pub(crate) fn write_stderr_verbatim(text: &str) {
     progress::suspend(|| drop(environment::current().stderr().write_all(text.as_bytes())));
+}
+
+pub(crate) fn notice(message: &str) -> serde_json::Value {
+    serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message})
 }
 
 pub(crate) fn warn(warnings: &[String]) {

@@ -2,7 +2,7 @@
 
 use super::early_deploy::EarlyDeploy;
 use super::journal::{Entry, PodDisposition, Record, Run, Stage};
-use super::model::resources::{ContainerResources, contains_values, restrict_to_keys};
+use super::model::resources::{ContainerResources, restrict_to_keys};
 use super::model::workload::WorkloadView;
 use super::preflight::capacity::preemption::RollbackCapacity;
 use super::preflight::start_decision::can_roll_back;
@@ -236,7 +236,7 @@ pub(crate) fn resized_pods(run: &Run) -> usize {
 
 /// Whether the run's values are validated and in the template, so that a file with other values must not undo them.
 pub(crate) fn is_persisted(run: &Run, workload: &WorkloadView) -> bool {
-    let is_delivered = run.is_validated() && contains_values(&workload.template, &run.started.template_target());
+    let is_delivered = run.is_validated() && workload.template.gives_all(&run.started.template_target());
     is_delivered || run.outcome() == Some(&RunOutcome::Persisted)
 }
 
@@ -282,6 +282,7 @@ pub(crate) mod tests {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            not_admitted: None,
             job: None,
             template_revisions: Vec::new(),
             not_checked: Vec::new(),

@@ -23,7 +23,7 @@ fn unexplained(record: &Record, template: &ContainerResources, file: &ContainerR
     let mut file = file.clone();
     // An injected container is in no template.
     file.retain(|name, _| template.contains_key(name));
-    if record.active().is_some() || !contains_values(template, &file) {
+    if record.active().is_some() || !template.gives_all(&file) {
         return ContainerResources::new();
     }
     let runs = record.all_runs();
@@ -34,9 +34,9 @@ fn unexplained(record: &Record, template: &ContainerResources, file: &ContainerR
 fn explains(run: &RunSummary, setting: &Setting) -> bool {
     let started = &run.started;
     if !started.target.has(setting) {
-        return started.template.has(setting);
+        return started.template.gives(setting);
     }
-    let only_accepts = contains_values(&started.template, &started.target)
+    let only_accepts = started.template.gives_all(&started.target)
         && run.baselines.iter().all(|(old, _)| contains_values(old, &started.target));
     !only_accepts
 }
@@ -64,7 +64,7 @@ impl EarlyDeploy {
     /// `None` if the workload has had the `unexplained` values for as long as its revisions go back.
     fn of(unexplained: &ContainerResources, earlier: &EarlierTemplates) -> Option<Self> {
         let Some(earlier) = earlier else { return Some(Self { replaced: ContainerResources::new() }) };
-        let before = earlier.iter().find(|template| !contains_values(template, unexplained))?;
+        let before = earlier.iter().find(|template| !template.gives_all(unexplained))?;
         let changed = unexplained.settings().filter(|setting| !before.has(setting));
         let replaced = changed.filter_map(|Setting { slot, .. }| Some(Setting { amount: before.amount(&slot)?, slot }));
         Some(Self { replaced: replaced.collect() })

@@ -83,6 +83,7 @@ pub(crate) fn run_started() -> RunStarted {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        not_admitted: None,
         job: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),

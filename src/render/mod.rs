@@ -19,6 +19,7 @@ pub(crate) mod prompt;
 pub(crate) mod recommend;
 pub(crate) mod report;
 pub(crate) mod respond;
+pub(crate) mod review;
 pub mod rollout;
 pub(crate) mod status;
 pub(crate) mod term;

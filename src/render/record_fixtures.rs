@@ -131,6 +131,7 @@ impl RecordBuilder {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            not_admitted: None,
             job: None,
             template_revisions: Vec::new(),
             not_checked: Vec::new(),

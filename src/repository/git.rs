@@ -89,15 +89,10 @@ impl Git {
         self.query("rev-parse", &["--is-shallow-repository"]).await.is_ok_and(|answer| answer.trim() == "true")
     }
 
-    /// The default branch of `origin`, if the clone knows it.
-    pub(crate) async fn default_branch(&self) -> Option<String> {
-        let name = self.query("symbolic-ref", &["--quiet", "--short", "refs/remotes/origin/HEAD"]).await.ok()?;
-        Some(name.trim().strip_prefix("origin/")?.to_owned())
-    }
-
-    /// The names of the local branches and of those on `origin`.
-    pub(crate) async fn branches(&self) -> Vec<String> {
-        let prefixes = ["refs/heads/", "refs/remotes/origin/"];
+    /// The names of the local branches and of those on the remote.
+    pub(crate) async fn branches(&self, remote: &str) -> Vec<String> {
+        let of_remote = format!("refs/remotes/{remote}/");
+        let prefixes = ["refs/heads/", &of_remote];
         let refs = self.query("for-each-ref", &["--format=%(refname)", prefixes[0], prefixes[1]]).await;
         let name = |full: &str| prefixes.iter().find_map(|prefix| full.strip_prefix(prefix)).map(str::to_owned);
         refs.unwrap_or_default().lines().filter_map(name).collect()

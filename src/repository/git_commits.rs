@@ -6,9 +6,12 @@ use std::path::Path;
 
 use super::files::child;
 use super::git::{Git, GitError, split_nul};
+use crate::core::review::Upstream;
 
 /// Matches a line that may set a request or limit, as a pattern for `git diff -G`.
 const RESOURCE_LINE: &str = "-G[cC][pP][uU]|[mM]emory";
+
+pub(crate) const USUAL_DEFAULT_BRANCHES: [&str; 3] = ["main", "master", "trunk"];
 
 /// A file of a commit.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -144,10 +147,22 @@ impl Git {
         Ok(tree)
     }
 
-    /// `origin`, or else the only remote.
+    /// `origin`, or else the only remote, or the first with a default branch, starting with that of the current branch.
     pub(crate) async fn main_remote(&self) -> Result<String, GitError> {
         let listed = self.query("remote", &[]).await?;
-        Ok(if let [only] = listed.lines().collect::<Vec<_>>()[..] { only } else { "origin" }.to_owned())
+        let mut remotes = listed.lines().collect::<Vec<_>>();
+        if remotes.is_empty() || remotes.contains(&"origin") {
+            return Ok("origin".to_owned());
+        }
+        let setting = format!("branch.{}.remote", self.branch().await.unwrap_or_default());
+        let own = self.query("config", &["--get", &setting]).await.unwrap_or_default();
+        remotes.sort_by_key(|remote| *remote != own.trim());
+        for remote in &remotes {
+            if self.remote_default(remote).await?.is_some() {
+                return Ok((*remote).to_owned());
+            }
+        }
+        Ok(remotes[0].to_owned())
     }
 
     pub(crate) async fn remote_branch(&self, remote: &str, branch: &str) -> Result<Option<RemoteBranch>, GitError> {
@@ -162,7 +177,7 @@ impl Git {
         if let Some(branch) = recorded.as_ref().and_then(|name| name.trim().strip_prefix(&prefix)) {
             return self.remote_branch(remote, branch).await;
         }
-        for branch in ["main", "master", "trunk"] {
+        for branch in USUAL_DEFAULT_BRANCHES {
             if let Some(found) = self.remote_branch(remote, branch).await? {
                 return Ok(Some(found));
             }
@@ -170,8 +185,9 @@ impl Git {
         Ok(None)
     }
 
-    /// Where a local branch is pushed: the remote branch of the same name, or else its upstream.
-    pub(crate) async fn pushed_branch(&self, branch: &str) -> Result<Option<RemoteBranch>, GitError> {
+    /// Where the current branch is pushed: the remote branch of the same name, or else its upstream.
+    pub(crate) async fn pushed_branch(&self) -> Result<Option<RemoteBranch>, GitError> {
+        let Some(branch) = &self.branch().await else { return Ok(None) };
         let format = "--format=%(push:remotename)%00%(upstream:remotename)%00%(upstream:remoteref)";
         let listed = self.query("for-each-ref", &[format, &format!("refs/heads/{branch}")]).await?;
         let [push_remote, upstream_remote, upstream] = listed.trim_end().split('\0').collect::<Vec<_>>()[..] else {
@@ -185,14 +201,42 @@ impl Git {
         self.remote_branch(upstream_remote, upstream).await
     }
 
+    /// Compares the `pushed` branch with `head`. A detached HEAD is pushed if it is the tip of any remote-tracking branch.
+    pub(crate) async fn compare_upstream(
+        &self,
+        pushed: Option<&RemoteBranch>,
+        head: &str,
+    ) -> Result<Upstream, GitError> {
+        let Some(branch) = self.branch().await else {
+            return Ok(if self.is_remote_tip(head).await? { Upstream::Same } else { Upstream::Outdated });
+        };
+        let Some(pushed) = pushed else { return Ok(Upstream::Outdated) };
+        Ok(match self.merge_base(&pushed.commit, head).await? {
+            _ if pushed.commit == head => Upstream::Same,
+            Some(base) if base == pushed.commit => Upstream::Outdated,
+            Some(base) if base == head => Upstream::Newer,
+            _ if self.has_been_at(&branch, &pushed.commit).await? => Upstream::Outdated,
+            _ => Upstream::Diverged,
+        })
+    }
+
+    /// The last commit of the pushed branch that `head` has, even if a forced push has dropped it since.
+    pub(crate) async fn fork_point(&self, pushed: &RemoteBranch, head: &str) -> Result<Option<String>, GitError> {
+        let name = format!("refs/remotes/{}", pushed.name());
+        match self.query_optional("merge-base", &["--fork-point", &name, head]).await? {
+            Some(commit) => Ok(Some(commit.trim().to_owned())),
+            None => self.merge_base(&pushed.commit, head).await,
+        }
+    }
+
     /// Whether a local branch has ever been at the commit, according to its reflog.
-    pub(crate) async fn has_been_at(&self, branch: &str, commit: &str) -> Result<bool, GitError> {
+    async fn has_been_at(&self, branch: &str, commit: &str) -> Result<bool, GitError> {
         let earlier = self.query("rev-list", &["--walk-reflogs", &format!("refs/heads/{branch}"), "--"]).await?;
         Ok(earlier.lines().any(|id| id == commit))
     }
 
     /// Whether the commit is the tip of any remote-tracking branch.
-    pub(crate) async fn is_remote_tip(&self, commit: &str) -> Result<bool, GitError> {
+    async fn is_remote_tip(&self, commit: &str) -> Result<bool, GitError> {
         let tips = self.query("for-each-ref", &[&format!("--points-at={commit}"), "refs/remotes/"]).await?;
         Ok(!tips.trim().is_empty())
     }

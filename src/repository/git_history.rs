@@ -19,9 +19,9 @@ pub(crate) struct Commit {
 }
 
 impl Git {
-    /// Whether the clone has a common ancestor of `HEAD` and this branch of `origin`.
-    pub(crate) async fn shares_history_with(&self, branch: &str) -> bool {
-        self.query("merge-base", &["HEAD", &format!("refs/remotes/origin/{branch}")]).await.is_ok()
+    /// Whether the clone has a common ancestor of `HEAD` and this branch of the remote.
+    pub(crate) async fn shares_history_with(&self, remote: &str, branch: &str) -> bool {
+        self.query("merge-base", &["HEAD", &format!("refs/remotes/{remote}/{branch}")]).await.is_ok()
     }
 
     /// The commits since this second that may have changed a request or limit in these files, also under an earlier name.

@@ -62,6 +62,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        not_admitted: None,
         job: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),

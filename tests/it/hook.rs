@@ -38,6 +38,9 @@ fn hook_input() -> HookInput {
             has_finalizers: false,
             responders: Vec::new(),
             has_scheduling_group: false,
+            resources: [].into(),
+            boosted: Vec::new(),
+            protections: Vec::new(),
         },
         eviction: EvictionView {
             name: "pod-1-web-1".into(),

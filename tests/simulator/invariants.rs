@@ -60,6 +60,11 @@ pub enum Invariant {
     OnlyBranchValues,
     MergedValuesValidated,
     UndoRestoresDeployed,
+    RequestFollowsLimit,
+    RemovalNamed,
+    UnhealthyNotMerged,
+    OtherNamespaceNamed,
+    WrongBranchStops,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -113,6 +118,11 @@ impl Invariant {
             Self::OnlyBranchValues => "only the branch's values are rolled out, and no stale or rejected ones",
             Self::MergedValuesValidated => "no resizable value is merged unvalidated",
             Self::UndoRestoresDeployed => "undoing a merged change restores what the deployed branch had before it",
+            Self::RequestFollowsLimit => "a request that the manifest omits follows its limit, and is not written",
+            Self::RemovalNamed => "adopt warns of a removed limit that it merges",
+            Self::UnhealthyNotMerged => "values at which a pod was OOM-killed are not merged",
+            Self::OtherNamespaceNamed => "adopt names a changed object of another namespace, and commit changes none",
+            Self::WrongBranchStops => "a command on the wrong or an outdated branch refuses, or asks first",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }
     }

@@ -194,6 +194,14 @@ mod tests {
             "review: allow lifts one of the withdrawn",
             "review: commit changes the branch",
             "review: a merge is undone after an edit between two canaries",
+            "review: a limit without a request is merged",
+            "review: a removed limit is merged",
+            "review: adopt meets an OOM kill and a removed limit",
+            "review: a change of another namespace is merged",
+            "review: rollout is behind its upstream",
+            "review: adopt is not at its upstream",
+            "review: adopt is on the deployed branch",
+            "review: an undo starts on the merged branch",
         ];
         explore(|seed| Case::Months(Months::of(seed)), 40, &required);
     }

@@ -10,8 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
 use serde_json::{Map, Value, json};
 
 use super::partial_pod::Pod;
-use crate::cluster::wire::annotations::MIRROR;
-use crate::cluster::wire::partial_pod::ContainerStatus;
+use crate::cluster::wire::annotations::{MIRROR, boosted, protections};
+use crate::cluster::wire::partial_pod::{ContainerStatus, PartialResources};
 use crate::core::adopt::argo;
 use crate::core::eviction::conditions::{Condition, Conditions};
 use crate::core::eviction::objects::{
@@ -22,6 +22,7 @@ use crate::core::eviction::order::{EVICTOR, Responder};
 use crate::core::eviction::requester::REQUESTER;
 use crate::core::eviction::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, ResponderReport};
 use crate::core::model::pod::PodUid;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 const API_VERSION: &str = "lifecycle.k8s.io/v1alpha1";
@@ -74,7 +75,19 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
             .map(|responder| Responder { name: responder.name.as_str().into(), priority: responder.priority })
             .collect(),
         has_scheduling_group: spec.scheduling_group.is_some(),
+        resources: container_resources(pod),
+        boosted: meta.annotations.as_ref().map(boosted).unwrap_or_default(),
+        protections: meta.annotations.as_ref().map(protections).unwrap_or_default(),
     })
+}
+
+fn container_resources(pod: &Pod) -> ContainerResources {
+    let mut values = ContainerResources::new();
+    for container in pod.spec.containers.iter().chain(&pod.spec.init_containers).flatten() {
+        let resources = container.resources.as_ref().map(PartialResources::resources);
+        values.insert(container.name.to_string(), resources.unwrap_or_default());
+    }
+    values
 }
 
 fn runs_to_completion(owner: &OwnerReference) -> bool {

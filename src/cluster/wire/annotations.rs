@@ -44,6 +44,23 @@ fn boosted_containers(text: &str) -> Vec<Box<str>> {
     boost.into_iter().flat_map(|boost| boost.requests.into_keys().chain(boost.limits.into_keys())).collect()
 }
 
+/// The containers with an active startup CPU boost, from annotations that are already decoded.
+pub(crate) fn boosted(annotations: &BTreeMap<String, String>) -> Vec<Box<str>> {
+    let mut names = annotations.get(CPU_BOOST_ANNOTATION).map(|text| boosted_containers(text)).unwrap_or_default();
+    names.extend(annotations.keys().filter_map(|key| key.strip_prefix(VPA_BOOST_PREFIX)).map(Box::<str>::from));
+    names
+}
+
+/// The annotations that ask node autoscalers not to evict the pod, as `KEY=VALUE`. The eviction API ignores them.
+pub(crate) fn protections(annotations: &BTreeMap<String, String>) -> Vec<String> {
+    let protecting = annotations.iter().filter(|(key, value)| match key.as_str() {
+        "cluster-autoscaler.kubernetes.io/safe-to-evict" => *value == "false",
+        "karpenter.sh/do-not-disrupt" => *value != "false",
+        _ => false,
+    });
+    protecting.map(|(key, value)| format!("{key}={value}")).collect()
+}
+
 impl<'de> Deserialize<'de> for Annotations {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(AnnotationsVisitor)

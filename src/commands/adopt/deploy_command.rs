@@ -19,6 +19,13 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::wording::changes;
 use crate::render::term::mode::OutputFlag;
+use crate::render::term::text::sanitize;
+
+/// How many lines of each stream the error of a failed command repeats.
+const REPEATED_LINES: usize = 5;
+
+/// A shorter argument is a word such as `merge`, and no token.
+const MIN_SECRET_LENGTH: usize = 12;
 
 /// Delay between the end of the command and the notice that the manifests have not arrived.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
@@ -29,7 +36,8 @@ pub(crate) type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
 pub(crate) struct DeployCommand<'a> {
     /// Empty with `--hold`, and when kapr patches the template itself.
     command: &'a [String],
-    command_line: String,
+    /// All that messages say about the command, because its arguments may hold a token.
+    name: String,
     flags: ConnectionFlags,
     /// Stderr with `-o json`, so that stdout has only events.
     stdout: Stream,
@@ -41,15 +49,8 @@ pub(crate) struct DeployCommand<'a> {
 impl<'a> DeployCommand<'a> {
     pub(crate) fn new(command: &'a [String], flags: ConnectionFlags, output: OutputFlag) -> Self {
         let stdout = if output == OutputFlag::Json { Stream::Stderr } else { Stream::Stdout };
-        let command_line = command.join(" ");
-        Self {
-            command,
-            command_line,
-            flags,
-            stdout,
-            is_running: watch::Sender::new(false),
-            shutdown: Shutdown::default(),
-        }
+        let name = command.first().map(|program| program_name(program)).unwrap_or_default();
+        Self { command, name, flags, stdout, is_running: watch::Sender::new(false), shutdown: Shutdown::default() }
     }
 
     /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and that of
@@ -62,16 +63,16 @@ impl<'a> DeployCommand<'a> {
         let signals = environment::spawn(handle_signals(
             self.shutdown.clone(),
             self.is_running.subscribe(),
-            self.command_line.clone(),
+            self.name.clone(),
             self.flags.clone(),
         ));
         let outcome = match select(adoptions, Box::pin(self.run_when_held(gates))).await {
             Either::Left((results, pending_command)) => {
                 let is_adopted = results.iter().all(|result| result.as_ref().is_ok_and(Outcome::is_success));
                 if *self.is_running.borrow() && !is_adopted {
-                    let command_line = &self.command_line;
+                    let name = &self.name;
                     write_line(&format!(
-                        "Warning: the workloads are released, but `{command_line}` is still running: any manifest that it applies now replaces the pods"
+                        "Warning: the workloads are released, but `{name}` is still running: any manifest that it applies now replaces the pods"
                     ));
                 }
                 (results, pending_command.await)
@@ -90,10 +91,10 @@ impl<'a> DeployCommand<'a> {
         match select(adoptions, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
             Either::Left((results, _)) => results,
             Either::Right(((), adoptions)) => {
-                if !self.command_line.is_empty() && self.shutdown.reason().is_none() {
+                if !self.name.is_empty() && self.shutdown.reason().is_none() {
                     write_line(&format!(
                         "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads",
-                        self.command_line
+                        self.name
                     ));
                 }
                 adoptions.await
@@ -116,15 +117,21 @@ impl<'a> DeployCommand<'a> {
         // kapr never kills the command, because that could leave a release half upgraded. The command receives Ctrl-C
         // from the terminal.
         self.is_running.send_replace(true);
-        let status = environment::current().run_program(program, arguments, self.stdout).await;
+        let end = environment::current().run_recorded(program, arguments, self.stdout).await;
         self.is_running.send_replace(false);
-        let message = match status {
-            Ok(status) if status.success() => return Ok(true),
-            Ok(status) => format!("{program} failed: {status}"),
-            Err(error) => format!("cannot run {program}: {error}"),
+        let name = &self.name;
+        let (message, tails) = match end {
+            Ok(end) if end.status.success() => return Ok(true),
+            Ok(end) => (format!("{name} failed: {}", end.status), end.tails),
+            Err(error) => (format!("cannot run {name}: {error}"), Vec::new()),
         };
         gates.iter().for_each(DeployGate::cancel);
-        Err(CommandError::from_message(ErrorKind::Unexpected, message)
+        let mut error = CommandError::from_message(ErrorKind::Unexpected, message);
+        // The release of the workloads, and their summary, will have pushed the output off the screen.
+        for line in tails.iter().flat_map(|tail| last_lines(tail, arguments)) {
+            error = error.hint(format!("{name} printed: {line}"));
+        }
+        Err(error
             .hint(hint!["run `", status_of_all(), "` to see what the command applied before it failed"])
             .hint("fix the command and run adopt again"))
     }
@@ -140,11 +147,11 @@ impl<'a> DeployCommand<'a> {
         if let Some(reason) = self.shutdown.reason() {
             return Ok(Outcome::Unfinished(reason).exit());
         }
-        let command_line = &self.command_line;
+        let name = &self.name;
         let was_skipped = !command_result?;
         if was_skipped {
             write_line(&format!(
-                "Warning: `{command_line}` was not run: a workload could not be held, so its pods would have been replaced"
+                "Warning: `{name}` was not run: a workload could not be held, so its pods would have been replaced"
             ));
             return Ok(Exit::Done);
         }
@@ -155,12 +162,27 @@ impl<'a> DeployCommand<'a> {
             let template_values = restrict_to_keys(&workload.template, pod_values);
             let changes = changes(&template_values, std::slice::from_ref(pod_values), "→").join("; ");
             write_line(&format!(
-                "Warning: `{command_line}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
+                "Warning: `{name}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
             ));
             exit = Exit::PartiallyDone;
         }
         Ok(exit)
     }
+}
+
+/// The program, for a message. By mistake, it may be a quoted command line or `TOKEN=…`.
+pub(super) fn program_name(program: &str) -> String {
+    let split = program.split_once(|c: char| c.is_whitespace() || c == '=');
+    split.map_or_else(|| program.to_owned(), |(name, _)| format!("{name}…"))
+}
+
+/// The last lines of `output`, without the arguments that a usage error or a trace echoes.
+fn last_lines(output: &str, arguments: &[String]) -> Vec<String> {
+    let words = arguments.iter().flat_map(|argument| argument.split([' ', '=', '"', '\'']));
+    let secrets = words.filter(|word| word.len() >= MIN_SECRET_LENGTH);
+    let output = secrets.fold(output.to_owned(), |output, secret| output.replace(secret, "…"));
+    let lines = output.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>();
+    lines[lines.len().saturating_sub(REPEATED_LINES)..].iter().map(|line| sanitize(line).into_owned()).collect()
 }
 
 fn status_of_all() -> Suggestion {
@@ -176,13 +198,13 @@ fn write_line(message: &str) {
 async fn handle_signals(
     shutdown: Shutdown,
     mut is_running: watch::Receiver<bool>,
-    command_line: String,
+    name: String,
     flags: ConnectionFlags,
 ) {
     let Ok(signals) = signals::current() else { return };
     let first = signals.first().await;
     if *is_running.borrow() {
-        write_line(&format!("stopping when `{command_line}` has ended; a second signal stops at once"));
+        write_line(&format!("stopping when `{name}` has ended; a second signal stops at once"));
     }
     let command_ended = async { drop(is_running.wait_for(|is_running| !is_running).await) };
     let second = match select(Box::pin(command_ended), Box::pin(signals.second())).await {

@@ -13,7 +13,7 @@ use futures::stream::{StreamExt as _, iter};
 use tokio::sync::Semaphore;
 
 use self::deploy_command::{DeployCommand, Unchanged};
-use self::selection::{how_selected, select, warn_left_out};
+use self::selection::{Selection, how_selected, select, warn_left_out};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
@@ -165,7 +165,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let selected = select(args, &sessions).await?;
+    let Selection { workloads: selected, waiting } = select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
     let Checked { targets, unchanged, has_skipped } =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
@@ -173,7 +173,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let flags = shared_flags(&sessions);
     // The command runs even if no workload has to be held.
     let proceeds = if targets.is_empty() {
-        !args.command.is_empty()
+        !args.command.is_empty() && confirm_without_holds(waiting, args.yes)?
     } else {
         confirm(prompt(args, &targets).with_flags(&flags), args.yes)?
     };
@@ -196,6 +196,19 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         (mode.output == OutputFlag::Text).then_some(&notes),
         &flags,
     )
+}
+
+/// On the deployed branch, the command may merge the branch of the `waiting` values.
+fn confirm_without_holds(waiting: Vec<String>, yes: bool) -> CommandResult<bool> {
+    if waiting.is_empty() {
+        return Ok(true);
+    }
+    let prompt = Prompt::new("Run the command on the deployed branch, without holding any workload.")
+        .fields("waiting", waiting)
+        .warnings(
+            ["if it merges these values, the pods are replaced; to keep them, switch to their branch".to_owned()],
+        );
+    confirm(prompt, yes)
 }
 
 /// Adopts the targets alongside the deploy command. Returns their outcomes, and whether the command was run.
@@ -346,7 +359,8 @@ fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
     let hold = if args.hold {
         Some(format!("until the manifests are applied, for at most {hold_timeout}"))
     } else {
-        args.command.first().map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
+        let name = args.command.first().map(|program| deploy_command::program_name(program));
+        name.map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
     };
     let title = format!(
         "Write validated values into the templates in namespace {namespace} of context {context}, without replacing a pod."

@@ -15,6 +15,13 @@ use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
 
+#[derive(Default)]
+pub(super) struct Selection<'a> {
+    pub workloads: Vec<(&'a Session, WorkloadRef)>,
+    /// See [`merge::Merge::waiting`].
+    pub waiting: Vec<String>,
+}
+
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
     match args.workload.len() {
         0 => Selected::Implicitly,
@@ -25,10 +32,7 @@ pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
 
 /// The workloads to check, in every cluster. Those that are named for a single cluster are selected even without a run,
 /// so that preflight reports the error.
-pub(super) async fn select<'a>(
-    args: &AdoptArgs,
-    sessions: &'a [Session],
-) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
+pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Selection<'a>> {
     if args.from.is_some() {
         return select_from_git(args, sessions).await;
     }
@@ -41,7 +45,9 @@ pub(super) async fn select<'a>(
         selected.extend(workloads.into_iter().map(|workload| (session, workload)));
     }
     // A misspelled label or namespace must not let a deploy through without its holds.
-    let Some(session) = sessions.first().filter(|_| selected.is_empty() && !exists) else { return Ok(selected) };
+    let Some(session) = sessions.first().filter(|_| selected.is_empty() && !exists) else {
+        return Ok(Selection { workloads: selected, waiting: Vec::new() });
+    };
     let namespace = &session.connection.namespace;
     let message = args.selector.as_ref().map_or_else(
         || "none of these workloads exists".to_owned(),
@@ -51,19 +57,17 @@ pub(super) async fn select<'a>(
 }
 
 /// The workloads to hold while the branch is merged. Every cluster must allow the merge.
-async fn select_from_git<'a>(
-    args: &AdoptArgs,
-    sessions: &'a [Session],
-) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
-    let mut selected = Vec::new();
+async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Selection<'a>> {
+    let mut selection = Selection::default();
     for session in sessions {
-        let checking = Box::pin(merge::check(&args.git, session));
-        let mut workloads = progress::during(session.mode(), "reading the branch", None, checking).await?;
+        let checking = Box::pin(merge::check(&args.git, session, args.allow_unhealthy));
+        let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
         // Without a run, the template has the values already.
-        retain_with_a_run(args, session, &mut workloads).await?;
-        selected.extend(workloads.into_iter().map(|workload| (session, workload)));
+        retain_with_a_run(args, session, &mut merge.to_hold).await?;
+        selection.workloads.extend(merge.to_hold.into_iter().map(|workload| (session, workload)));
+        selection.waiting.extend(merge.waiting);
     }
-    Ok(selected)
+    Ok(selection)
 }
 
 async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::core::review::{Checkout, Upstream};
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
 use crate::repository::deploy::HEAD;
@@ -22,8 +23,9 @@ pub(crate) struct Deployed {
     pub merge: Option<Merge>,
     /// The tag or commit that the owner syncs. `branch` is then the default branch, whose merges deploy nothing.
     pub pinned: Option<String>,
-    /// The checkout is on the local branch of that name.
-    pub is_checked_out: bool,
+    /// Where the checked-out branch is pushed.
+    pub upstream: Option<RemoteBranch>,
+    pub checkout: Checkout,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,10 +51,10 @@ impl Problem {
 
     pub(super) fn at(commit: &str, error: &PlacementError) -> Self {
         if matches!(error, PlacementError::Absent { .. }) {
-            let message = format!("at {commit}, its source is removed or is not valid YAML");
+            let message = format!("at {commit}, its source is moved, not valid YAML, or removed with its owner");
             return Self {
                 message,
-                hint: "correct the source, or remove the workload in a pull request of its own".to_owned(),
+                hint: "correct the source, or make that change in a pull request of its own".to_owned(),
             };
         }
         Self { message: format!("at {commit}, {error}"), hint: format!("make the source render, or {USE_FILE}") }
@@ -130,7 +132,15 @@ impl Deployed {
             Some(tree) => Some(Merge { changed: git.changed_files(&branch.commit, &tree).await?, tree }),
             None => None,
         };
-        Ok(Ok(Self { branch, base, changed, submodules, merge, pinned, is_checked_out }))
+        let upstream = git.pushed_branch().await?;
+        let mut compared = git.compare_upstream(upstream.as_ref(), head).await?;
+        // A new branch may track the deployed one, whose commits are no edits of it.
+        if upstream.as_ref() == Some(&branch) && compared != Upstream::Same {
+            compared = Upstream::Outdated;
+        }
+        let merges_nothing = merge.as_ref().map_or(&changed, |merge| &merge.changed).is_empty();
+        let checkout = Checkout::of(compared, is_checked_out, merges_nothing);
+        Ok(Ok(Self { branch, base, changed, submodules, merge, pinned, upstream, checkout }))
     }
 
     /// Whether it has commits that are not in the commit under review.

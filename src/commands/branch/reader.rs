@@ -11,8 +11,9 @@ use crate::commands::session::Session;
 use crate::commands::ui::signals::{self, Signals};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::BranchValues;
+use crate::core::review::{BranchValues, UpstreamValues};
 use crate::error::{CommandError, CommandResult};
+use crate::repository::committed::objects::RenderedObject;
 use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
@@ -44,6 +45,8 @@ pub(crate) enum Reading {
     /// The branch changes none of its files.
     Untouched(Arc<Deployed>),
     Unreadable(Problem),
+    /// Its source renders without it at HEAD.
+    Removed(Arc<Deployed>),
     Read(Box<BranchSource>),
 }
 
@@ -51,16 +54,14 @@ pub(crate) enum Reading {
 pub(crate) struct BranchSource {
     pub values: BranchValues,
     pub deployed: Arc<Deployed>,
-    /// The checkout is on the deployed branch itself.
-    pub is_deployed_branch: bool,
-    /// The other fields of the pod template that the branch changes.
-    pub other_changes: Vec<String>,
     /// Why the values were not found by a complete render.
     pub unverified: Option<String>,
     /// The other environments that read one of its changed files.
     pub shared_with: BTreeSet<String>,
     /// The files that it reads, at HEAD or at the merge base.
     pub files: BTreeSet<String>,
+    /// The files of the build that renders it at HEAD. Unlike `files`, they are not those of other candidates.
+    pub inputs: BTreeSet<String>,
 }
 
 impl<'a> BranchReader<'a> {
@@ -102,7 +103,20 @@ impl<'a> BranchReader<'a> {
         Ok(self.render(commit, &query, at_head.as_ref()).await?.ok().map(|rendition| rendition.values))
     }
 
-    pub(crate) async fn read(&self, workload: &WorkloadRef) -> CommandResult<Reading> {
+    /// The objects to which the branch gives other requests or limits, including new ones.
+    pub(super) async fn changed_objects(&self, deployed: &Deployed) -> CommandResult<Vec<RenderedObject>> {
+        let objects_at = async |commit: &str| {
+            let files = deployed.changed.clone();
+            self.with(commit, move |committed| committed.objects_reading(&files)).await
+        };
+        let before = objects_at(&deployed.base).await?;
+        let mut after = objects_at(&self.head).await?;
+        after.retain(|object, resources| before.get(object) != Some(resources));
+        Ok(after.into_keys().collect())
+    }
+
+    /// `always` renders the source even if the branch does not touch it.
+    pub(crate) async fn read(&self, workload: &WorkloadRef, always: bool) -> CommandResult<Reading> {
         let query = match self.query(workload).await? {
             Ok(query) => query,
             Err(error) => return Ok(Reading::Unreadable(Problem::of_source(&error))),
@@ -131,7 +145,7 @@ impl<'a> BranchReader<'a> {
         }
         // The changed files do not include those of a submodule, so only a render shows what its update does.
         let is_touched = at_head.differs_from(&at_base, &deployed.changed) || !deployed.submodules.is_empty();
-        if !is_touched && !is_changed_by_merge {
+        if !is_touched && !is_changed_by_merge && !always {
             return Ok(Reading::Untouched(deployed));
         }
         let files = [at_head.files, at_head.owner_files, at_base.files].into_iter().flatten().collect();
@@ -166,7 +180,7 @@ impl<'a> BranchReader<'a> {
         };
         let head = match self.render(&self.head, &query, base.as_ref()).await? {
             Ok(head) => head,
-            Err(PlacementError::Absent { .. }) if base.is_none() => return Ok(Reading::Absent),
+            Err(error @ PlacementError::Absent { .. }) => return self.read_absent(query, deployed, base, &error).await,
             Err(error) => return Ok(Reading::Unreadable(Problem::at("HEAD", &error))),
         };
         if let Some(submodule) = deployed.submodules.first()
@@ -174,32 +188,80 @@ impl<'a> BranchReader<'a> {
         {
             return Ok(Reading::Unreadable(Problem::in_submodule(submodule)));
         }
-        let base_values = base.as_ref().map_or_else(|| query.live_values(), |base| base.values.clone());
-        let mut values = BranchValues {
-            replaced: replaced(&proposals, &head.values),
-            deployed: base_values.clone(),
-            base: base_values,
-            head: head.values.clone(),
-            merged: None,
+        let values = match self.values(&query, &deployed, base.as_ref(), &head).await? {
+            Ok(values) => BranchValues { replaced: replaced(&proposals, &head.values), ..values },
+            Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
-        if let Some(base) = &base
-            && deployed.has_advanced()
-            && let Err(problem) = self.read_deployed(&query, &deployed, base, &mut values).await?
-        {
-            return Ok(Reading::Unreadable(problem));
-        }
         let source = head.clone();
         let changed = deployed.changed.clone();
-        let shared_with = self.with(&self.head, move |committed| committed.sharing(&source, &changed)).await?;
+        let (shared_with, inputs) = self
+            .with(&self.head, move |committed| (committed.sharing(&source, &changed), committed.inputs_of(&source)))
+            .await?;
         Ok(Reading::Read(Box::new(BranchSource {
             shared_with,
+            inputs,
             values,
-            is_deployed_branch: deployed.is_checked_out,
             deployed,
-            other_changes: base.map_or_else(|| vec!["its whole manifest".to_owned()], |base| base.other_changes(&head)),
             unverified: head.unverified,
             files,
         })))
+    }
+
+    /// For a workload that HEAD does not render.
+    async fn read_absent(
+        &self,
+        query: Arc<SourceQuery>,
+        deployed: Arc<Deployed>,
+        base: Option<Rendition>,
+        error: &PlacementError,
+    ) -> CommandResult<Reading> {
+        let Some(base) = base else { return Ok(Reading::Absent) };
+        let elsewhere = self.changed_objects(&deployed).await?;
+        let has_moved = elsewhere.iter().any(|object| object.may_be(&query.workload));
+        let changed = deployed.changed.clone();
+        let renders = self.with(&self.head, move |head| head.renders_without(&query, &base, &changed)).await?;
+        let is_removed = renders && !has_moved && deployed.submodules.is_empty();
+        Ok(if is_removed { Reading::Removed(deployed) } else { Reading::Unreadable(Problem::at("HEAD", error)) })
+    }
+
+    async fn values(
+        &self,
+        query: &Arc<SourceQuery>,
+        deployed: &Deployed,
+        base: Option<&Rendition>,
+        head: &Rendition,
+    ) -> CommandResult<Result<BranchValues, Problem>> {
+        let base_values = base.map_or_else(|| query.live_values(), |base| base.values.clone());
+        let mut values = BranchValues {
+            deployed: base_values.clone(),
+            base: base_values,
+            head: head.values.clone(),
+            checkout: deployed.checkout,
+            deployed_branch: deployed.branch.name(),
+            pinned: deployed.pinned.clone(),
+            other_changes: base.map_or_else(|| vec!["its whole manifest".to_owned()], |base| base.other_changes(head)),
+            ..BranchValues::default()
+        };
+        if let Some(base) = base
+            && deployed.has_advanced()
+            && let Err(problem) = self.read_deployed(query, deployed, base, &mut values).await?
+        {
+            return Ok(Err(problem));
+        }
+        if let Some(upstream) = &deployed.upstream
+            && deployed.checkout.has_newer_upstream()
+        {
+            // A commit that does not render has none of the values.
+            let values_at = async |commit: &str| {
+                let rendition = self.render(commit, query, Some(base.unwrap_or(head))).await?;
+                CommandResult::Ok(rendition.map(|rendition| rendition.values).unwrap_or_default())
+            };
+            let fork = self.git.fork_point(upstream, &self.head).await?;
+            let at_fork = values_at(fork.as_ref().unwrap_or(&self.head)).await?;
+            values.upstream =
+                Some(UpstreamValues { name: upstream.name(), at_fork, tip: values_at(&upstream.commit).await? });
+        }
+        Ok(Ok(values))
     }
 
     /// Adds what the deployed branch has by now, and what a merge makes of that.

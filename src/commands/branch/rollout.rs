@@ -1,30 +1,44 @@
 //! The recommendations of `rollout --from git`, `plan --from git` and `job --from git`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::{GitArgs, Survey, Touched, workloads_in};
-use crate::commands::args::recommendation::RecommendationArgs;
+use super::survey::{Touched, combined};
+use super::{Survey, workloads_in};
+use crate::commands::args::rollout::{DryRun, RolloutArgs};
 use crate::commands::args::workload::parse_all;
+use crate::commands::pipeline::Target;
+use crate::commands::plan;
 use crate::commands::session::Session;
 use crate::commands::validated_values::recommendation_of;
 use crate::core::journal::GIT_ORIGIN;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
+use crate::core::review::{Action, Gate};
 use crate::core::run::policy::PolicyPatch;
 use crate::error::{CommandError, CommandResult};
+use crate::render::review::BranchReview;
 
 /// The digits of a commit's ID in a run's origin.
 const SHORT_ID: usize = 10;
+
+/// What `--require-canary` implies for a cut, so that no run goes ahead without Prometheus.
+const REQUIRED_HISTORY: Duration = Duration::from_hours(1);
+
+const REFUSAL: &str = "--require-canary refuses the branch";
 
 /// The runs that a source asks for.
 pub(crate) struct Loaded {
     pub specs: Vec<RunSpec>,
     /// The source has changes for which there is no run.
     pub is_partial: bool,
+    /// Only for a branch.
+    pub review: Option<BranchReview>,
 }
 
 /// There is no run if the branch changes no value that can be resized.
-pub(crate) async fn load(args: &RecommendationArgs, git_args: &GitArgs, session: &Session) -> CommandResult<Loaded> {
+pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandResult<Loaded> {
+    let RolloutArgs { recommendation: args, git: git_args, .. } = rollout;
     let source = &args.source;
     if !source.filename.is_empty() || !source.set.is_empty() || source.resources.is_set() {
         return Err(CommandError::usage("--from cannot be used with -f, --set, --requests or --limits"));
@@ -36,23 +50,44 @@ pub(crate) async fn load(args: &RecommendationArgs, git_args: &GitArgs, session:
     }
     let (git, reader) = git_args.open(session).await?;
     let workloads = if named.is_empty() { workloads_in(session, namespace).await? } else { named };
-    let survey = Survey::read(session, &reader, workloads).await?;
+    let require_canary = git_args.require_canary;
+    let mut survey = Survey::new(Gate::Rollout { require_canary }, args.policy.allow_unhealthy == Some(true));
+    survey.asks_admission = rollout.dry_run != DryRun::Client;
+    survey.read_all(session, &reader, workloads).await?;
     survey.require_a_source(namespace, &git)?;
-    let mut warnings = survey.warnings(session, &git, &reader.head).await?;
+    session.warn(&survey.warnings(session, &git, &reader.head).await?);
+    let origin = format!("{GIT_ORIGIN}{}", &reader.head[..SHORT_ID]);
+    let loaded = Box::pin(runs(rollout, session, &survey, &origin)).await;
+    if loaded.is_err() && rollout.dry_run != DryRun::None {
+        plan::print_review(session, &survey.decisions(), None)?;
+    }
+    loaded
+}
+
+async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin: &str) -> CommandResult<Loaded> {
+    let args = &rollout.recommendation;
+    let require_canary = rollout.git.require_canary;
+    if require_canary && let Some(error) = survey.refusal(REFUSAL) {
+        return Err(error);
+    }
     let mut errors = Vec::from_iter(survey.unreadable_error());
     let mut specs = Vec::new();
-    for Touched { workload, source, review } in survey.touched {
-        warnings.extend(review.untested.iter().map(|sentence| format!("{workload}: not rolled out: {sentence}")));
-        if review.target.is_empty() {
-            // Otherwise the run's preflight refuses, with what the cluster has by then.
-            errors.extend(review.objection.map(|objection| PreflightError::Branch { workload, objection }.into()));
-            continue;
+    for Touched { workload, source, review } in &survey.touched {
+        let Some(review) = review else { continue };
+        match survey.gate.action(review) {
+            Action::Refuse(objection) if review.target.is_empty() => {
+                errors.push(objection.into_error(workload.clone()).into());
+            }
+            // The preflight of its run asks the gate again, so a refused workload has a row in the result.
+            Action::RollOut | Action::Refuse(_) => {
+                let require_history = (require_canary && review.is_cut).then_some(REQUIRED_HISTORY);
+                let policy = PolicyPatch { require_history, ..PolicyPatch::default() };
+                let spec = args.spec(recommendation_of(workload, review.target.clone())?, &policy, origin.to_owned());
+                specs.push(RunSpec { branch: Some(Arc::new(source.values.clone())), ..spec });
+            }
+            Action::Pass | Action::Hold | Action::TakeOut { .. } => {}
         }
-        let origin = format!("{GIT_ORIGIN}{}", &reader.head[..SHORT_ID]);
-        let spec = args.spec(recommendation_of(&workload, review.target)?, &PolicyPatch::default(), origin);
-        specs.push(RunSpec { branch: Some(Arc::new(source.values)), ..spec });
     }
-    session.warn(&warnings);
     let is_partial = !errors.is_empty();
     let mut errors = errors.into_iter();
     let fatal = if specs.is_empty() { errors.next() } else { None };
@@ -60,7 +95,27 @@ pub(crate) async fn load(args: &RecommendationArgs, git_args: &GitArgs, session:
     if let Some(error) = fatal {
         return Err(error);
     }
-    Ok(Loaded { specs: args.with_analysis_resolved(specs, Some(session))?, is_partial })
+    let specs = args.with_analysis_resolved(specs, Some(session))?;
+    if require_canary {
+        require_preflights(rollout, session, &specs).await?;
+    }
+    Ok(Loaded { specs, is_partial, review: Some(survey.decisions()) })
+}
+
+/// Refuses the branch if the preflight of any of its runs would refuse.
+async fn require_preflights(args: &RolloutArgs, session: &Session, specs: &[RunSpec]) -> CommandResult<()> {
+    let targets = specs.iter().map(|spec| args.target(session, spec.clone())).collect::<Vec<Target<'_>>>();
+    let mut errors = Vec::new();
+    for (spec, history) in specs.iter().zip(plan::read_histories(&targets).await) {
+        let report = Box::pin(plan::read_only_preflight(session, args, spec, history, args.survey_depth())).await?;
+        if report.idle_reason(spec).is_some() {
+            continue;
+        }
+        // The cuts of a fleet go first, and may make room.
+        let is_certain = |error: &PreflightError| specs.len() == 1 || !error.is_lack_of_room();
+        errors.extend(report.errors(spec).into_iter().find(is_certain).map(CommandError::from));
+    }
+    combined(REFUSAL, errors).map_or(Ok(()), Err)
 }
 
 fn one_line(error: &CommandError) -> String {

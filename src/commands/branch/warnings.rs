@@ -1,33 +1,71 @@
 //! The warnings about a branch that hold for a rollout and for a merge alike.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::path::Path;
 
-use super::{MAX_NAMES, Survey, Touched};
+use super::survey::Touched;
+use super::{MAX_NAMES, Survey};
 use crate::commands::session::Session;
-use crate::core::model::resources::{contains_values, format_values};
+use crate::commands::validated_values::Present;
+use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
-use crate::core::run::outcome::RunOutcome;
 use crate::core::suggestion::command;
 use crate::error::CommandResult;
 use crate::repository::git::Git;
 use crate::store::Store as _;
 
+/// Validated values of a branch that neither the template nor this branch has.
+pub(super) struct Waiting {
+    workload: WorkloadRef,
+    run: u32,
+    values: ContainerResources,
+}
+
+impl fmt::Display for Waiting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: run {} gave its pods {}", self.workload, self.run, format_values(&self.values))
+    }
+}
+
 impl Survey {
+    /// What the gate says about each object.
+    pub(crate) fn object_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (object, review) in self.decisions().objects {
+            warnings.extend(self.gate.warnings(&review).iter().map(|warning| format!("{object}: {warning}")));
+        }
+        warnings
+    }
+
     pub(super) async fn warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
-        let mut warnings = self.touched.iter().flat_map(Touched::warnings).collect::<Vec<_>>();
-        warnings.extend(self.taken_out(session).await?);
+        let mut warnings = self.object_warnings();
+        for Touched { workload, source, .. } in &self.touched {
+            let unverified = source.unverified.iter();
+            warnings.extend(
+                unverified.map(|reason| format!("{workload}: its values are not verified by rendering: {reason}")),
+            );
+        }
+        for waiting in self.waiting(session).await? {
+            let rollback = command("rollback", &waiting.workload);
+            warnings.push(format!("{waiting}, which this branch does not have; if they were taken out: {rollback}"));
+        }
         let mut resource_files = BTreeSet::new();
         for deployed in &self.deployed {
             resource_files.extend(git.changed_resource_files(&deployed.base, head).await?);
-            if deployed.base == head {
+            if let Some(upstream) = &deployed.upstream
+                && deployed.checkout.has_newer_upstream()
+            {
+                warnings.push(format!("{} has commits that HEAD lacks; pull before the merge", upstream.name()));
+            } else if deployed.base == head {
                 warnings.push(format!("HEAD is already part of {}: is this the right branch?", deployed.branch.name()));
             }
         }
         let changed = self.touched.iter().filter(|touched| touched.source.values.has_changes()).collect::<Vec<_>>();
         let is_explained = |file: &String| changed.iter().any(|touched| touched.source.files.contains(file));
         resource_files.retain(|file| may_be_source(file) && !is_explained(file));
+        resource_files.retain(|file| self.outside.iter().all(|object| object.source != *file));
         if !resource_files.is_empty() && self.unreadable.is_empty() {
             let files = name_list(resource_files, MAX_NAMES);
             warnings
@@ -50,53 +88,31 @@ impl Survey {
         Ok(warnings)
     }
 
-    /// Names the workloads that this branch does not change, but whose last run came from a branch and is not deployed.
-    async fn taken_out(&self, session: &Session) -> CommandResult<Vec<String>> {
+    /// The workloads that this branch does not change, but whose last run came from a branch and is not deployed.
+    pub(super) async fn waiting(&self, session: &Session) -> CommandResult<Vec<Waiting>> {
         let is_unchanged = |workload: &WorkloadRef| {
             let has_no_changes =
                 |touched: &Touched| touched.workload == *workload && !touched.source.values.has_changes();
             self.untouched.contains(workload) || self.touched.iter().any(has_no_changes)
         };
-        let mut warnings = Vec::new();
+        let mut waiting = Vec::new();
         // A plan works without permission to read records.
         for (owner, stored) in session.store.list(Some(&session.connection.namespace)).await.unwrap_or_default() {
-            let Some(run) = stored.ok().and_then(|stored| stored.record.run) else { continue };
-            let is_kept_on_pods = run.outcome() == Some(&RunOutcome::ValidatedWithoutPersistence);
-            if !is_kept_on_pods || !run.started.is_from_git() || !is_unchanged(&owner.workload) {
+            let Ok(stored) = stored else { continue };
+            if !is_unchanged(&owner.workload) || !stored.record.all_runs().iter().any(|run| run.started.is_from_git()) {
                 continue;
             }
-            let live = session.find_workload(&owner.workload).await?;
-            if live.is_some_and(|live| !contains_values(&live.template, &run.started.target)) {
-                warnings.push(format!(
-                    "{}: run {} gave its pods {}, which this branch does not have; if they were taken out: {}",
-                    owner.workload,
-                    run.started.run,
-                    format_values(&run.started.target),
-                    command("rollback", &owner.workload)
-                ));
+            let present = Box::pin(Present::read(session, &owner.workload, stored.record, false)).await?;
+            let Some(live) = &present.workload else { continue };
+            let missing = present.standing.missing_from(&live.template);
+            for (run, values) in &present.standing.validated {
+                let values: ContainerResources = values.settings().filter(|setting| missing.has(setting)).collect();
+                if !values.is_empty() && present.record.summary_of(*run).is_some_and(|run| run.started.is_from_git()) {
+                    waiting.push(Waiting { workload: owner.workload.clone(), run: *run, values });
+                }
             }
         }
-        Ok(warnings)
-    }
-}
-
-impl Touched {
-    fn warnings(&self) -> Vec<String> {
-        let Self { workload, source, review } = self;
-        let mut warnings = Vec::new();
-        if let Some(reason) = &source.unverified {
-            warnings.push(format!("{workload}: its values are not verified by rendering: {reason}"));
-        }
-        if let Some(pinned) = &source.deployed.pinned
-            && source.values.has_changes()
-        {
-            warnings.push(format!("{workload}: its owner syncs revision {pinned}, so a merge deploys nothing"));
-        }
-        if !review.merged_early.is_empty() {
-            let values = format_values(&review.merged_early);
-            warnings.push(format!("{workload}: the template already has {values}, which no canary has validated"));
-        }
-        warnings
+        Ok(waiting)
     }
 }
 

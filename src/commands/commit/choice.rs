@@ -124,6 +124,7 @@ impl Chooser<'_> {
             placement: Placement::default(),
             commit: None,
             is_staged: false,
+            objection: None,
         };
         Ok(match self.planner.place(self.session, &item.recommendation, self.signals).await? {
             Ok(placement) => Choice::Placed(Box::new(CommitItem { placement, ..item })),

@@ -13,8 +13,7 @@ use crate::commands::session::{Session, warn};
 use crate::commands::ui::signals;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
-use crate::core::model::workload::WorkloadRef;
-use crate::core::review::{Objection, Review};
+use crate::core::review::{Action, Gate, Objection, Unvalidated, Upstream};
 use crate::core::standing::Verdict;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -89,57 +88,50 @@ async fn check_branch(session: &Session, git: &Git, loaded: &[LoadedRecommendati
     let mut problems = Vec::new();
     for (name, commit) in [("HEAD".to_owned(), head)].into_iter().chain(pushed) {
         let reader = BranchReader::open_at(session, git, Tools::default(), commit).await?;
+        let mut survey = Survey::new(Gate::Deploy, false);
         for workload in &workloads {
-            let touched = match Survey::read(session, &reader, vec![workload.clone()]).await {
-                Ok(survey) => survey.touched,
-                Err(error) if matches!(error.kind, ErrorKind::Stopped(_)) => return Err(error),
-                Err(_) => continue,
+            unless_stopped(Box::pin(survey.read(session, &reader, workload.clone())).await)?;
+        }
+        unless_stopped(survey.read_outside(&reader).await)?;
+        warn(&survey.object_warnings());
+        for (workload, review) in survey.reviews() {
+            let reason = match Gate::Deploy.action(review) {
+                Action::Refuse(Objection::Unvalidated(Unvalidated::New(values))) => {
+                    format!("no run has validated the values ({})", format_values(&values))
+                }
+                Action::Refuse(objection) => objection.to_string(),
+                Action::Pass | Action::RollOut | Action::Hold | Action::TakeOut { .. } => continue,
             };
-            let reviews = touched.into_iter().filter(|touched| !touched.source.is_deployed_branch);
-            let reasons = reviews.filter_map(|touched| merge_problem(workload, &touched.review));
-            problems.extend(reasons.map(|reason| format!("{workload}, at {name}: {reason}")));
+            problems.push(format!("{workload}, at {name}: {reason}"));
         }
     }
     Ok(problems)
 }
 
-/// Why the values are not validated. Warns about what `--from git` would refuse besides.
-fn merge_problem(workload: &WorkloadRef, review: &Review) -> Option<String> {
-    match &review.objection {
-        Some(objection @ Objection::Rejected(_)) if !review.unvalidated.is_empty() => {
-            return Some(objection.to_string());
-        }
-        Some(objection) => warn(&[format!("{workload}: {objection}")]),
-        None => {}
+/// Ignores every error but an interruption.
+fn unless_stopped(result: CommandResult<()>) -> CommandResult<()> {
+    match result {
+        Err(error) if matches!(error.kind, ErrorKind::Stopped(_)) => Err(error),
+        Ok(()) | Err(_) => Ok(()),
     }
-    let untested = review.untested.iter().map(|what| format!("{workload}: the branch has untested values: {what}"));
-    warn(&untested.collect::<Vec<_>>());
-    let values = format_values(&review.unvalidated);
-    (!review.unvalidated.is_empty()).then(|| format!("no run has validated the values ({values})"))
 }
 
 /// The pushed branch, if it has commits that HEAD lacks. One that the user has rewritten since does not count.
 async fn newer_push(git: &Git, head: &str) -> Result<Option<RemoteBranch>, GitError> {
-    let Some(branch) = git.branch().await else { return Ok(None) };
-    let Some(pushed) = git.pushed_branch(&branch).await? else { return Ok(None) };
-    let is_newer = match git.merge_base(&pushed.commit, head).await? {
-        Some(base) if base == pushed.commit => false,
-        Some(base) if base == head => true,
-        _ => !git.has_been_at(&branch, &pushed.commit).await?,
-    };
-    Ok(is_newer.then_some(pushed))
+    let pushed = git.pushed_branch().await?;
+    Ok(match git.compare_upstream(pushed.as_ref(), head).await? {
+        Upstream::Newer | Upstream::Diverged => pushed,
+        Upstream::Same | Upstream::Outdated => None,
+    })
 }
 
 /// A merge on the server deploys the pushed branch, which lacks the commits that replace failed values until they are pushed.
 async fn check_pushed(session: &Session, git: &Git, command: &[String]) -> CommandResult<()> {
-    let pushed = format!("refs/remotes/origin/{}", git.branch().await.unwrap_or_default());
+    let Ok(Some(RemoteBranch { commit: pushed, .. })) = git.pushed_branch().await else { return Ok(()) };
     let unpushed = Proposal::all(git, &format!("{pushed}..HEAD")).await.unwrap_or_default();
-    let (line, mut seen) = (command.join(" "), BTreeSet::new());
+    let mut seen = BTreeSet::new();
     for proposal in Proposal::all(git, &pushed).await.unwrap_or_default() {
-        if line.contains("push")
-            || !seen.insert(proposal.workload.clone())
-            || unpushed.iter().all(|own| own.workload != proposal.workload)
-        {
+        if !seen.insert(proposal.workload.clone()) || unpushed.iter().all(|own| own.workload != proposal.workload) {
             continue;
         }
         let present = Present::find(session, &proposal.workload).await?;
@@ -147,13 +139,20 @@ async fn check_pushed(session: &Session, git: &Git, command: &[String]) -> Comma
         {
             let problem =
                 format!("the pushed branch still has those of commit {} for {}", proposal.commit, proposal.workload);
-            if ["pr merge", "mr merge"].iter().any(|merge| line.contains(merge)) {
+            if merges_without_push(command) {
                 return Err(CommandError::refused(format!("{REFUSAL}: {problem}")).hint("git push"));
             }
-            warn(&[format!("some values are not validated, and {problem}")]);
+            warn(&[format!("some values are not validated, and {problem}; a merge must follow a push")]);
         }
     }
     Ok(())
+}
+
+/// The command of `adopt -f` may also push first, or apply the work tree, and no decision can tell that.
+fn merges_without_push(command: &[String]) -> bool {
+    let line = command.join(" ");
+    let Some(merge) = ["pr merge", "mr merge"].iter().find_map(|merge| line.find(merge)) else { return false };
+    !line[..merge].contains("push")
 }
 
 /// A line for each workload for which git still has the unproven values of a proposal.

@@ -69,7 +69,7 @@ impl<'a> History<'a> {
     fn last_run_in_git(&self) -> Option<RunSummary> {
         let is_in_git = |run: &RunSummary| {
             let target = run.started.template_target();
-            !target.is_empty() && contains_values(&self.in_git, &target)
+            !target.is_empty() && self.in_git.gives_all(&target)
         };
         self.present.record.all_runs().into_iter().rfind(is_in_git)
     }
@@ -108,7 +108,7 @@ impl<'a> History<'a> {
     fn missing(&self, run: u32, rejected: &ContainerResources) -> ContainerResources {
         let is_missing = |setting: &Setting| {
             let is_rejected = rejected.amount(&setting.slot).is_some();
-            self.in_git.contains_key(&setting.slot.container) && !self.in_git.has(setting) && !is_rejected
+            self.in_git.contains_key(&setting.slot.container) && !self.in_git.gives(setting) && !is_rejected
         };
         self.present.standing.validated[&run].settings().filter(is_missing).collect()
     }

@@ -1,5 +1,6 @@
 //! `kubectl kapr commit`: writes validated or proposed values to the manifests in a git work tree, one commit per workload.
 
+mod admission;
 mod choice;
 pub(super) mod guard;
 mod history;
@@ -76,7 +77,7 @@ pub struct CommitArgs {
     /// The path of a container's resources in that file, as CONTAINER=PATH; may be repeated
     #[arg(long, value_name = "CONTAINER=PATH", requires = "values_file")]
     pub values_path: Vec<String>,
-    /// Refuse an edit that cannot be verified by rendering
+    /// Refuse an edit that rendering cannot verify or admission rejects
     #[arg(long)]
     pub strict: bool,
     /// Allow an edit that also changes other environments or containers, or that a script may overwrite
@@ -184,7 +185,7 @@ async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items:
     let waiting = items.iter().filter(|item| !item.is_adopted && is_reviewed(item));
     let waiting = waiting.map(Committed::in_git).collect::<Vec<_>>();
     if !waiting.is_empty() {
-        write_stderr(&checkout.next_steps(&waiting));
+        write_stderr(&admission::unless_objected(items, checkout.next_steps(&waiting)));
     }
 }
 
@@ -224,7 +225,8 @@ async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> 
         output::print(session, git, items, || output::oneline_log(items, &args.subject_prefix))?;
         commit_result?;
     }
-    write_stderr(&checkout.next_steps(&items.iter().filter_map(Committed::of).collect::<Vec<_>>()));
+    let committed = items.iter().filter_map(Committed::of).collect::<Vec<_>>();
+    write_stderr(&admission::unless_objected(items, checkout.next_steps(&committed)));
     Ok(true)
 }
 

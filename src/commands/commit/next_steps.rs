@@ -14,6 +14,7 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::git::Git;
+use crate::repository::git_commits::USUAL_DEFAULT_BRANCHES;
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
 pub(super) struct Checkout {
@@ -26,6 +27,7 @@ pub(super) struct Checkout {
     /// or merge changes.
     pub branches: Vec<String>,
     pub has_remote: bool,
+    pub remote: String,
     pub flags: ConnectionFlags,
     /// With `-f`, the flags that select the recommendations, unless they cannot be read again.
     pub files: Option<String>,
@@ -80,12 +82,14 @@ impl Checkout {
             recursive: args.recursive,
             ..SourceArgs::default()
         };
+        let remote = git.main_remote().await.unwrap_or_default();
         let mut checkout = Self {
             root: git.root.clone(),
             current_dir: std::env::current_dir().unwrap_or_default(),
             branch: git.branch().await,
-            default_branch: git.default_branch().await,
-            branches: git.branches().await,
+            default_branch: git.remote_default(&remote).await.ok().flatten().map(|default| default.branch),
+            branches: git.branches(&remote).await,
+            remote,
             has_remote: !git.remotes().await.is_empty(),
             flags,
             files: source.reusable_flags(),
@@ -94,7 +98,7 @@ impl Checkout {
         // `--from git` has no `--file`.
         if args.file.is_none()
             && let Some(base) = checkout.base_branch(items)
-            && git.shares_history_with(base).await
+            && git.shares_history_with(&checkout.remote, base).await
         {
             let is_outside = !checkout.current_dir.starts_with(&checkout.root);
             let repo = if is_outside { format!(" --repo {}", checkout.shell_path("")) } else { String::new() };
@@ -105,12 +109,11 @@ impl Checkout {
 
     /// The branch that Argo CD or Flux syncs for all of the workloads, unless it is the current one.
     fn base_branch<'a>(&'a self, items: &'a [CommitItem]) -> Option<&'a str> {
-        let usual = ["main", "master"].into_iter().find(|name| self.branches.iter().any(|known| known == name));
         let mut bases = BTreeSet::new();
         for item in items {
             let DeployMethod::Sync(revisions) = &item.placement.deploy else { return None };
             for revision in revisions {
-                bases.insert(if revision == HEAD { self.default_branch.as_deref().or(usual)? } else { revision });
+                bases.insert(if revision == HEAD { self.default_branch.as_deref()? } else { revision });
             }
         }
         let base = bases.pop_first()?;
@@ -175,7 +178,9 @@ impl Checkout {
         let new_branch =
             || format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or("resize"));
         let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
-        let push_args = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
+        let remote = shell_quote(&self.remote);
+        let push_args =
+            if self.branch.is_some() { format!("-u {remote} ") } else { format!("{remote} HEAD:refs/heads/") };
         let base = synced.iter().copied().find(|revision| *revision != HEAD);
         let against = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
         let adopt_branch = self.adopt_branch(items);
@@ -208,7 +213,7 @@ impl Checkout {
     fn is_default(&self, branch: &str) -> bool {
         match &self.default_branch {
             Some(default) => default == branch,
-            None => ["main", "master", "trunk"].contains(&branch),
+            None => USUAL_DEFAULT_BRANCHES.contains(&branch),
         }
     }
 
@@ -332,6 +337,7 @@ mod tests {
             default_branch: Some("main".to_owned()),
             branches: vec!["main".to_owned(), "prod".to_owned()],
             has_remote: true,
+            remote: "origin".to_owned(),
             flags: ConnectionFlags::default(),
         }
     }

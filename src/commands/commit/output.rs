@@ -27,6 +27,8 @@ pub(crate) struct CommitItem {
     pub is_partial: bool,
     /// The custom resource that controls the workload, as `Kind name`.
     pub owner: Option<String>,
+    /// What admission has against the values.
+    pub objection: Option<String>,
     /// The edit that writes the values to the repository. Empty until it is planned.
     pub placement: Placement,
     /// The commit ID, once committed.

@@ -13,7 +13,7 @@ use crate::cluster::gitops;
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::signals::Signals;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{ContainerResources, entries, from_entries, value_of};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
@@ -111,9 +111,7 @@ impl Planner {
         (reader.options.only_reads, reader.options.allow_shared, reader.options.strict) = (true, true, false);
         Ok(match reader.place(session, &proposed, signals).await? {
             Ok(Placement { inputs, .. }) if self.dirty.iter().any(|file| inputs.contains(file)) => None,
-            Ok(Placement { current, .. }) => Some(from_entries(
-                entries(values).filter(|(name, key, value)| value_of(&current, name, *key) == Some(*value)),
-            )),
+            Ok(Placement { current, .. }) => Some(values.settings().filter(|setting| current.gives(setting)).collect()),
             // The proposal may be for another cluster's workload.
             Err(refusal) => matches!(refusal.error, PlacementError::Absent { .. } | PlacementError::NotRead { .. })
                 .then(|| [].into()),

@@ -3,8 +3,8 @@
 use super::CommitArgs;
 use super::choice::{Choice, Chooser};
 use super::output::CommitItem;
-use super::refusal;
 use super::review::Proposed;
+use super::{admission, refusal};
 use crate::commands::args::workload::parse_all;
 use crate::commands::session::{Session, warn, write_stderr};
 use crate::commands::status::history::read_workload_record;
@@ -134,7 +134,7 @@ pub(super) async fn plan_edits(
             Err(error) => return Err(error),
         };
         let item = match item {
-            Ok(item) => Box::pin(chooser.reject_overwrite(&items, &item)).await?.map(|()| item),
+            Ok(item) => Box::pin(check_edit(chooser, present, &items, item)).await?,
             Err(error) => Err(error),
         };
         match item {
@@ -156,6 +156,19 @@ pub(super) async fn plan_edits(
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
     Ok((items, some_not_planned))
+}
+
+/// The inner error refuses only this workload.
+async fn check_edit(
+    chooser: &Chooser<'_>,
+    present: &Present,
+    earlier: &[CommitItem],
+    item: CommitItem,
+) -> CommandResult<CommandResult<CommitItem>> {
+    if let Err(refusal) = chooser.reject_overwrite(earlier, &item).await? {
+        return Ok(Err(refusal));
+    }
+    Ok(admission::check(chooser, present, item).await)
 }
 
 async fn choose(chooser: &Chooser<'_>, present: &Present, proposed: Option<&Proposed>) -> CommandResult<Choice> {

@@ -8,7 +8,7 @@ use crate::commands::branch::Reading;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
-use crate::core::review::{Objection, Review};
+use crate::core::review::{Action, Gate, Review};
 use crate::core::standing::Standing;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
@@ -77,21 +77,26 @@ impl Chooser<'_> {
     /// Reads the branch only if the record rejects any values.
     async fn rejected_on_branch(&self, present: &Present, live: &WorkloadView) -> CommandResult<Option<Rejected>> {
         let record = &present.record;
-        if present.standing.timelines.rejections().is_empty() {
+        if present.standing.timelines.rejections().is_empty() && present.standing.restored.is_none() {
             return Ok(None);
         }
-        let Reading::Read(source) = Box::pin(self.reader.read(&present.reference)).await? else { return Ok(None) };
+        let Reading::Read(source) =
+            Box::pin(self.reader.read(&present.reference, present.standing.restored.is_some())).await?
+        else {
+            return Ok(None);
+        };
         let review = Review::of(&source.values, live, &present.pods, record);
+        let (values, reasons) = match review.map(|review| Gate::Commit.action(&review)) {
+            Some(Action::TakeOut { values, reasons }) => (values, reasons),
+            Some(Action::Refuse(objection)) => return Err(objection.into_error(present.reference.clone()).into()),
+            Some(Action::Pass | Action::RollOut | Action::Hold) | None => return Ok(None),
+        };
         // Naming a workload takes up its reverted values again.
         let standing = present.standing.values();
-        let values: ContainerResources = review.rejected.settings().filter(|setting| !standing.has(setting)).collect();
-        if source.is_deployed_branch || values.is_empty() {
+        let values: ContainerResources = values.settings().filter(|setting| !standing.has(setting)).collect();
+        if values.is_empty() {
             return Ok(None);
         }
-        let reasons = match review.objection {
-            Some(Objection::Rejected(rejections)) => rejections.into_iter().map(|one| one.reason).collect(),
-            _ => vec!["a run has denied them, or they were rolled back or reverted".to_owned()],
-        };
         Ok(Some(Rejected { values, base: source.values.base, reasons }))
     }
 }

@@ -4,6 +4,8 @@
 //! process. Commands must start tasks with `spawn` and threads with `inherit`, which pass it on.
 
 mod process;
+#[cfg(unix)]
+mod recording;
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -54,8 +56,26 @@ pub trait Environment: Clock {
         arguments: &[String],
         stdout: Stream,
     ) -> BoxFuture<'static, io::Result<ExitStatus>>;
+    /// Like [`Self::run_program`], and keeps the end of the output if the environment can.
+    fn run_recorded(
+        &self,
+        program: &str,
+        arguments: &[String],
+        stdout: Stream,
+    ) -> BoxFuture<'static, io::Result<ProgramEnd>> {
+        let running = self.run_program(program, arguments, stdout);
+        Box::pin(async move { Ok(ProgramEnd { status: running.await?, tails: Vec::new() }) })
+    }
     /// Ends the command line at once, without cleanup.
     fn exit(&self, code: u8) -> !;
+}
+
+/// How a program of the user has ended.
+#[derive(Debug)]
+pub struct ProgramEnd {
+    pub status: ExitStatus,
+    /// The end of each stream that was recorded, stdout first.
+    pub tails: Vec<String>,
 }
 
 /// An environment, and the state that all tasks of its command line share.

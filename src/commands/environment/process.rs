@@ -90,17 +90,32 @@ impl Environment for ProcessEnvironment {
         arguments: &[String],
         stdout: Stream,
     ) -> BoxFuture<'static, io::Result<ExitStatus>> {
-        let mut command = tokio::process::Command::new(program);
-        command.args(arguments);
-        if stdout == Stream::Stderr {
-            command.stdout(io::stderr());
-        }
+        let mut command = command_for(program, arguments, stdout);
         Box::pin(async move { command.status().await })
+    }
+
+    #[cfg(unix)]
+    fn run_recorded(
+        &self,
+        program: &str,
+        arguments: &[String],
+        stdout: Stream,
+    ) -> BoxFuture<'static, io::Result<super::ProgramEnd>> {
+        Box::pin(super::recording::run(command_for(program, arguments, stdout), stdout))
     }
 
     fn exit(&self, code: u8) -> ! {
         std::process::exit(code.into())
     }
+}
+
+fn command_for(program: &str, arguments: &[String], stdout: Stream) -> tokio::process::Command {
+    let mut command = tokio::process::Command::new(program);
+    command.args(arguments);
+    if stdout == Stream::Stderr {
+        command.stdout(io::stderr());
+    }
+    command
 }
 
 /// Whether this process ignores SIGHUP. Without procfs, a child shows it by surviving the signal, because it inherits

@@ -197,6 +197,9 @@ mod tests {
             has_finalizers: false,
             responders: declared.to_vec(),
             has_scheduling_group: false,
+            resources: [].into(),
+            boosted: Vec::new(),
+            protections: Vec::new(),
         };
         Row { pod, responders: activation_order(declared), budgets, response }
     }

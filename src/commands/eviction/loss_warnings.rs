@@ -24,6 +24,7 @@ pub(super) async fn warnings(
     let (mirrors, running): (Vec<_>, Vec<_>) =
         pods.iter().filter(|pod| pod.terminated.is_none()).partition(|pod| pod.is_mirror);
     let mut out = empty_dir_and_bare_pod_warnings(&running);
+    out.extend(protection_warnings(&running));
     if !mirrors.is_empty() {
         out.push(format!("Static pods cannot be evicted: {}.", format_pod_names(&mirrors)));
     }
@@ -80,6 +81,15 @@ fn empty_dir_and_bare_pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
     let bare_pod_warning = names_where(|pod| pod.direct_controller_uid.is_none())
         .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
     empty_dir_warning.into_iter().chain(bare_pod_warning).collect()
+}
+
+fn protection_warnings(pods: &[&TargetPod]) -> Vec<String> {
+    let annotations = pods.iter().flat_map(|pod| &pod.protections).collect::<BTreeSet<_>>();
+    let warning = |annotation: &String| {
+        let protected = pods.iter().copied().filter(|pod| pod.protections.contains(annotation)).collect::<Vec<_>>();
+        format!("These pods ask not to be evicted ({}): {}.", text::sanitize(annotation), format_pod_names(&protected))
+    };
+    annotations.into_iter().map(warning).collect()
 }
 
 fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {

@@ -229,6 +229,7 @@ async fn execute(
     };
     let spec = EvictionSpec {
         targets: selected.targets,
+        expected: selected.expected,
         mode: resolved.mode,
         fallback: resolved.fallback,
         max_unavailable: usize::try_from(args.max_unavailable).ok(),

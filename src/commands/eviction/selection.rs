@@ -11,6 +11,7 @@ use crate::commands::args::{selector, workload};
 use crate::commands::session::Session;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
+use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
@@ -29,12 +30,14 @@ pub(super) struct SelectedPods {
     pub description: String,
     /// Warnings about the effects of evicting these pods.
     pub warnings: Vec<String>,
+    /// With `--off-target`, what each workload's replacements must have.
+    pub expected: Vec<ExpectedValues>,
 }
 
 impl SelectedPods {
     fn new(targets: Vec<Target>, mut pods: Vec<TargetPod>, description: String, warnings: Vec<String>) -> Self {
         pods.retain(|pod| targets.contains(&pod.target));
-        Self { targets, pods, description, warnings }
+        Self { targets, pods, description, warnings, expected: Vec::new() }
     }
 
     /// Adds another selection. A pod that both have is evicted once.
@@ -44,6 +47,7 @@ impl SelectedPods {
         self.pods.extend(other.pods.into_iter().filter(|pod| !known.contains(&pod.target)));
         self.description = format!("{} and {}", self.description, other.description);
         self.warnings.extend(other.warnings);
+        self.expected.extend(other.expected);
         self
     }
 }
@@ -164,12 +168,18 @@ async fn by_workload(
     let off_target_pods = pod_views.iter().filter(|pod| selection::is_off_target(pod, &run.target));
     let off_target_uids = off_target_pods.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
     targets.retain(|target| off_target_uids.contains(&target.uid));
+    let mut expected = Vec::new();
     if !targets.is_empty() {
         // Evicting helps only if the replacement pods get the values.
         replacements::require_on_target(&workload, &record, &run.target).map_err(refused)?;
+        expected.push(ExpectedValues {
+            controller: ControllerRef::Workload(reference.clone()),
+            values: run.target.clone(),
+            old_pods: pods.iter().chain(&others).map(|pod| pod.target.uid.clone()).collect(),
+        });
     }
     let description = format!("{reference} that are not at revision {}", run.revision);
-    Ok(SelectedPods::new(targets, pods, description, Vec::new()))
+    Ok(SelectedPods { expected, ..SelectedPods::new(targets, pods, description, Vec::new()) })
 }
 
 fn off_target_error(error: OffTargetError, reference: &WorkloadRef) -> CommandError {

@@ -47,7 +47,8 @@ impl Reporter for MemberReporter {
 }
 
 /// Runs the pending workloads, unless this is a dry run, and reports the outcome of every workload.
-pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
+/// The result has the exit code of the process, so what else decides that must come as `min_exit`.
+pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>, min_exit: Exit) -> CommandResult {
     let (start_event, is_dry_run) = (options.start_event(&workloads), options.is_dry_run);
     let Some(session) = workloads.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
@@ -90,6 +91,7 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         Exit::Done if options.is_partial => Exit::PartiallyDone,
         exit => exit,
     };
+    let exit = exit.max(min_exit);
     // The file of a demo is gone when it ends.
     let files = options.source.filter(|_| !screen.is_embedded()).and_then(SourceArgs::reusable_flags);
     screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, files, requests_delta }));

@@ -55,6 +55,8 @@ pub(crate) struct Options<'a> {
     reached: &'a [String],
     /// Exit with `PartiallyDone` even if every workload succeeds, for example because a cluster was skipped.
     is_partial: bool,
+    /// A branch may have changes that were not read, which even a dry run reports.
+    is_unread: bool,
     /// A plan precedes the prompt.
     has_plan: bool,
     /// No fleet flag was given, so refusing every workload is exit code 7.
@@ -78,6 +80,7 @@ impl<'a> Options<'a> {
             is_dry_run: args.dry_run != DryRun::None,
             reached: &coverage.reached,
             is_partial: coverage.is_partial,
+            is_unread: args.has_unread_values(coverage),
             has_plan: true,
             is_implied: false,
             depth: args.survey_depth(),
@@ -102,6 +105,7 @@ impl<'a> Options<'a> {
             is_dry_run: false,
             reached: &coverage.reached,
             is_partial: coverage.is_partial,
+            is_unread: false,
             has_plan: false,
             is_implied: false,
             depth: PreflightDepth::Client,
@@ -154,7 +158,8 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     if has_work && !confirm(prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)), options.yes)? {
         return Ok(Exit::Done);
     }
-    execute(workloads, Options { is_partial, ..options }).await
+    let min_exit = if options.is_unread { Exit::PartiallyDone } else { Exit::Done };
+    execute(workloads, Options { is_partial, ..options }, min_exit).await
 }
 
 /// Prints the plans as one table, highest risk first.
@@ -162,6 +167,7 @@ pub(crate) async fn plan(
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
     options: Options<'_>,
+    exit_code: bool,
 ) -> CommandResult<PlanSummary> {
     let mut workloads = survey(targets, clusters, options.depth).await;
     await_room(&mut workloads, false);
@@ -171,7 +177,7 @@ pub(crate) async fn plan(
         is_refused: options.is_partial || workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
         has_changes: workloads.iter().any(Surveyed::is_pending),
     };
-    execute(workloads, options).await?;
+    execute(workloads, options, summary.exit(exit_code, options.is_unread)).await?;
     Ok(summary)
 }
 

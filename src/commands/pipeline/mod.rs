@@ -38,6 +38,7 @@ use crate::engine::Shutdown;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
+use crate::render::review::BranchReview;
 use crate::render::term::mode::OutputFlag;
 
 /// How much longer than `--timeout` a preflight may take, so that a short timeout still lets the run start.
@@ -65,6 +66,8 @@ pub(crate) struct Clusters {
 pub(crate) struct Coverage {
     /// The contexts whose workloads are known.
     pub reached: Vec<String>,
+    /// For a plan of a branch, its decisions in each of them.
+    pub reviews: Vec<BranchReview>,
     /// Whether a requested cluster was skipped.
     pub is_partial: bool,
 }
@@ -72,7 +75,7 @@ pub(crate) struct Coverage {
 impl Clusters {
     pub(crate) fn coverage(&self) -> Coverage {
         let reached = self.sessions.iter().filter_map(|session| session.connection.context.clone());
-        Coverage { reached: reached.collect(), is_partial: self.is_partial }
+        Coverage { reached: reached.collect(), reviews: Vec::new(), is_partial: self.is_partial }
     }
 
     /// Connects to the contexts of a fleet, or else to the current context. Skips clusters without in-place resize.

@@ -38,10 +38,22 @@ impl RolloutArgs {
     /// Loads the recommendations for each cluster.
     pub(crate) async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, Coverage)> {
         let (mut targets, mut coverage) = (Vec::new(), clusters.coverage());
+        if self.git.require_canary && clusters.is_partial {
+            return Err(CommandError::refused("--require-canary refuses the branch: a context is unreachable")
+                .hint("retry, or remove it from --contexts"));
+        }
         for session in &clusters.sessions {
             // Among several clusters, one that fails is skipped. A usage error always ends the command.
             match progress::during(session.mode(), "reading recommendations", None, self.load_any(session)).await {
-                Ok(Loaded { specs, is_partial }) => {
+                Ok(Loaded { specs, is_partial, review }) => {
+                    if let Some(mut review) = review
+                        && self.dry_run != DryRun::None
+                    {
+                        if clusters.sessions.len() > 1 {
+                            review.context.clone_from(&session.connection.context);
+                        }
+                        coverage.reviews.push(review);
+                    }
                     targets.extend(specs.into_iter().map(|spec| self.target(session, spec)));
                     coverage.is_partial |= is_partial;
                     if is_partial {
@@ -49,6 +61,7 @@ impl RolloutArgs {
                         coverage.reached.retain(|context| Some(context) != session.connection.context.as_ref());
                     }
                 }
+                Err(error) if self.git.require_canary => return Err(error),
                 Err(error)
                     if clusters.sessions.len() > 1 && (error.kind == ErrorKind::Refused || error.is_failure()) =>
                 {
@@ -66,12 +79,12 @@ impl RolloutArgs {
 
     async fn load_any(&self, session: &Session) -> CommandResult<Loaded> {
         if self.recommendation.source.is_git() {
-            return Box::pin(branch::rollout::load(&self.recommendation, &self.git, session)).await;
+            return Box::pin(branch::rollout::load(self, session)).await;
         }
         if self.git.is_set() {
-            return Err(CommandError::usage("--repo and --offline require --from git"));
+            return Err(CommandError::usage("--repo, --offline and --require-canary require --from git"));
         }
-        Ok(Loaded { specs: self.load(session).await?, is_partial: false })
+        Ok(Loaded { specs: self.load(session).await?, is_partial: false, review: None })
     }
 
     /// Says so if a branch changes nothing that a run could test, and returns whether it did.
@@ -87,7 +100,13 @@ impl RolloutArgs {
         if coverage.is_partial {
             return Err(CommandError::refused("no context that could be read has anything to roll out"));
         }
-        clusters.sessions[0].print_notice("nothing to roll out: the branch changes no value that can be resized")?;
+        let message = "nothing to roll out: the branch changes no value that can be resized";
+        if coverage.reviews.is_empty() {
+            clusters.sessions[0].print_notice(message)?;
+        }
+        for review in &coverage.reviews {
+            plan::print_review(&clusters.sessions[0], review, Some(message))?;
+        }
         Ok(true)
     }
 
@@ -180,7 +199,11 @@ async fn run_targets(
         follow::expect_followable(args, targets.len())?;
     }
     if args.dry_run != DryRun::None && !args.fleet.is_set() {
-        return Box::pin(plan::print_plan(args, targets, clusters, coverage)).await.map(|_| Exit::Done);
+        let exit_code = false;
+        return Box::pin(plan::print_plan(args, targets, clusters, coverage, exit_code)).await.map(|_| Exit::Done);
+    }
+    for review in &coverage.reviews {
+        plan::print_review(&clusters.sessions[0], review, None)?;
     }
     if let Some(implied) = args.with_implied_fleet(targets.iter().filter_map(Target::spec)) {
         let targets = targets.iter().filter_map(|target| Some(implied.target(target.session, target.spec()?.clone())));

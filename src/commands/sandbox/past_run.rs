@@ -55,6 +55,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         history: Vec::new(),
         has_pod_level_resources: false,
         restarting: [].into(),
+        not_admitted: None,
         job: None,
         template_revisions: Vec::new(),
         version: env!("CARGO_PKG_VERSION").to_owned(),

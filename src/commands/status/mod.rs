@@ -308,9 +308,8 @@ async fn read_present(session: &Session, rows: &mut [StatusRow]) {
                 let names_owner =
                     (workload.owner().is_some() && standing.todo == Todo::Keep && record.active().is_none())
                         .then(|| vec!["status"]);
-                row.subcommands = names_owner.or_else(|| {
-                    Some(next_subcommands(&workload, record.run.as_ref()?, &row.holder, &standing, &check))
-                });
+                row.subcommands =
+                    names_owner.or_else(|| Some(next_subcommands(&workload, record, &row.holder, &standing, &check)));
                 check
             }
             Ok(None) => FinalCheck::WorkloadGone,

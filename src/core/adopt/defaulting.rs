@@ -18,9 +18,13 @@ pub(crate) fn with_live_requests<'a>(
     for (name, resources) in &mut values {
         let merged = template.get(name).copied().unwrap_or_default().overlaid(resources);
         for (request, limit) in ResourceKey::PAIRS {
-            let (None, Some(limit)) = (merged.get(request), merged.get(limit)) else { continue };
-            let live = pods.iter().filter_map(|pod| pod.containers.get(name.as_str())?.desired.get(request)).max();
-            resources.set(request, live.filter(|live| *live < limit));
+            let (None, Some(default)) = (merged.get(request), merged.get(limit)) else { continue };
+            let sets_limit = resources.get(limit).is_some();
+            let on_pods = pods.iter().filter_map(|pod| Some(pod.containers.get(name.as_str())?.desired));
+            // A request that has moved with its limit is not kept without that limit.
+            let to_keep = on_pods.filter(|on_pod| sets_limit || on_pod.get(request) != on_pod.get(limit));
+            let live = to_keep.filter_map(|on_pod| on_pod.get(request)).max();
+            resources.set(request, live.filter(|live| *live < default));
         }
     }
     values

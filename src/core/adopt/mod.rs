@@ -109,7 +109,14 @@ impl Adoption {
 
     /// Whether the template has the `desired` resources.
     pub fn is_in_template(&self, snapshot: &WorkloadSnapshot) -> bool {
-        snapshot.template().is_some_and(|template| template.has_equivalent_blocks(&self.desired))
+        snapshot.template().is_some_and(|template| self.has_reached(&template))
+    }
+
+    /// A manifest may omit or spell out a request that equals its limit. If that is the whole change, the old template
+    /// gives the same resources, and does not count.
+    fn has_reached(&self, template: &TemplateResources) -> bool {
+        let has_changed = !template.has_equivalent_blocks(&self.previous);
+        template.has_equivalent_blocks(&self.desired) || (has_changed && template.gives_blocks(&self.desired))
     }
 
     /// Whether the template is unchanged apart from the adopted resources.

@@ -39,7 +39,8 @@ pub(crate) fn plan_adoption(
             return AdoptionPlan::Refused(format!("has no container {name} in its template"));
         };
         previous.insert(name.clone(), block.clone());
-        desired.insert(name.clone(), block.with_values(container_values));
+        desired
+            .insert(name.clone(), block.with_values(&container_values.without_requests_implied_by(&[block.values()])));
     }
     match (plan_change(snapshot, desired, previous, manifest_deadline), stalled_partition(snapshot)) {
         (AdoptionPlan::Adoption(_), Some(reason)) => AdoptionPlan::Refused(reason),
@@ -49,7 +50,7 @@ pub(crate) fn plan_adoption(
 
 /// Plans to undo a finished adoption. `None` if the template no longer has its values.
 pub(crate) fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionPlan> {
-    let template = snapshot.template().filter(|template| template.has_equivalent_blocks(&earlier.desired))?;
+    let template = snapshot.template().filter(|template| earlier.has_reached(template))?;
     if let Some(deployer) = &template.deployer {
         let reason = format!("is managed by {}", deployer.tool);
         return Some(AdoptionPlan::Refused(reason));

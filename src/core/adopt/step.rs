@@ -71,10 +71,10 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
         return release_for_rollout(adoption, snapshot, "its template cannot be read".to_owned());
     };
     let is_otherwise_unchanged = adoption.is_otherwise_unchanged(snapshot.kind, &snapshot.workload);
-    if is_otherwise_unchanged && template.has_equivalent_blocks(&adoption.desired) {
+    if is_otherwise_unchanged && adoption.has_reached(&template) {
         return settle(adoption, snapshot, &template);
     }
-    if !is_otherwise_unchanged || !template.has_equivalent_blocks(&adoption.previous) {
+    if !is_otherwise_unchanged || !template.gives_blocks(&adoption.previous) {
         let change =
             if is_otherwise_unchanged { "the resources to other values" } else { "more than the validated values" };
         return release_for_rollout(adoption, snapshot, format!("its manifest changes {change}"));

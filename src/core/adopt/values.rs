@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::core::journal::{Record, RecordedPod, Run, RunStarted, Stage, outcome_name};
 use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{ContainerResources, contains_values, entries, from_entries, value_of};
+use crate::core::model::resources::{ContainerResources, Setting, contains_values, entries, from_entries, value_of};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::drop_injected;
@@ -96,6 +96,7 @@ impl AdoptableValues {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            not_admitted: None,
             job: None,
             template_revisions: record.new_revisions_of(workload),
             not_checked: Vec::new(),
@@ -157,9 +158,10 @@ impl AdoptableValues {
 fn restored_by(run: &Run, standing: &Standing, workload: &WorkloadView) -> ContainerResources {
     let restored = standing.all_restored().filter(|restored| restored.run == run.started.run && !run.pods.is_empty());
     let values = restored.map(|restored| restored.values).unwrap_or_default();
-    let unreplaced = from_entries(entries(&values).filter(|(name, key, value)| {
-        [Some(*value), value_of(&run.started.template, name, *key)].contains(&value_of(&workload.template, name, *key))
-    }));
+    let is_unreplaced = |Setting { slot, amount }: &Setting| {
+        [Some(*amount), run.started.template.given(slot)].contains(&workload.template.given(slot))
+    };
+    let unreplaced: ContainerResources = values.settings().filter(is_unreplaced).collect();
     // No release replaces the values of an injected container. If only they are left, the release is why nothing stands.
     let is_for_template = |values: &ContainerResources| values.keys().any(|name| workload.template.contains_key(name));
     let is_replaced = is_for_template(&run.started.target) && !is_for_template(&unreplaced);

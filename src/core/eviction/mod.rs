@@ -15,6 +15,7 @@ pub(crate) mod job;
 pub(crate) mod metadata;
 pub mod mode;
 pub mod objects;
+pub mod off_target;
 pub(crate) mod order;
 pub mod outcome;
 pub mod owner;

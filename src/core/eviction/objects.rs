@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::conditions::Conditions;
 use super::order::Responder;
 use crate::core::model::pod::PodUid;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 
 /// The target pod of an eviction. The UID is needed because names are reused.
@@ -54,6 +55,12 @@ pub struct TargetPod {
     pub responders: Vec<Responder>,
     /// Whether `spec.schedulingGroup` is set. Kubernetes cannot evict such pods yet.
     pub has_scheduling_group: bool,
+    /// The values in its spec.
+    pub resources: ContainerResources,
+    /// The containers with an active startup CPU boost.
+    pub boosted: Vec<Box<str>>,
+    /// The annotations that ask node autoscalers not to evict it, as `KEY=VALUE`.
+    pub protections: Vec<String>,
 }
 
 impl TargetPod {

@@ -69,6 +69,10 @@ pub enum EvictStopReason {
         signal: i32,
     },
     TimedOut,
+    /// With `--off-target`, a new pod lacks the values too.
+    OffTarget {
+        message: String,
+    },
     /// A permission is missing, or no controller processes the eviction or replaces a pod.
     Refused {
         message: String,
@@ -123,6 +127,7 @@ pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) ->
         _ => Outcome::PartlyEvicted,
     };
     let exit = match (outcome, stopped) {
+        (Outcome::Evicted, Some(EvictStopReason::OffTarget { .. })) => Exit::PartiallyDone,
         (Outcome::Evicted, _) => Exit::Done,
         (_, Some(EvictStopReason::Interrupted { signal })) => Exit::from_signal(*signal),
         (_, Some(EvictStopReason::TimedOut)) => Exit::TimedOut,

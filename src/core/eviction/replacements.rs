@@ -34,7 +34,8 @@ pub(crate) fn require_on_target(
     target: &ContainerResources,
 ) -> Result<(), OffTargetError> {
     if let Some(differences) = replacement_differences(workload, record, target) {
-        let next_subcommand = if record.active().is_some() || workload.owner().is_some() {
+        let can_be_kept = effective_run(record).is_none_or(RunStarted::can_be_kept);
+        let next_subcommand = if record.active().is_some() || workload.owner().is_some() || !can_be_kept {
             "status"
         } else {
             persist_subcommand(&workload.reference, workload.managed_by)
@@ -64,7 +65,7 @@ fn replacement_differences(workload: &WorkloadView, record: &Record, target: &Co
     for (name, overrides) in record.new_pod_overrides().into_iter().flatten() {
         new_pod.entry(name.clone()).and_modify(|resources| *resources = resources.overlaid(overrides));
     }
-    if contains_values(&new_pod, target) {
+    if new_pod.gives_all(target) {
         return None;
     }
     let mut containers = Vec::new();
@@ -115,6 +116,9 @@ pub(crate) fn warnings(
                 "replacement pods lose the values of run {}, which was interrupted; `{resume}` reapplies them.",
                 started.run
             )
+        }
+        (None, _) if !started.can_be_kept() => {
+            format!("replacement pods lose the values of run {}, to which admission has objected.", started.run)
         }
         (None, _) => {
             let persist = command(persist_subcommand(reference, workload.managed_by), reference);

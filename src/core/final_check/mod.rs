@@ -17,7 +17,6 @@ use super::evidence::recheck::{self, UnhealthyPod};
 use super::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage, StepRecord};
 use super::model::pod::{ContainerView, PodView};
 use super::model::resize;
-use super::model::resources::contains_values;
 use super::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
 use super::preflight::eligibility::has_older_template;
 use super::run::cause::Cause;
@@ -209,10 +208,8 @@ impl Live<'_> {
     fn overwritten(&self, started: &RunStarted, outcome: &RunOutcome) -> Option<Problem> {
         let mut values = started.target.clone();
         values.retain(|name, _| self.workload.template.contains_key(name));
-        (*outcome == RunOutcome::Persisted
-            && self.workload.replicas > 0
-            && !contains_values(&self.workload.template, &values))
-        .then_some(Problem::TemplateLacksValues)
+        (*outcome == RunOutcome::Persisted && self.workload.replicas > 0 && !self.workload.template.gives_all(&values))
+            .then_some(Problem::TemplateLacksValues)
     }
 
     fn lacking(&self, started: &RunStarted, steps: &[StepRecord], with_values: usize) -> Option<Problem> {

@@ -210,6 +210,9 @@ pub struct RunStarted {
     /// The containers that had recently restarted in any pod.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restarting: BTreeSet<Box<str>>,
+    /// Admission's objection, at the start, to a template with these values and those that stood.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_admitted: Option<String>,
     /// Identifies the Job whose pod started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
@@ -236,6 +239,12 @@ pub struct Reference {
 pub(crate) const GIT_ORIGIN: &str = "git HEAD ";
 
 impl RunStarted {
+    /// Whether admission lets a template have the values, as far as is known. If not, rolling them back is the only
+    /// way out, and says nothing against them.
+    pub(crate) const fn can_be_kept(&self) -> bool {
+        self.not_admitted.is_none()
+    }
+
     pub(crate) fn is_from_git(&self) -> bool {
         self.origin.starts_with(GIT_ORIGIN)
     }

@@ -6,7 +6,7 @@ use super::Record;
 use super::compacted::{Persistence, RunSummary};
 use super::entry::{Entry, RunStarted};
 use super::run::Stage;
-use crate::core::model::resources::{ContainerResources, contains_values};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{Persist, PersistRequest};
@@ -33,7 +33,7 @@ impl Record {
             return None;
         }
         let (started, outcome) = self.finished().find(|(run, _)| run.revision.short() == annotated_revision)?;
-        (may_be_persisted(outcome) && contains_values(&workload.template, &started.template_target()))
+        (may_be_persisted(outcome) && workload.template.gives_all(&started.template_target()))
             .then(|| Entry::Persisted { revision: started.revision.clone() })
     }
 

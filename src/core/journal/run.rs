@@ -332,6 +332,8 @@ impl Run {
         self.enter(Stage::Persisting { since: at });
         self.adoption = Some(AdoptionState::Requested { until });
         self.unrestored_template.clear();
+        // The preflight of the adoption has asked admission again.
+        self.started.not_admitted = None;
         self.started.policy.allow_unhealthy = allow_unhealthy;
     }
 

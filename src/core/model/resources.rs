@@ -379,7 +379,7 @@ pub(crate) fn value_of(values: &ContainerResources, name: &str, key: ResourceKey
     values.get(name)?.get(key)
 }
 
-/// Whether the template has every target value.
+/// Whether every target value is spelled out. For a pod template, see [`ContainerResources::gives_all`].
 pub(crate) fn contains_values(template: &ContainerResources, target: &ContainerResources) -> bool {
     target
         .iter()
@@ -418,7 +418,7 @@ pub(crate) fn template_differences(target: &ContainerResources, template: &Conta
     let mut out = ContainerResources::new();
     for (name, values) in target {
         let Some(in_template) = template.get(name) else { continue };
-        let changed = values.changes_from(in_template);
+        let changed = in_template.lacking(values);
         for (key, _) in changed.present() {
             out.entry(name.clone()).or_default().set(key, in_template.get(key));
         }

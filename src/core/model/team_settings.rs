@@ -141,7 +141,6 @@ impl TeamAnnotations {
 
     /// `template` has the workload's containers, also the injected ones.
     pub(crate) fn parse(&self, template: &ContainerResources) -> Result<TeamSettings, InvalidAnnotation> {
-        let min = |origin, text: &str| Ok(Minimums { origin, values: parse_minimums(origin, text, template)? });
         let margin = |_, text: &str| parse_percent(text).map_err(str::to_owned);
         let ignore = |origin, text: &str| match text {
             "true" => Ok(Some(origin)),
@@ -150,7 +149,7 @@ impl TeamAnnotations {
         };
         Ok(TeamSettings {
             ignored_by: self.parse_one(IGNORE, ignore)?.flatten(),
-            min: self.parse_one(MIN, min)?,
+            min: self.minimums(template)?,
             request_margin: self.parse_one(REQUEST_MARGIN, margin)?,
             limit_margin: self.parse_one(LIMIT_MARGIN, margin)?,
         })
@@ -175,14 +174,26 @@ impl TeamAnnotations {
         if let Some(origin) = settings.ignored_by {
             warnings.push(format!("{origin} excludes the workload from recommendations, but explicit values apply"));
         }
-        if let Some(min) = &settings.min {
-            for Setting { slot, amount } in min.above(values).settings() {
-                let (container, key) = (slot.container, slot.key);
-                let amount = key.display(amount);
-                warnings.push(format!("{key} of container {container} is below the {amount} in {}", min.origin));
-            }
-        }
+        warnings.extend(self.pin_violations(template, values));
         warnings
+    }
+
+    /// A sentence for each of `values` that is below its minimum. A minimum that is invalid counts as violated.
+    pub(crate) fn pin_violations(&self, template: &ContainerResources, values: &ContainerResources) -> Vec<String> {
+        let min = match self.minimums(template) {
+            Ok(Some(min)) => min,
+            Ok(None) => return Vec::new(),
+            Err(invalid) => return vec![invalid.to_string()],
+        };
+        let describe = |Setting { slot, amount }| {
+            let amount = slot.key.display(amount);
+            format!("{} of container {} is below the {amount} in {}", slot.key, slot.container, min.origin)
+        };
+        min.above(values).settings().map(describe).collect()
+    }
+
+    fn minimums(&self, template: &ContainerResources) -> Result<Option<Minimums>, InvalidAnnotation> {
+        self.parse_one(MIN, |origin, text| Ok(Minimums { origin, values: parse_minimums(origin, text, template)? }))
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::pod::PodView;
-use super::resources::{ContainerResources, Resources, contains_values};
+use super::resources::{ContainerResources, Resources};
 use super::template_revision::TemplateRevision;
 pub(crate) use super::workload_kind::HoldMethod;
 pub use super::workload_kind::WorkloadKind;
@@ -82,7 +82,7 @@ impl WorkloadView {
 
     /// Whether new pods get every target value.
     pub fn new_pods_have(&self, target: &ContainerResources) -> bool {
-        !self.is_paused && contains_values(&self.template, target)
+        !self.is_paused && self.template.gives_all(target)
     }
 
     /// Whether the workload owns the pod. The selector may also match other pods.

@@ -43,6 +43,12 @@ impl ResourceBlock {
         out
     }
 
+    /// The block of a pod that is created from this one.
+    #[must_use]
+    pub(crate) fn with_implied_requests(&self) -> Self {
+        self.with_values(&self.values().with_implied_requests())
+    }
+
     /// The result of `kubectl apply` of this block over `live`: keys that only `live` has are kept.
     #[must_use]
     pub(crate) fn applied_over(&self, live: &Self) -> Self {
@@ -91,9 +97,9 @@ impl ResourceBlock {
             && self.claims == other.claims
     }
 
-    /// Whether the block has all of these values, in any form.
+    /// Whether the block gives a pod all of these values, in any form.
     pub fn has_values(&self, values: &Resources) -> bool {
-        values.present().all(|(key, value)| self.value(key) == Some(value))
+        self.values().gives_all(values)
     }
 
     fn section_mut(&mut self, key: ResourceKey) -> (&mut BTreeMap<String, String>, &'static str) {

@@ -89,11 +89,20 @@ impl TemplateResources {
         blocks.iter().all(|(name, block)| self.get(name).is_some_and(|current| current.is_equivalent(block)))
     }
 
+    /// Whether each named container gives a pod the same resources as its block.
+    pub(crate) fn gives_blocks(&self, blocks: &ResourceBlocks) -> bool {
+        blocks.iter().all(|(name, block)| {
+            self.get(name)
+                .is_some_and(|current| current.with_implied_requests().is_equivalent(&block.with_implied_requests()))
+        })
+    }
+
     /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed. `None` if the
     /// manifest is unknown.
     pub(crate) fn manifest_has(&self, blocks: &ResourceBlocks) -> Option<bool> {
         let manifest = self.manifest.as_ref()?;
-        Some(blocks.iter().all(|(name, block)| manifest.get(name).map(ResourceBlock::values) == Some(block.values())))
+        let on_pod = |block: &ResourceBlock| block.values().with_implied_requests();
+        Some(blocks.iter().all(|(name, block)| manifest.get(name).map(on_pod) == Some(on_pod(block))))
     }
 
     /// The template with these values applied.

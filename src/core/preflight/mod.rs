@@ -433,6 +433,7 @@ impl PreflightReport {
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             restarting: self.safety.restarting.clone(),
+            not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
             job: None,
             template_revisions: self.record.new_revisions_of(&self.workload),
             version: version.to_owned(),

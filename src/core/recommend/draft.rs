@@ -335,7 +335,7 @@ impl Candidate {
         let validated = Standing::of(record, Some(workload), self.pods.iter()).values_with(None);
         let is_on_a_pod = |setting: &Setting| self.pods.iter().any(|pod| is_on_pod(pod, setting));
         let is_unadopted = |setting: &Setting| {
-            self.template.contains_key(&setting.slot.container) && !self.template.has(setting) && is_on_a_pod(setting)
+            self.template.contains_key(&setting.slot.container) && !self.template.gives(setting) && is_on_a_pod(setting)
         };
         validated.settings().filter(is_unadopted).collect()
     }

@@ -20,7 +20,7 @@ use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::timeline::ValueTimelines;
 use crate::core::standing::{Standing, Todo};
 use crate::core::status::history::{HistoryEntry, history_entries};
-use crate::core::status::{LeaseHolder, persist_subcommand};
+use crate::core::status::{LeaseHolder, admission_objection, persist_subcommand};
 use crate::core::suggestion::{Suggestion, command};
 
 /// The inputs for one workload's report.
@@ -365,14 +365,15 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
     let standing = Standing::of(inputs.record, Some(workload), pods.values());
     let mut values = standing.values();
     values.extend(run.started.target.clone());
-    if resources::contains_values(template, &run.started.target) && standing.todo != Todo::Keep {
+    if template.gives_all(&run.started.target) && standing.todo != Todo::Keep {
         NewPodValues::InTemplate
     } else if persistence.is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending()) {
         NewPodValues::WithNextDeploy
     } else {
         let template_values = resources::template_differences(&values, template);
-        // `status` explains a template that has moved on.
-        let verb = if standing.todo == Todo::Keep {
+        let is_admitted = admission_objection(inputs.record, &standing).is_none();
+        // `status` explains a template that has moved on, and admission's objection.
+        let verb = if standing.todo == Todo::Keep && is_admitted {
             persist_subcommand(inputs.workload, workload.managed_by)
         } else {
             "status"

@@ -1,101 +1,137 @@
-//! What a branch that is under review may do to a workload: which of its values get a canary, and whether it may be
-//! merged. `rollout`, `plan` and `adopt` all ask `Review::of`.
+//! The gate: what a branch that is under review may roll out and merge.
+//!
+//! `Review::of` makes one `Decision` for each object that the merge changes. `Gate` turns that, and the state of the
+//! [`Checkout`], into what a command does.
 //!
 //! A pull request lowers a request from 100m to 50m, so the merge base has 100m and HEAD has 50m:
 //!
-//! | template | deployed branch | record | result |
+//! | template | deployed branch | record | decision |
 //! |---|---|---|---|
-//! | 100m | 100m | | 50m is rolled out, and is `unvalidated` |
-//! | 100m | 100m | 50m stands | the branch may be merged |
-//! | 100m | 100m | 50m was denied | [`Objection::Rejected`] |
-//! | 300m | 100m | | [`Objection::Stale`]: someone has patched the workload |
-//! | 100m | 300m | | [`Objection::Stale`]: a hotfix is not synced yet |
-//! | 50m | 50m | | it was merged before any canary |
+//! | 100m | 100m | | `NeedsCanary` |
+//! | 100m | 100m | 50m stands | `Validated` |
+//! | 100m | 100m | 50m was denied | `Refused`: [`Objection::Rejected`] |
+//! | 300m | 100m | | `Refused`: [`Objection::Stale`], because the workload was patched |
+//! | 100m | 300m | | `Refused`: [`Objection::Stale`], because a hotfix is not synced yet |
+//! | 50m | 50m | | `AlreadyDeployed`, before any canary |
+//! | 50m | 50m | 50m was rolled back | `Refused`: [`Objection::EmptyUndo`] |
 
+mod branch;
+mod checkout;
+mod decision;
+mod facts;
+mod gate;
 mod objection;
 
-use std::collections::BTreeSet;
-
+use self::branch::defaulted;
+pub use self::branch::{BranchValues, UpstreamValues};
+pub use self::checkout::Checkout;
+pub(crate) use self::checkout::Upstream;
+pub use self::decision::Unvalidated;
+pub(crate) use self::decision::{Decision, Untested};
+use self::facts::{Facts, exclude_not_in_place, not_on_branch};
+pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub use self::objection::{Objection, Rejection, StaleValue};
+use super::evidence::recheck::UnhealthyPod;
 use super::journal::Record;
 use super::model::pod::PodView;
-use super::model::resize;
-use super::model::resources::{ContainerResources, Setting, Slot, format_values};
+use super::model::resources::{ContainerResources, Setting, contains_values};
 use super::model::workload::WorkloadView;
-use super::preflight::in_place::InPlace;
-use super::run::outcome::RunOutcome;
-use super::standing::timeline::RejectionKind;
+use super::preflight::next_pod;
 use super::standing::{Standing, lowered};
 
-/// The requests and limits that a workload's source renders at each commit.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct BranchValues {
-    /// At the merge base of HEAD and the deployed branch.
-    pub base: ContainerResources,
-    pub head: ContainerResources,
-    /// At the tip of the deployed branch.
-    pub deployed: ContainerResources,
-    /// After a merge, if the deployed branch is ahead. A patch of the branch can hide a newer value without a conflict.
-    pub merged: Option<ContainerResources>,
-    /// What the commits of `commit -f` say that they replace. After a rebase, that is older than `base`.
-    pub replaced: ContainerResources,
-}
-
-#[derive(Clone, PartialEq, Debug, Default)]
-pub struct Review {
-    /// The values for the canary: those that the branch changes, and HEAD's where the pods have an earlier edit.
+/// The decision on one object, with its evidence. Commands ask the [`Gate`] what follows from it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Review {
+    pub decision: Decision,
+    /// The values that the branch changes.
+    pub changes: ContainerResources,
+    /// The values for the canary: those of `changes` that a resize can apply, and HEAD's where the pods have an earlier edit.
     pub target: ContainerResources,
-    /// Those of `target` that may not be merged yet.
-    pub unvalidated: ContainerResources,
-    /// Those of the branch's values that have failed or were withdrawn.
-    pub rejected: ContainerResources,
-    /// The values that the template has without a canary.
-    pub merged_early: ContainerResources,
-    /// A sentence for each change that a resize cannot make.
-    pub untested: Vec<String>,
-    /// Why the branch may be neither rolled out nor merged.
-    pub objection: Option<Objection>,
-    /// No canary is possible until the workload is scaled up.
-    pub is_scaled_to_zero: bool,
+    /// `target` is below the merge base.
+    pub is_cut: bool,
+    pub untested: Vec<Untested>,
+    /// A sentence for each of `changes` that is below its `kapr.dev/min`.
+    pub pin_violations: Vec<String>,
+    /// The other fields of the pod template that the branch changes.
+    pub other_changes: Vec<String>,
+    checkout: Checkout,
+    pinned: Option<String>,
+    unvalidated: Option<Unvalidated>,
+    untested_cut: Option<Untested>,
+    rejections: Vec<Rejection>,
+    /// Those of `changes` that stand, and that the merge brings into the template.
+    to_keep: ContainerResources,
+    /// Those that the template has without a canary.
+    merged_early: ContainerResources,
 }
 
-impl BranchValues {
-    /// The slots that differ between the merge base and HEAD.
-    fn changed_slots(&self) -> BTreeSet<Slot> {
-        let slots = self.base.settings().chain(self.head.settings()).map(|setting| setting.slot);
-        slots.filter(|slot| self.base.amount(slot) != self.head.amount(slot)).collect()
-    }
-
-    /// The slots that HEAD has not changed, but that a merge would: the two branches have edited different layers.
-    fn shadowed_slots(&self) -> BTreeSet<Slot> {
-        let Some(merged) = &self.merged else { return BTreeSet::new() };
-        let slots = self.deployed.settings().chain(merged.settings()).map(|setting| setting.slot);
-        let is_unchanged = |slot: &Slot| self.base.amount(slot) == self.head.amount(slot);
-        slots.filter(|slot| is_unchanged(slot) && merged.amount(slot) != self.deployed.amount(slot)).collect()
-    }
-
-    fn invalidity(&self) -> Option<Objection> {
-        self.merged.as_ref().unwrap_or(&self.head).iter().find_map(|(container, resources)| {
-            let (request, limit) = resources.request_above_limit()?;
-            Some(Objection::RequestAboveLimit { container: container.clone(), request, limit })
-        })
-    }
-
-    /// Whether a merge changes a request or limit.
-    pub(crate) fn has_changes(&self) -> bool {
-        !self.changed_slots().is_empty() || !self.shadowed_slots().is_empty()
-    }
+/// What the cluster says about the values of a review.
+#[derive(Default)]
+pub(crate) struct Conditions {
+    /// The pods that have crashed at the values that stand.
+    pub unhealthy: Vec<UnhealthyPod>,
+    pub can_roll_back: bool,
+    /// Admission's objection to the target.
+    pub admission: Option<next_pod::Objection>,
+    pub pin_violations: Vec<String>,
 }
 
 impl Review {
-    /// `pods` may include pods of other workloads.
-    pub(crate) fn of(branch: &BranchValues, workload: &WorkloadView, pods: &[PodView], record: &Record) -> Self {
-        if !branch.has_changes() {
-            return Self::default();
+    fn new(decision: Decision) -> Self {
+        Self {
+            decision,
+            changes: ContainerResources::new(),
+            target: ContainerResources::new(),
+            is_cut: false,
+            untested: Vec::new(),
+            pin_violations: Vec::new(),
+            other_changes: Vec::new(),
+            checkout: Checkout::default(),
+            pinned: None,
+            unvalidated: None,
+            untested_cut: None,
+            rejections: Vec::new(),
+            to_keep: ContainerResources::new(),
+            merged_early: ContainerResources::new(),
         }
+    }
+
+    pub(crate) fn removed() -> Self {
+        Self::new(Decision::CannotBeTested(Untested::RemovedWorkload))
+    }
+
+    pub(crate) fn outside_selection() -> Self {
+        Self::new(Decision::OutsideSelection)
+    }
+
+    pub(crate) fn unreadable(reason: String) -> Self {
+        Self::new(Decision::Refused(Objection::Unreadable(reason)))
+    }
+
+    /// For a branch that changes no request or limit. `None` if it leaves the whole template alone.
+    pub(crate) fn of_other_changes(branch: &BranchValues) -> Option<Self> {
+        let review = Self::new(Decision::CannotBeTested(Untested::OtherFields));
+        let other_changes = branch.other_changes.clone();
+        (!other_changes.is_empty()).then_some(Self { other_changes, checkout: branch.checkout, ..review })
+    }
+
+    /// `None` if the merge does not concern the workload. `pods` may include pods of other workloads.
+    pub(crate) fn of(
+        written: &BranchValues,
+        workload: &WorkloadView,
+        pods: &[PodView],
+        record: &Record,
+    ) -> Option<Self> {
         let standing = Standing::of(record, Some(workload), pods.iter());
+        let branch = &written.defaulted();
+        let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
         let facts = Facts { branch, workload, record, standing: &standing };
-        let changed = branch.changed_slots();
+        if !written.has_changes() {
+            let refusal = facts.empty_undo().map(|objection| Self::new(Decision::Refused(objection)));
+            return refusal.or_else(|| Self::of_other_changes(branch));
+        }
+        // A request that is only written out changes no pod, but it changes the template.
+        let changed = &branch.changed_slots() | &written.changed_slots();
         let changes: ContainerResources =
             branch.head.settings().filter(|setting| changed.contains(&setting.slot)).collect();
         let leftovers = facts.leftovers(&changed);
@@ -105,138 +141,97 @@ impl Review {
         untested.extend(exclude_not_in_place(&mut target, workload, pods));
 
         let unproven = standing.unproven(&workload.template, &changes);
-        let rejection = facts.rejection(&unproven);
-        let rejected = rejection.as_ref().map(Objection::values).unwrap_or_default();
+        let rejections = facts.rejections(&unproven);
+        let lacks_canary = |setting: &Setting| unproven.has(setting) || !changed.contains(&setting.slot);
+        let unvalidated: ContainerResources = target.settings().filter(lacks_canary).collect();
+        let objections = [
+            branch.replacement_upstream(&target),
+            facts.empty_undo(),
+            facts.staleness(&changed),
+            (!rejections.is_empty()).then(|| Objection::Rejected(rejections.clone())),
+            branch.invalidity(),
+            not_on_branch(&leftovers),
+            (!unvalidated.is_empty() && workload.replicas == 0).then(|| Objection::NoPods(unvalidated.clone())),
+        ];
+        let unvalidated = Unvalidated::of(unvalidated, &branch.base);
+        let is_deployed = changed.iter().all(|slot| workload.template.amount(slot) == branch.head.amount(slot));
         let kept = standing.values();
-        let is_put_back = |setting: &Setting| !changed.contains(&setting.slot);
-        let is_merged_early = |setting: &Setting| workload.template.has(setting) && !kept.has(setting);
-        Self {
-            unvalidated: target.settings().filter(|setting| unproven.has(setting) || is_put_back(setting)).collect(),
+        let is_merged_early = |one: &Setting| workload.template.has(one) && !kept.has(one) && !branch.base.has(one);
+        Some(Self {
+            decision: decide(objections.into_iter().flatten().next(), unvalidated.as_ref(), &untested, is_deployed),
+            is_cut: !lowered(&target, [&branch.base]).is_empty(),
+            untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
+            to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
-            objection: [facts.staleness(&changed), rejection, branch.invalidity(), not_on_branch(&leftovers)]
-                .into_iter()
-                .flatten()
-                .next(),
+            pin_violations: Vec::new(),
+            other_changes: branch.other_changes.clone(),
+            checkout: branch.checkout,
+            pinned: branch.pinned.clone(),
+            changes,
             target,
-            rejected,
             untested,
-            is_scaled_to_zero: workload.replicas == 0,
+            unvalidated,
+            rejections,
+        })
+    }
+
+    /// Adds what could only be asked once the values were known.
+    #[must_use]
+    pub(crate) fn under(mut self, conditions: Conditions) -> Self {
+        let Conditions { mut unhealthy, can_roll_back, admission, pin_violations } = conditions;
+        self.pin_violations = pin_violations;
+        if matches!(self.decision, Decision::Refused(_)) || self.pinned.is_some() {
+            return self;
+        }
+        // New values may be what ends the crashes, and their canary will tell.
+        let is_on_pods = self.unvalidated.is_none();
+        unhealthy.retain(|pod| is_on_pods && self.to_keep.contains_key(&pod.container));
+        if let Some(objection) = admission {
+            self.decision = Decision::Refused(Objection::NotAdmitted { objection, is_on_pods });
+        } else if !unhealthy.is_empty() {
+            self.decision = Decision::Refused(Objection::Unhealthy { pods: unhealthy, can_roll_back });
+        }
+        self
+    }
+
+    /// Whether the merge replaces the pods, also under `adopt`.
+    pub(crate) fn restarts(&self) -> bool {
+        let is_deployed_by_merge = self.pinned.is_none() && !matches!(self.checkout, Checkout::Merged { .. });
+        let is_unheld = !self.untested.is_empty() || self.decision == Decision::OutsideSelection;
+        is_deployed_by_merge && (is_unheld || !self.other_changes.is_empty())
+    }
+}
+
+impl Unvalidated {
+    fn of(values: ContainerResources, base: &ContainerResources) -> Option<Self> {
+        if values.is_empty() {
+            None
+        } else if contains_values(base, &values) {
+            Some(Self::PutBack(values))
+        } else {
+            Some(Self::New(values))
         }
     }
 }
 
-struct Facts<'a> {
-    branch: &'a BranchValues,
-    workload: &'a WorkloadView,
-    record: &'a Record,
-    standing: &'a Standing,
-}
-
-/// A validated value that neither the template nor the branch has. The merge would replace the pods that have it.
-struct Leftover {
-    run: u32,
-    setting: Setting,
-    /// HEAD's value, if the canary may put it back.
-    put_back: Option<Setting>,
-}
-
-impl Facts<'_> {
-    fn staleness(&self, changed: &BTreeSet<Slot>) -> Option<Objection> {
-        let stale_value = |slot: &Slot| StaleValue {
-            slot: slot.clone(),
-            base: self.branch.replaced.amount(slot).or(self.branch.base.amount(slot)),
-            head: self.branch.head.amount(slot),
-            merged: self.branch.merged.as_ref().and_then(|merged| merged.amount(slot)),
-            deployed: self.branch.deployed.amount(slot),
-            template: self.workload.template.amount(slot),
-        };
-        let mut values = changed.iter().filter(|slot| self.is_stale(slot)).map(stale_value).collect::<Vec<_>>();
-        values.extend(self.branch.shadowed_slots().iter().map(stale_value));
-        (!values.is_empty()).then_some(Objection::Stale(values))
+/// The first that applies.
+fn decide(
+    objection: Option<Objection>,
+    unvalidated: Option<&Unvalidated>,
+    untested: &[Untested],
+    is_deployed: bool,
+) -> Decision {
+    if let Some(objection) = objection {
+        Decision::Refused(objection)
+    } else if let Some(unvalidated) = unvalidated {
+        Decision::NeedsCanary(unvalidated.clone())
+    } else if let Some(untested) = untested.first() {
+        Decision::CannotBeTested(untested.clone())
+    } else if is_deployed {
+        Decision::AlreadyDeployed
+    } else {
+        Decision::Validated
     }
-
-    fn is_stale(&self, slot: &Slot) -> bool {
-        let base = self.branch.base.amount(slot);
-        let known = [base, self.branch.head.amount(slot)];
-        let in_template = self.workload.template.amount(slot);
-        // The view of a template has no ordinary init containers.
-        let is_visible = self.workload.template.contains_key(&slot.container);
-        let has_third_value = is_visible && !known.contains(&in_template) && in_template != self.last_persisted(slot);
-        let is_rebased = self.branch.replaced.amount(slot).is_some_and(|replaced| Some(replaced) != base);
-        has_third_value || !known.contains(&self.branch.deployed.amount(slot)) || is_rebased
-    }
-
-    /// The amount that kapr has last written to the template.
-    fn last_persisted(&self, slot: &Slot) -> Option<u64> {
-        let runs = self.record.all_runs();
-        let mut persisted = runs.iter().rev().filter(|run| run.outcome == RunOutcome::Persisted);
-        persisted.find_map(|run| run.started.target.amount(slot))
-    }
-
-    /// A failed or withdrawn run rejects all of its values together, and each of its cuts alone. A raise that has
-    /// failed beside a cut may be needed, and may pass without it.
-    fn rejection(&self, unproven: &ContainerResources) -> Option<Objection> {
-        let cuts = lowered(&self.branch.head, [&self.branch.base]);
-        let mut rejections = Vec::new();
-        for rejection in self.standing.timelines.rejections() {
-            let is_repeated = rejection.is_repeated_by(&self.branch.head, &self.workload.template);
-            let is_rejected = |setting: &Setting| rejection.values.has(setting) && (is_repeated || cuts.has(setting));
-            let values: ContainerResources = unproven.settings().filter(is_rejected).collect();
-            if !values.is_empty() && rejection.kind != RejectionKind::Inconclusive {
-                let revision = rejection.run.revision.full().to_owned();
-                rejections.push(Rejection { revision, reason: rejection.to_string(), values });
-            }
-        }
-        (!rejections.is_empty()).then_some(Objection::Rejected(rejections))
-    }
-
-    fn leftovers(&self, changed: &BTreeSet<Slot>) -> Vec<Leftover> {
-        let missing = self.standing.missing_from(&self.workload.template);
-        let after_merge = self.branch.merged.as_ref().unwrap_or(&self.branch.deployed);
-        let is_left =
-            |setting: &Setting| missing.has(setting) && !changed.contains(&setting.slot) && !after_merge.has(setting);
-        let mut leftovers = Vec::new();
-        for (run, values) in &self.standing.validated {
-            let is_earlier_edit = self.record.summary_of(*run).is_some_and(|run| run.started.is_from_git());
-            for setting in values.settings().filter(is_left) {
-                // A raise from elsewhere may be what keeps the pods alive.
-                let may_replace = |amount: &u64| is_earlier_edit || *amount > setting.amount;
-                let in_git = self.branch.head.amount(&setting.slot).filter(may_replace);
-                let put_back = in_git.map(|amount| Setting { slot: setting.slot.clone(), amount });
-                leftovers.push(Leftover { run: *run, setting, put_back });
-            }
-        }
-        leftovers
-    }
-
-    fn removals(&self, changed: &BTreeSet<Slot>) -> Vec<String> {
-        let removed = changed.iter().filter(|slot| self.branch.head.amount(slot).is_none());
-        removed.map(|slot| format!("{}: a resize cannot remove {}", slot.container, slot.key)).collect()
-    }
-}
-
-fn not_on_branch(leftovers: &[Leftover]) -> Option<Objection> {
-    let kept = leftovers.iter().filter(|leftover| leftover.put_back.is_none());
-    let run = kept.clone().map(|leftover| leftover.run).max()?;
-    Some(Objection::NotOnBranch { run, values: kept.map(|leftover| leftover.setting.clone()).collect() })
-}
-
-/// Takes the values that a resize cannot apply out of `target`, and returns a sentence for each reason.
-fn exclude_not_in_place(target: &mut ContainerResources, workload: &WorkloadView, pods: &[PodView]) -> Vec<String> {
-    let mut sentences = Vec::new();
-    let is_running = |setting: &Setting| workload.template.contains_key(&setting.slot.container);
-    let others: ContainerResources = target.settings().filter(|setting| !is_running(setting)).collect();
-    if !others.is_empty() {
-        sentences.push(format!("{}: a new container or an init container is not resized", format_values(&others)));
-        *target = target.settings().filter(is_running).collect();
-    }
-    let is_current = |pod: &&PodView| workload.owns(pod) && resize::gone_reason(pod).is_none();
-    let pods = pods.iter().filter(is_current).cloned().collect::<Vec<_>>();
-    // An added request or limit can be tested. The run's preflight asks for `--allow-one-way`.
-    let in_place = InPlace { pods: &pods, pod_level: &workload.pod_level, allow_one_way: true };
-    let excluded = in_place.exclude(target);
-    sentences.extend(excluded.iter().map(|(obstacle, values)| format!("{}: {obstacle}", format_values(values))));
-    sentences
 }
 
 #[cfg(test)]

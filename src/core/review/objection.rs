@@ -2,7 +2,12 @@
 
 use std::fmt;
 
+use super::Unvalidated;
+use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Slot, format_values};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::next_pod;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Objection {
@@ -20,6 +25,36 @@ pub enum Objection {
         run: u32,
         values: ContainerResources,
     },
+    /// The fetched upstream has other amounts in place of these values.
+    ReplacedUpstream {
+        upstream: String,
+        values: ContainerResources,
+    },
+    /// The deployed branch has these rolled-back values, and a merge would leave them there.
+    EmptyUndo {
+        deployed_branch: String,
+        values: ContainerResources,
+        /// The merge base is from before they were deployed, so no commit on this branch can take them out.
+        needs_new_branch: bool,
+    },
+    /// The workload is scaled to zero, and these values need a canary.
+    NoPods(ContainerResources),
+    Unhealthy {
+        pods: Vec<UnhealthyPod>,
+        can_roll_back: bool,
+    },
+    NotAdmitted {
+        objection: next_pod::Objection,
+        is_on_pods: bool,
+    },
+    /// The branch touches the source, which cannot be read for this reason.
+    Unreadable(String),
+    /// Only against a merge.
+    Unvalidated(Unvalidated),
+    /// Only with `--require-canary`.
+    BelowPin(Vec<String>),
+    /// Only with `--require-canary`.
+    UntestedCut(String),
 }
 
 /// One request or limit, wherever it is set.
@@ -44,11 +79,37 @@ pub struct Rejection {
 }
 
 impl Objection {
-    /// The rejected values.
-    pub(super) fn values(&self) -> ContainerResources {
+    /// The others are only against a merge. A run has its own rules for them.
+    pub(super) const fn stops_rollout(&self) -> bool {
+        !matches!(self, Self::EmptyUndo { .. } | Self::NoPods(_) | Self::Unhealthy { .. } | Self::NotAdmitted { .. })
+    }
+
+    /// Health and admission are refused as for any other source of values.
+    pub(crate) fn into_error(self, workload: WorkloadRef) -> PreflightError {
+        if let Self::Unhealthy { pods, can_roll_back } = self {
+            PreflightError::UnhealthyPods { workload, pods, can_roll_back }
+        } else if let Self::NotAdmitted { objection, is_on_pods } = self {
+            PreflightError::NotAdmitted { workload, objection, is_on_pods }
+        } else {
+            PreflightError::Branch { workload, objection: self }
+        }
+    }
+
+    pub(super) const fn code(&self) -> &'static str {
         match self {
-            Self::Rejected(rejections) => rejections.iter().flat_map(|one| one.values.settings()).collect(),
-            Self::RequestAboveLimit { .. } | Self::Stale(_) | Self::NotOnBranch { .. } => ContainerResources::new(),
+            Self::RequestAboveLimit { .. } => "RequestAboveLimit",
+            Self::Stale(_) => "Stale",
+            Self::Rejected(_) => "Rejected",
+            Self::NotOnBranch { .. } => "NotOnBranch",
+            Self::ReplacedUpstream { .. } => "ReplacedUpstream",
+            Self::EmptyUndo { .. } => "EmptyUndo",
+            Self::NoPods(_) => "NoPods",
+            Self::Unhealthy { .. } => "Unhealthy",
+            Self::NotAdmitted { .. } => "NotAdmitted",
+            Self::Unreadable(_) => "Unreadable",
+            Self::Unvalidated(_) => "Unvalidated",
+            Self::BelowPin(_) => "BelowPin",
+            Self::UntestedCut(_) => "UntestedCut",
         }
     }
 }
@@ -67,6 +128,23 @@ impl fmt::Display for Objection {
                 let describe = |one: &Rejection| format!("{}, but {}", format_values(&one.values), one.reason);
                 write!(f, "the branch sets {}", rejections.iter().map(describe).collect::<Vec<_>>().join("; and "))
             }
+            Self::ReplacedUpstream { upstream, values } => {
+                write!(f, "HEAD has {}, which {upstream} has replaced", format_values(values))
+            }
+            Self::EmptyUndo { deployed_branch, values, .. } => {
+                let values = format_values(values);
+                write!(
+                    f,
+                    "{deployed_branch} has rolled-back values ({values}), and a merge of this branch undoes nothing"
+                )
+            }
+            Self::NoPods(values) => write!(f, "it has no pods on which a run could validate {}", format_values(values)),
+            Self::Unhealthy { pods, .. } => f.write_str(&recheck::describe(pods).unwrap_or_default()),
+            Self::NotAdmitted { objection, .. } => objection.fmt(f),
+            Self::Unreadable(reason) => write!(f, "its source cannot be read: {reason}"),
+            Self::Unvalidated(unvalidated) => unvalidated.fmt(f),
+            Self::BelowPin(violations) => f.write_str(&violations.join("; ")),
+            Self::UntestedCut(cut) => write!(f, "a cut cannot be tested: {cut}"),
             Self::NotOnBranch { run, values } => {
                 write!(f, "the branch lacks validated values of run {run} ({})", format_values(values))
             }

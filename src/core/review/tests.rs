@@ -1,5 +1,7 @@
 //! A workload with one pod, whose container `app` starts with a CPU request of 100m and a memory limit of 128Mi.
 
+mod gate;
+
 use jiff::Timestamp;
 use rstest::rstest;
 
@@ -8,6 +10,7 @@ use crate::core::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStart
 use crate::core::model::pod::PodUid;
 use crate::core::model::revision::Revision;
 use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::run::policy::Policy;
 use crate::core::testing::{self, containers, run_started};
 
@@ -21,7 +24,7 @@ fn values(text: &str) -> ContainerResources {
 }
 
 fn whole(text: &str) -> ContainerResources {
-    values("cpu=100m mem=128Mi").settings().chain(values(text).settings()).collect()
+    values("cpu=100m requests.memory=32Mi mem=128Mi").settings().chain(values(text).settings()).collect()
 }
 
 fn revision(run: u32) -> Revision {
@@ -81,11 +84,16 @@ fn review(branch: &BranchValues, template: &str, runs: &[&str]) -> Review {
     let workload =
         WorkloadView { template: whole(template), pod_owners: ["owner".to_owned()].into(), ..testing::workload("") };
     let pod = testing::pod(&[("app", "requests.cpu=100m,requests.memory=32Mi,limits.memory=128Mi")]);
-    Review::of(branch, &workload, &[PodView { owner_uid: Some("owner".into()), ..pod }], &record(runs))
+    Review::of(branch, &workload, &[PodView { owner_uid: Some("owner".into()), ..pod }], &record(runs)).unwrap()
+}
+
+impl Review {
+    fn objection(&self) -> Option<Objection> {
+        if let Decision::Refused(objection) = &self.decision { Some(objection.clone()) } else { None }
+    }
 }
 
 #[rstest]
-#[case::unchanged("", &["validated cpu=50m"], "", "")]
 #[case::open("cpu=50m", &[], "cpu=50m", "cpu=50m")]
 #[case::validated("cpu=50m", &["validated cpu=50m"], "cpu=50m", "")]
 #[case::edited_after_the_canary("cpu=60m", &["reviewed cpu=50m"], "cpu=60m", "cpu=60m")]
@@ -98,9 +106,9 @@ fn review(branch: &BranchValues, template: &str, runs: &[&str]) -> Review {
 #[case::vetoed_raise("cpu=50m", &["reviewed cpu=50m mem=256Mi"], "cpu=50m mem=128Mi", "mem=128Mi")]
 fn what_gets_a_canary(#[case] head: &str, #[case] runs: &[&str], #[case] target: &str, #[case] unvalidated: &str) {
     let review = review(&branch(head), "", runs);
-    assert_eq!(review.objection, None);
+    assert_eq!(review.objection(), None);
     assert_eq!(review.target, values(target));
-    assert_eq!(review.unvalidated, values(unvalidated));
+    assert_eq!(review.unvalidated, Unvalidated::of(values(unvalidated), &whole("")));
 }
 
 #[rstest]
@@ -113,9 +121,10 @@ fn what_gets_a_canary(#[case] head: &str, #[case] runs: &[&str], #[case] target:
 #[case::raise_from_elsewhere("cpu=50m", &["validated mem=256Mi"], "", "lacks validated values of run 1")]
 fn what_the_record_refuses(#[case] head: &str, #[case] runs: &[&str], #[case] rejected: &str, #[case] reason: &str) {
     let review = review(&branch(head), "", runs);
-    let objection = review.objection.unwrap().to_string();
+    let objection = review.objection().unwrap().to_string();
     assert!(objection.contains(reason), "{objection}");
-    assert_eq!(review.rejected, values(rejected));
+    let found: ContainerResources = review.rejections.iter().flat_map(|one| one.values.settings()).collect();
+    assert_eq!(found, values(rejected));
 }
 
 #[rstest]
@@ -140,7 +149,7 @@ fn a_stale_branch_is_refused_although_it_is_validated(
     #[case] template: &str,
     #[case] reason: &str,
 ) {
-    let objection = review(&branch, template, &["validated cpu=50m"]).objection.unwrap().to_string();
+    let objection = review(&branch, template, &["validated cpu=50m"]).objection().unwrap().to_string();
     assert!(objection.contains(reason), "{objection}");
 }
 
@@ -148,15 +157,13 @@ fn a_stale_branch_is_refused_although_it_is_validated(
 fn other_changes_of_the_workload_do_not_make_a_branch_stale() {
     let hotfix =
         BranchValues { deployed: whole("mem=2Gi"), merged: Some(whole("cpu=50m mem=2Gi")), ..branch("cpu=50m") };
-    assert_eq!(review(&hotfix, "mem=2Gi", &[]).objection, None);
-    assert_eq!(review(&branch("cpu=50m"), "cpu=70m", &["persisted cpu=70m"]).objection, None);
+    assert_eq!(review(&hotfix, "mem=2Gi", &[]).objection(), None);
+    assert_eq!(review(&branch("cpu=50m"), "cpu=70m", &["persisted cpu=70m"]).objection(), None);
 }
 
 #[test]
-fn an_undo_needs_no_canary() {
-    let undo = BranchValues { base: whole("cpu=50m"), deployed: whole("cpu=50m"), ..branch("") };
-    let review = review(&undo, "cpu=50m", &["undone cpu=50m"]);
-    assert_eq!((review.objection, review.unvalidated), (None, ContainerResources::new()));
+fn a_workload_that_the_merge_leaves_alone_has_no_decision() {
+    assert_eq!(Review::of(&branch(""), &testing::workload(""), &[], &record(&["validated cpu=50m"])), None);
 }
 
 #[test]
@@ -168,19 +175,19 @@ fn values_that_were_merged_first_are_named() {
 
 #[test]
 fn what_a_resize_cannot_do_is_named_and_not_tested() {
-    let head = containers(&[("app", "requests.cpu=50m"), ("setup", "requests.cpu=1")]);
+    let head = containers(&[("app", "requests.cpu=50m,requests.memory=32Mi"), ("setup", "requests.cpu=1")]);
     let review = review(&BranchValues { head, ..branch("") }, "", &[]);
     assert_eq!(review.target, values("cpu=50m"));
     let want = [
         "app: a resize cannot remove limits.memory",
         "setup: requests.cpu 1: a new container or an init container is not resized",
     ];
-    assert_eq!(review.untested, want);
+    assert_eq!(review.untested.iter().map(ToString::to_string).collect::<Vec<_>>(), want);
 }
 
 #[test]
 fn a_request_above_its_limit_is_refused() {
     let head = containers(&[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=128Mi")]);
-    let objection = review(&BranchValues { head, ..branch("") }, "", &[]).objection.unwrap();
+    let objection = review(&BranchValues { head, ..branch("") }, "", &[]).objection().unwrap();
     assert!(objection.to_string().contains("requests.memory of app above limits.memory"), "{objection}");
 }

@@ -35,6 +35,9 @@ pub(super) fn next_commands(
         {
             vec![command("status"), command("rollback")]
         }
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) if !rollout.run.started.can_be_kept() => {
+            vec![command("rollback"), command("status")]
+        }
         // Replacement pods lose the values, so suggest updating the template at its source.
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
             vec![persist_command(rollout, managed_by), command("status"), command("rollback")]
@@ -97,7 +100,8 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
 
 /// The command that takes rejected values out of the branch that the run has read, unless that has been merged.
 fn take_out_command(rollout: &Rollout, cause: &Cause, todo: &Todo) -> Option<Suggestion> {
-    let is_rejected = cause.denies_revision() || matches!(cause, Cause::Requested { .. });
+    let is_withdrawn = matches!(cause, Cause::Requested { .. }) && rollout.run.started.can_be_kept();
+    let is_rejected = cause.denies_revision() || is_withdrawn;
     let is_merged = *todo == Todo::Restore || rollout.run.is_adopted_from_manifest();
     (rollout.run.started.is_from_git() && is_rejected && !is_merged)
         .then(|| Suggestion::kapr("commit").in_namespace(&rollout.workload.namespace))

@@ -8,7 +8,6 @@ use super::result::current_template;
 use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
-use crate::core::model::resources::contains_values;
 use crate::core::persist::{Persist, PersistOutcome, PersistRequest};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::observation::{Observation, ObservedWorkload};
@@ -60,7 +59,7 @@ pub(super) fn request(rollout: &Rollout, observation: &Observation<'_>) -> Persi
 /// Extends the rollback to the pods that got the new values from the run's admission policy.
 pub(super) fn roll_back_mutated_pods(rollout: &mut Rollout, observation: &Observation<'_>, out: &mut PendingOutput) {
     let (run, target) = (&rollout.run, &rollout.run.started.target);
-    if run.started.policy.persist != Persist::Pods || contains_values(&current_template(rollout, observation), target) {
+    if run.started.policy.persist != Persist::Pods || current_template(rollout, observation).gives_all(target) {
         return;
     }
     let is_new = |pod: &&PodView| {

@@ -181,7 +181,7 @@ fn values_to_revert(
     let target = &rollout.run.started.target;
     let is_startup_cause = matches!(conclusion.cause()?, Cause::StartupFailed(_) | Cause::StartupInconclusive { .. });
     let old = template_differences(target, rollout.run.distinct_baselines().first()?);
-    (is_startup_cause && contains_values(&current_template(rollout, observation), target)).then_some(old)
+    (is_startup_cause && current_template(rollout, observation).gives_all(target)).then_some(old)
 }
 
 /// Whether the run lowered a limit that no container has started with. One of its pods stands for all.

@@ -195,7 +195,7 @@ impl Ledger {
         let slot = &tried.slot;
         // What the template and all pods had before a validated run is what its rollback restores.
         if fate.has_passed()
-            && let Some(in_template) = run.started.template.amount(slot)
+            && let Some(in_template) = run.started.template.given(slot)
             && baselines(run, slot).all(|old| old == Some(in_template))
         {
             self.forget_undone(slot, in_template);
@@ -241,7 +241,7 @@ impl Rejected<'_> {
         let changes = undone.changes.iter().filter(|(slot, change)| self.is_in_force(undone.run, slot, change));
         let mut changes = changes.collect::<Vec<_>>();
         if let Self::InTemplate(source) | Self::InManifest { manifest: source, .. } = self {
-            let current = |slot: &Slot| source.get(&slot.container)?.with_implied_requests().get(slot.key);
+            let current = |slot: &Slot| source.given(slot);
             // A source that has some of a run's values and the old ones for others was edited on purpose.
             if changes.iter().any(|(slot, change)| current(slot) == Some(change.old)) {
                 return Vec::new();
@@ -290,7 +290,7 @@ fn amounts_before(run: &RunSummary, fate: Fate, slot: &Slot) -> Vec<u64> {
     let changes_no_pod = run.baselines.iter().all(|(old, _)| contains_values(old, &run.started.target));
     // Such a run only takes values into the template.
     if run.baselines.is_empty() || (changes_no_pod && fate.has_passed()) {
-        amounts.extend(run.started.template.amount(slot));
+        amounts.extend(run.started.template.given(slot));
     }
     amounts
 }

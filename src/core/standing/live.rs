@@ -68,7 +68,7 @@ impl Facts<'_> {
         let is_workload_gone = self.template.is_empty();
         // A rejected value in the template is about to be taken out, so it replaces nothing.
         let has_rejected_value = restored.amount(&value.slot).is_some();
-        if is_workload_gone || has_rejected_value || self.template.has(value) {
+        if is_workload_gone || has_rejected_value || self.template.gives(value) {
             return None;
         }
         if let Some(amount) = self.template.amount(&value.slot) {
@@ -99,7 +99,7 @@ impl Facts<'_> {
     }
 
     fn has_taken_effect(&self, run: &RunSummary) -> bool {
-        let is_present = |setting: Setting| self.template.has(&setting) || self.is_on_a_pod(&setting);
+        let is_present = |setting: Setting| self.template.gives(&setting) || self.is_on_a_pod(&setting);
         run.outcome == RunOutcome::Persisted || run.started.target.settings().any(is_present)
     }
 

@@ -217,7 +217,7 @@ impl Standing {
             Some(lapse.run) == last_run && matches!(lapse.reason, LapseReason::Reverted | LapseReason::Overtaken(_))
         };
         let lapsed = self.lapsed.values().filter(is_replaced).flat_map(|lapse| lapse.values.settings());
-        let replaced = lapsed.filter(|setting| !facts.template.has(setting)).collect::<ContainerResources>();
+        let replaced = lapsed.filter(|setting| !facts.template.gives(setting)).collect::<ContainerResources>();
         let in_same_slots = restrict_to_keys(facts.template, &replaced);
         if !in_same_slots.is_empty() {
             return in_same_slots;
@@ -301,8 +301,12 @@ impl Standing {
 
     /// The values that the template lacks. An injected container is in no template.
     pub(crate) fn missing_from(&self, template: &ContainerResources) -> ContainerResources {
-        let is_missing = |setting: &Setting| template.contains_key(&setting.slot.container) && !template.has(setting);
-        self.values().settings().filter(is_missing).collect()
+        let mut missing = self.values();
+        for (name, values) in &mut missing {
+            *values = template.get(name).map(|own| own.lacking(values)).unwrap_or_default();
+        }
+        missing.retain(|_, values| !values.is_empty());
+        missing
     }
 
     /// Whether deploying the values would replace pods that have them, and that no release is replacing anyway.

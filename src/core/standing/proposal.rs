@@ -50,7 +50,7 @@ impl Standing {
         let is_proven = |setting: &Setting| {
             let is_rolled_back =
                 self.restored.as_ref().is_some_and(|restored| restored.values.amount(&setting.slot).is_some());
-            standing.has(setting) || (template.has(setting) && !is_rolled_back)
+            standing.has(setting) || (template.gives(setting) && !is_rolled_back)
         };
         values.settings().filter(|setting| !is_proven(setting)).collect()
     }

@@ -23,5 +23,5 @@ pub(super) fn is_baseline_of(run: &RunSummary, setting: &Setting) -> bool {
 
 /// Whether the template or a pod had the value when the run started.
 pub(crate) fn had_before(run: &RunSummary, setting: &Setting) -> bool {
-    run.started.template.has(setting) || is_baseline_of(run, setting)
+    run.started.template.gives(setting) || is_baseline_of(run, setting)
 }

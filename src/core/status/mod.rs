@@ -15,8 +15,8 @@ use jiff::Timestamp;
 use self::adoption::AdoptionBlocker;
 
 pub(crate) use self::suggestions::{
-    bypasses_operator, evict_deferred, next_subcommands, owner_advice, persist_subcommand, recorded_subcommands,
-    restore_subcommands, suggestion,
+    admission_objection, bypasses_operator, evict_deferred, next_subcommands, owner_advice, persist_subcommand,
+    recorded_subcommands, restore_subcommands, suggestion,
 };
 use super::evidence::recheck::UnhealthyPod;
 use super::evidence::{CheckResult, Checks};
@@ -245,7 +245,7 @@ pub fn status(
     };
     let parent = view.and_then(|view| view.related.first()).filter(|_| workload.kind.may_have_parent());
     let standing = Standing::of(&record, view, observation.pods.values());
-    let subcommands = view.zip(run).map(|(view, run)| next_subcommands(view, run, &holder, &standing, &final_check));
+    let subcommands = view.map(|view| next_subcommands(view, &record, &holder, &standing, &final_check));
     let mut subcommands = subcommands.unwrap_or_else(|| vec!["history"]);
     subcommands
         .retain(|subcommand| *subcommand != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::LeaseHolder;
 use crate::core::final_check::FinalCheck;
-use crate::core::journal::{Run, Stage};
+use crate::core::journal::{Record, Run, Stage};
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
@@ -53,7 +53,7 @@ pub(crate) fn evict_deferred(run: &Run, observation: &Observation<'_>) -> Option
     let workload = observation.workload.view()?;
     let target = &run.started.target;
     let was_changed = |setting: &Setting| run.pods.values().any(|pod| !pod.baseline.has(setting));
-    if target.settings().filter(was_changed).any(|setting| workload.template.has(&setting)) {
+    if target.settings().filter(was_changed).any(|setting| workload.template.gives(&setting)) {
         return None;
     }
     let is_deferred = |pod: &&PodView| {
@@ -74,14 +74,24 @@ pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, deployer: Opt
     command(subcommand, workload).deploying_with(deployer.filter(|_| subcommand == "adopt"))
 }
 
+/// Admission's recorded objection to the values that are left to keep. The last of their runs has asked about all.
+pub(crate) fn admission_objection(record: &Record, standing: &Standing) -> Option<String> {
+    if standing.todo != Todo::Keep {
+        return None;
+    }
+    let last_run = *standing.validated.keys().next_back()?;
+    record.summary_of(last_run)?.started.not_admitted
+}
+
 /// The subcommands to suggest, most likely first. `rollout` is for the values to accept, or else those that stand.
 pub(crate) fn next_subcommands(
     workload: &WorkloadView,
-    run: &Run,
+    record: &Record,
     holder: &LeaseHolder,
     standing: &Standing,
     check: &FinalCheck,
 ) -> Vec<&'static str> {
+    let Some(run) = &record.run else { return Vec::new() };
     let (reference, managed_by) = (&workload.reference, workload.managed_by);
     let undo = can_roll_back(run).then_some("rollback");
     let is_rolled_back = matches!(run.outcome(), Some(RunOutcome::RolledBack { .. }));
@@ -93,6 +103,7 @@ pub(crate) fn next_subcommands(
         _ if check.evicting_run().is_some() => vec!["status --verify", "history"],
         _ if check.keeps_values() && is_rolled_back => vec!["rollback", "history"],
         _ if !run.is_validated() && !is_rolled_back => recorded_subcommands(reference, managed_by, run, holder),
+        _ if admission_objection(record, standing).is_some() => undo.into_iter().chain(["history"]).collect(),
         // `adopt` gives a pod only the values of the last run.
         (Some(RunOutcome::ValidatedWithoutPersistence | RunOutcome::Persisted), Todo::Restore | Todo::Keep)
             if !contains_values(&run.started.target, &standing.lacking) =>
@@ -144,6 +155,7 @@ pub(crate) fn recorded_subcommands(
     }
     let subcommands: &[&str] = match &run.stage {
         Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence if !run.started.can_be_kept() => &["rollback", "history"],
             RunOutcome::ValidatedWithoutPersistence if run.started.is_from_git() => &[MERGE_BRANCH, "rollback"],
             RunOutcome::ValidatedWithoutPersistence => &[persist_subcommand(workload, managed_by), "rollback"],
             RunOutcome::RollbackIncomplete { .. } => &["rollback"],

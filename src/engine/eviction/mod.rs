@@ -18,6 +18,7 @@ use crate::clock::Clock;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::Target;
+use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::outcome::EvictStopReason;
 
 /// Receives the events of one `evict` call.
@@ -45,6 +46,8 @@ pub struct EvictionRunner<'a, L> {
 pub struct EvictionSpec {
     /// In eviction order.
     pub targets: Vec<Target>,
+    /// The evictions stop once a new pod lacks these values.
+    pub expected: Vec<ExpectedValues>,
     pub mode: Mode,
     /// `Ok` to fall back to drive mode if no controller responds in `Mode::Request`; otherwise the reason not to.
     pub fallback: Result<(), String>,

@@ -56,6 +56,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 // Do not start in drive mode: its permissions are needed only if no controller responds.
                 mode: Mode::detect(is_served),
                 fallback: Ok(()),
+                expected: Vec::new(),
                 max_unavailable: None,
                 deadline: None,
                 stops,

@@ -5,7 +5,7 @@ use crate::cluster::ClusterError;
 use crate::core::journal::{Record, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -52,13 +52,6 @@ impl PreflightRunner<'_> {
         let will_persist = |run: &&Run| !run.started.policy.persist.is_none() && !is_ending(run);
         let Some(run) = record.active().filter(will_persist) else { return Ok(Vec::new()) };
         self.require_no_objection(workload, record, &run.started.target).await
-    }
-
-    /// Refuses a deploy of the values that stand, if admission objects to them.
-    pub(crate) async fn require_admitted(&self, reference: &WorkloadRef) -> Result<(), PreflightFailure> {
-        let workload = self.workload(reference).await?;
-        let record = self.open(&workload).await?.record;
-        self.require_no_objection(&workload, &record, &ContainerResources::new()).await.map(drop)
     }
 
     /// `target` has the values of an active run. Returns the warnings.

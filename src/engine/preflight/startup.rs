@@ -20,7 +20,7 @@ use crate::core::model::workload::{HoldMethod, WorkloadView};
 use crate::core::persist::{Persist, PolicyType};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
-use crate::core::review::Review;
+use crate::core::review::{Action, Gate, Review};
 use crate::core::standing::Standing;
 use crate::core::startup::{StartupMode, preflight};
 
@@ -40,11 +40,15 @@ impl PreflightRunner<'_> {
         // A rollback that has begun must be able to end.
         let is_rolling_back = record.active().is_some_and(Run::is_rolling_back);
         let branch = if is_rolling_back { None } else { spec.branch.as_ref() };
-        let objection = branch.and_then(|branch| Review::of(branch, workload, pods, record).objection);
-        let refusal = |objection| PreflightError::Branch { workload: workload.reference.clone(), objection };
+        let review = branch.and_then(|branch| Review::of(branch, workload, pods, record));
+        let action = review.map(|review| Gate::Rollout { require_canary: false }.action(&review));
+        let branch_refusal = match action {
+            Some(Action::Refuse(objection)) => Some(objection.into_error(workload.reference.clone())),
+            _ => None,
+        };
         let runs = record.summaries(now);
         Ok(SafetyChecks {
-            branch_refusal: objection.map(refusal),
+            branch_refusal,
             unready: check.unready().filter(|_| is_last_run && !spec.policy.allow_unhealthy).cloned(),
             accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand(),
             is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),

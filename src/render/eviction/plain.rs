@@ -65,7 +65,10 @@ pub(crate) fn notice(event: &Event) -> Option<String> {
         Event::Notice { message, .. } => Some(message.clone()),
         Event::Result(result) => match &result.stopped {
             Some(EvictStopReason::Refused { message }) => Some(format!("an eviction failed: {message}")),
-            Some(EvictStopReason::Interrupted { .. } | EvictStopReason::TimedOut) | None => None,
+            Some(
+                EvictStopReason::Interrupted { .. } | EvictStopReason::TimedOut | EvictStopReason::OffTarget { .. },
+            )
+            | None => None,
         },
         Event::Started(_) | Event::Pod(_) | Event::Mode { .. } => None,
     }

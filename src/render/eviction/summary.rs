@@ -54,7 +54,7 @@ impl Summary {
 
     fn render(&self, at: Timestamp, result: &EvictResult) -> String {
         let (symbol, style) = match result.outcome {
-            Outcome::Evicted if result.warnings.is_empty() => (GOOD, TextStyle::Good),
+            Outcome::Evicted if result.warnings.is_empty() && result.exit_code == 0 => (GOOD, TextStyle::Good),
             Outcome::Evicted | Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
             Outcome::NotEvicted => (BAD, TextStyle::Bad),
         };
@@ -166,6 +166,7 @@ pub(super) fn headline(result: &EvictResult) -> String {
         _ => "the rest withdrawn",
     };
     match &result.stopped {
+        Some(EvictStopReason::OffTarget { message }) => format!("{out}, but {}", text::sanitize(message)),
         _ if result.outcome == Outcome::Evicted => out,
         Some(EvictStopReason::Interrupted { signal }) => format!("{out}: {stop_effect} after {}", signal_name(*signal)),
         Some(EvictStopReason::TimedOut) => format!("{out}: {stop_effect} after --timeout"),

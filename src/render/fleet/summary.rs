@@ -204,6 +204,24 @@ const fn needs_rerun(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::NotTried | Outcome::Unfinished(StopReason::Interrupted { .. } | StopReason::TimedOut))
 }
 
+/// The outcomes that leave something to do, each with its label and default verb.
+const NEXT_STEPS: [(OutcomeFilter, &str, Verb); 4] = [
+    (is_held, "to undo held runs", Verb::Rollback),
+    (needs_persistence, "to keep the values", Verb::Adopt),
+    (is_undone, "to finish the undo", Verb::Commit),
+    (Outcome::awaits_approval, "to approve", Verb::Resume),
+];
+
+/// A validated run suggests its rollback first if admission objects to its values.
+fn cannot_be_kept(item: &FleetItem) -> bool {
+    let suggests_rollback = item.outcome.next.as_ref().is_some_and(|next| next.verb == Verb::Rollback);
+    needs_persistence(&item.outcome.outcome) && suggests_rollback
+}
+
+fn has_next_step(item: &FleetItem) -> bool {
+    !is_fully_undone(item) && !cannot_be_kept(item)
+}
+
 /// Suggested next commands.
 fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let first_with = |matches: OutcomeFilter| totals.items.iter().find(|item| matches(&item.outcome.outcome));
@@ -216,15 +234,12 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     for commit in take_out_commands(totals, flags) {
         add("to revert failures", &commit);
     }
-    let follow_ups: [(OutcomeFilter, _, _); 4] = [
-        (is_held, "to undo held runs", Verb::Rollback),
-        (needs_persistence, "to keep the values", Verb::Adopt),
-        (is_undone, "to finish the undo", Verb::Commit),
-        (Outcome::awaits_approval, "to approve", Verb::Resume),
-    ];
-    for (matches, label, default_verb) in follow_ups {
+    for item in totals.items.iter().filter(|item| cannot_be_kept(item)) {
+        add("cannot keep; undo", &with_flags(command("rollback", &item.member.workload), item));
+    }
+    for (matches, label, default_verb) in NEXT_STEPS {
         let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
-        for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome) && !is_fully_undone(item)) {
+        for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome) && has_next_step(item)) {
             if let Some(owner) = item.outcome.owner.as_ref().filter(|_| default_verb == Verb::Adopt) {
                 add(label, &text::sanitize(&format!("set those of {} in {owner}", item.member.workload)));
                 continue;
@@ -242,7 +257,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         // `commit -f` also takes the values of a failed workload out of a pull request.
         let is_covered = |item: &FleetItem| {
             let is_taken_out = item.outcome.outcome == Outcome::Failed && merged[0].1.verb == Verb::Commit;
-            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && !is_fully_undone(item))
+            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && has_next_step(item))
         };
         let is_whole = merged.len() == 1 && totals.items.len() > 1 && totals.items.iter().all(is_covered);
         let files = totals.files.as_ref().filter(|_| is_whole);

@@ -4,6 +4,7 @@ use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::Objection;
 use crate::core::suggestion::{Hint, Suggestion, command, hint};
+use crate::render::term::text::shell_quote;
 
 pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> {
     let commit = Suggestion::kapr("commit").in_namespace(&workload.namespace);
@@ -22,6 +23,29 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             });
             [hint!["to take them out of the branch: ", commit]].into_iter().chain(allow).collect()
         }
+        Objection::ReplacedUpstream { upstream, .. } => {
+            let remote_and_branch = upstream.splitn(2, '/').map(shell_quote).collect::<Vec<_>>().join(" ");
+            vec![hint![format!("to get its values: git pull --rebase {remote_and_branch}")]]
+        }
+        Objection::EmptyUndo { deployed_branch, needs_new_branch: true, .. } => {
+            let start = shell_quote(deployed_branch);
+            vec![
+                hint![format!("start a new branch: git switch --no-track -c undo-{} {start}", workload.name)],
+                hint!["then commit the undo: ", commit],
+            ]
+        }
+        Objection::EmptyUndo { needs_new_branch: false, .. } => vec![hint!["to commit the undo: ", commit]],
+        Objection::NoPods(_) => {
+            vec![hint![format!("scale {workload} up for the canary, or take its values out of the branch")]]
+        }
+        Objection::Unvalidated(_) => {
+            let rollout = Suggestion::kapr("rollout").in_namespace(&workload.namespace);
+            vec![hint!["to validate them: ", rollout.with_flags(" --from git --verify")]]
+        }
+        Objection::BelowPin(_) => vec!["raise the value on the branch, or change the annotation first".into()],
+        Objection::UntestedCut(_) => vec!["take the cut out of the branch, or omit --require-canary".into()],
+        // Their errors have hints of their own.
+        Objection::Unhealthy { .. } | Objection::NotAdmitted { .. } | Objection::Unreadable(_) => Vec::new(),
         Objection::NotOnBranch { .. } => vec![
             hint!["to add them to the branch: ", commit],
             hint!["to take them off the pods: ", command("rollback", workload)],

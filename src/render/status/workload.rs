@@ -20,7 +20,9 @@ use crate::core::run::event::PodState;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::standing::Todo;
 use crate::core::status::adoption::AdoptionBlocker;
-use crate::core::status::{Drift, LeaseHolder, PodStatus, Status, owner_advice, state_name, state_since, step_of};
+use crate::core::status::{
+    Drift, LeaseHolder, PodStatus, Status, admission_objection, owner_advice, state_name, state_since, step_of,
+};
 use crate::core::suggestion::{Suggestion, Verb, command, hint};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
@@ -183,6 +185,9 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         for problem in status.final_check.problems().iter().filter(is_note) {
             page.messages("warning", [problem]);
         }
+    }
+    if let Some(objection) = admission_objection(&status.record, &status.standing) {
+        page.messages("warning", [format!("when their run started, these values could not be kept: {objection}")]);
     }
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
         page.messages("note", [format!("cannot be adopted now: {refusal}")]);

@@ -1,6 +1,7 @@
 //! Reads the requests and limits that a commit gives a workload, with the discovery of `commit`.
 
 mod chart_values;
+pub(crate) mod objects;
 
 use std::collections::{BTreeMap, BTreeSet};
 

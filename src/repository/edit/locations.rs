@@ -99,7 +99,7 @@ fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) ->
     collected
 }
 
-/// Adds the documents of `text`, and those of the inline patches in them.
+/// Adds the documents of `text`, those of the inline patches in them, and the items of a `List`.
 pub(super) fn collect_documents(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
     for (index, value) in json_documents(text).into_iter().enumerate() {
         let mut path = [prefix, &[Segment::Document(index)]].concat();
@@ -109,6 +109,12 @@ pub(super) fn collect_documents(file: &str, prefix: &[Segment], text: &str, docu
                 collect_documents(file, path, text, documents);
             }
         });
+        if string(&value["kind"]).ends_with("List") {
+            for (index, item) in items(&value["items"]).iter().enumerate() {
+                let path = [&path[..], &[key("items"), Segment::Index(index)]].concat();
+                documents.push(SourceDocument { file: file.to_owned(), path, value: item.clone() });
+            }
+        }
         documents.push(SourceDocument { file: file.to_owned(), path, value });
     }
 }

@@ -90,6 +90,7 @@ pub(crate) fn place(
     let mut verifier = Verifier { lookup, selected: &selected, targets, goal: ContainerResources::new() };
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
     reject_plugin_mismatch(&lookup, &leaf, &current, desired)?;
+    let desired = &without_implied_requests(&lookup, &current);
     for ((name, target), original) in desired.iter().zip(current.values()) {
         if let Some(reason) = request_above_limit_message(name, original, target) {
             return Err(PlacementError::AboveLimit { origin: selected.pipeline.label(), reason });
@@ -110,6 +111,17 @@ pub(crate) fn place(
     let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
     containers.try_for_each(|container| search.place_container(container))?;
     Ok(search.into_placement(&leaf, current, changes))
+}
+
+/// The desired values that the source must spell out. A request that only the live template has would outlast a deploy,
+/// or comes from a chart's defaults, so it does not follow its limit.
+fn without_implied_requests(lookup: &Lookup<'_>, current: &ContainerResources) -> ContainerResources {
+    let mut desired = lookup.desired.clone();
+    for (name, values) in &mut desired {
+        let live = json::container_resources(&lookup.live.workload, name).unwrap_or_default();
+        *values = values.without_requests_implied_by(&[current[name], live]);
+    }
+    desired
 }
 
 /// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,

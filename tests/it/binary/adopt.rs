@@ -55,6 +55,7 @@ async fn other_values_for_a_workload_that_is_not_held_are_reported() {
     assert_eq!(result.code, Some(8), "{result:?}");
     let reported = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
     assert!(result.stderr.contains(reported), "{result:?}");
+    assert!(!result.stderr.contains("touch started"), "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,4 +149,23 @@ async fn several_workloads_end_with_one_summary() {
     let summary = "WORKLOAD        OUTCOME\ndeployment/api  not tried\ndeployment/web  validated\n  not adopted; the workload is released\n\n\
                    ✖ 0 of 2 workloads done\n";
     assert!(output.stdout.ends_with(summary), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_error_of_a_failed_command_has_its_last_lines_and_no_argument() {
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
+    let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"];
+    assert_eq!(workdir.run(&[&rollout[..], &QUICK[..]].concat()).code, Some(0));
+    let adopt = |command: &[&str]| workdir.run(&[&["adopt", "deploy/web", "-n", "shop", "-y", "--"], command].concat());
+
+    let output = adopt(&["sh", "-c", "seq 20; echo bad token $0 >&2; exit 3", "made-up-0123456789"]);
+    assert_eq!(output.code, Some(1), "{output:?}");
+    let (before, error) = output.stderr.split_once("error: sh failed").unwrap();
+    assert!(before.contains("bad token") && output.stdout.contains("1\n2\n"), "{output:?}");
+    assert!(error.contains("sh printed: 20") && error.contains("sh printed: bad token …"), "{error}");
+    assert!(!error.contains("printed: 15") && !error.contains("made-up"), "{error}");
+
+    let quoted = adopt(&["api --token made-up-0123456789"]);
+    assert!(quoted.stderr.contains("cannot run api") && !quoted.stderr.contains("made-up"), "{quoted:?}");
 }

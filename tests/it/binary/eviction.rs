@@ -365,3 +365,41 @@ async fn respond_rejects_an_invalid_selector_at_the_start() {
     let arguments = ["respond", "-n", "shop", "--name=acme.io/x", "--exec=true", "-l", "app in (web"];
     workdir.run(&arguments).assert_error(2, &["invalid selector \"app in (web\""]);
 }
+
+#[rstest::rstest]
+#[case::the_last_pod(1)]
+#[case::the_first_of_two(2)]
+#[tokio::test(flavor = "multi_thread")]
+async fn off_target_stops_at_a_replacement_that_is_off_target(#[case] off_target: usize) {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
+    let rollout = ["rollout", "deploy/web", "--set=app=requests.cpu=20m", "--persist=adopt"];
+    assert_eq!(run(&[&rollout, &ROLLOUT[3..]].concat()).code, Some(0));
+    cluster.sandbox.behave("shop", "", |behavior| behavior.new_pod_cpu_floor = Some(50));
+    let view = cluster.sandbox.view();
+    for pod in view.list("pods", "shop").iter().take(off_target) {
+        assert_eq!(run(&["evict", "pod", pod["metadata"]["name"].as_str().unwrap(), "--yes"]).code, Some(0));
+    }
+    wait_for_three_ready_pods(&cluster).await;
+
+    let output = run(&["evict", "deploy/web", "--off-target", "--yes", "-o", "json"]);
+    assert_eq!(output.code, Some(8), "{output:?}");
+    let result = output.stdout.lines().last().unwrap();
+    assert!(result.contains("is off target too: it lacks app: requests.cpu 20m"), "{result}");
+    assert_eq!(result.matches("Stays").count(), off_target - 1, "{result}");
+}
+
+#[rstest::rstest]
+#[case("cluster-autoscaler.kubernetes.io/safe-to-evict", "false", true)]
+#[case("cluster-autoscaler.kubernetes.io/safe-to-evict", "true", false)]
+#[case("karpenter.sh/do-not-disrupt", "true", true)]
+#[case("karpenter.sh/do-not-disrupt", "false", false)]
+#[tokio::test(flavor = "multi_thread")]
+async fn warns_about_pods_that_ask_not_to_be_evicted(#[case] key: &str, #[case] value: &str, #[case] warns: bool) {
+    let workdir = TestDir::new();
+    let annotated = format!("{{annotations: {{{key}: '{value}'}}, labels:");
+    let _cluster = Cluster::with_manifest(&workdir, |manifest| manifest.replace("{labels:", &annotated)).await;
+    let output = workdir.run(&["evict", "deploy/web", "-n", "shop", "--dry-run=client"]);
+    assert_eq!(output.stderr.contains(key), warns, "{output:?}");
+}

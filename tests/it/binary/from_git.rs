@@ -3,31 +3,31 @@
 use super::review::{PACE, Team};
 use crate::support::eventually::eventually;
 
-const ADOPT: &str = "adopt -n shop --from git --yes --hold-timeout=20s -- touch ../merged";
+pub(super) const ADOPT: &str = "adopt -n shop --from git --yes --hold-timeout=20s -- touch ../merged";
 
-fn rollout() -> String {
+pub(super) fn rollout() -> String {
     format!("rollout -n shop --from git --yes {PACE}")
 }
 
 /// Commits and pushes a change of `web.yaml` on the current branch.
-fn edit(team: &Team, from: &str, to: &str) {
+pub(super) fn edit(team: &Team, from: &str, to: &str) {
     team.tree.put("web.yaml", &team.tree.text("web.yaml").replace(from, to));
     team.tree.git(&["commit", "--quiet", "--all", "--message=Edit"]);
     team.tree.git(&["push", "--quiet", "origin", "HEAD"]);
 }
 
-async fn with_branch() -> Team {
+pub(super) async fn with_branch() -> Team {
     let team = Team::start().await;
     team.tree.git(&["switch", "--quiet", "--create", "resize"]);
     edit(&team, "cpu: 100m", "cpu: 50m");
     team
 }
 
-fn words(text: &str) -> String {
+pub(super) fn words(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn is_merged(team: &Team) -> bool {
+pub(super) fn is_merged(team: &Team) -> bool {
     team.home.dir.path().join("merged").exists()
 }
 

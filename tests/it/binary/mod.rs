@@ -20,6 +20,7 @@ mod exec_plugin;
 mod export;
 mod fleet;
 mod from_git;
+mod gate;
 pub(crate) mod gitops;
 #[cfg(unix)]
 mod manual;

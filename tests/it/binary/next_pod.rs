@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kapr::sandbox::{DenyRule, Fault, LoggedRequest, Phase, StatusError};
 
+use super::commit::{Tree, commit, manifest};
 use super::process::{Cluster, CommandOutput, TestDir};
 
 const RATIO: &str =
@@ -149,4 +150,50 @@ async fn resume_asks_again() {
         }
     })));
     workdir.run(&["resume", "deploy/web", "-n", "shop", "-y"]).assert_error(7, &[RATIO, "rollback"]);
+}
+
+#[rstest::rstest]
+#[case::single(&[])]
+#[case::fleet(&["--parallel=1"])]
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_values_get_no_adopt_and_their_rollback_holds_nothing(#[case] flags: &[&str]) {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let run = |args: &[&str]| workdir.run(&[args, &["deploy/web", "-n", "shop"]].concat());
+    reject_pods_with(&cluster, "\"20m\"");
+    for output in [rollout(&workdir, "20m", flags), run(&["status"]), run(&["report"])] {
+        assert!(!output.stdout.contains("kapr adopt"), "{output:?}");
+        assert!(output.stdout.contains("kapr rollback"), "{output:?}");
+    }
+    assert_eq!(run(&["rollback", "-y"]).code, Some(0));
+    let denied = run(&["denied", "-o", "json"]);
+    assert_eq!(denied.code, Some(0), "{denied:?}");
+    assert!(!denied.stdout.contains("20m"), "{denied:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_warns_about_rejected_values_and_strict_refuses_them() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let tree = Tree::new(&workdir, "repo", &[("web.yaml", &manifest("web"))]);
+    let run = |flags: &[&str]| commit(&workdir, &tree.root, &[&["deploy/web", "-y"], flags].concat());
+    reject_pods_with(&cluster, "\"20m\"");
+    workdir.put(
+        "cut.yaml",
+        "{apiVersion: kapr.dev/v1alpha1, kind: Recommendation, spec: {workload: {kind: Deployment, name: web}, \
+         containers: [{name: app, requests: {cpu: 20m}}]}}",
+    );
+    run(&["--strict", "-f", "cut.yaml"]).assert_error(7, &[RATIO]);
+    assert_eq!(rollout(&workdir, "20m", &[]).code, Some(0));
+    run(&["--strict"]).assert_error(7, &[RATIO]);
+
+    // Today's answer counts, and the recorded one only for a user who may not ask.
+    cluster.sandbox.intercept(None);
+    assert_eq!(run(&["--strict", "--dry-run"]).code, Some(0));
+    cluster.sandbox.deny(vec![DenyRule::new("create", "", "pods", "")]);
+    run(&["--strict"]).assert_error(7, &[RATIO]);
+
+    let output = run(&[]);
+    assert!(warnings(&output).contains(RATIO) && !output.stderr.contains("kapr adopt"), "{output:?}");
+    assert_eq!(tree.commits(), 2);
 }

@@ -115,3 +115,16 @@ async fn a_plan_does_not_record_that_values_reached_the_template() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_result_of_a_fleet_plan_has_the_exit_code_of_the_process() {
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
+    let plan = ["plan", "deploy/web", "-n", "shop", "--parallel=1", "--exit-code", "-o", "json", "--set"];
+    for (values, code) in [("app=requests.cpu=100m", 0), ("app=requests.cpu=50m", 10), ("app=limits.cpu=10m", 7)] {
+        let output = workdir.run(&[&plan[..], &[values]].concat());
+        assert_eq!(output.code, Some(code), "{output:?}");
+        let result = serde_json::from_str::<serde_json::Value>(output.stdout.lines().last().unwrap()).unwrap();
+        assert_eq!(result["exitCode"], code, "{output:?}");
+    }
+}

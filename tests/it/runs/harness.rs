@@ -307,6 +307,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        not_admitted: None,
         job: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),

@@ -108,6 +108,7 @@ pub async fn run_evictions_until_stopped<L: Lifecycle + Sync>(
         targets: targets.to_vec(),
         mode,
         fallback: Ok(()),
+        expected: Vec::new(),
         max_unavailable: Some(1),
         deadline: None,
         stops,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::steps::{Months, Step, Verb};
+use super::steps::{Layout, Months, Step, Verb};
 use super::{HOLD, PACE, Ran, Simulation};
 
 const ASH: usize = 0;
@@ -11,8 +11,12 @@ const BIRCH: usize = 1;
 impl Simulation {
     /// Two workloads under GitOps, after these steps.
     async fn after(steps: &[Step]) -> Self {
+        Self::with_layout(Layout::default(), steps).await
+    }
+
+    async fn with_layout(layout: Layout, steps: &[Step]) -> Self {
         let mut simulation =
-            Self::start(&Months { seed: 1, is_gitops: true, replicas: vec![1, 1], steps: Vec::new() }).await;
+            Self::start(&Months { seed: 1, is_gitops: true, replicas: vec![1, 1], layout, steps: Vec::new() }).await;
         simulation.then(steps).await;
         simulation
     }
@@ -278,4 +282,23 @@ async fn runs_on_different_containers_add_up() {
     ];
     let state = Simulation::after(&steps).await.world.states().remove(ASH);
     assert_eq!([state.git.join(" "), state.template.join(" "), state.pods[0].join(" ")], ["50m 128Mi 20m"; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_follows_its_limit_is_kept_and_undone_without_being_written() {
+    let layout = Layout { has_lone_limits: true, has_twins: false };
+    let cut_and_raise = Step::Recommend(vec![(ASH, vec![(1, 96)]), (BIRCH, vec![(1, 256)])]);
+    let mut team = Simulation::with_layout(layout, &[cut_and_raise]).await;
+    let pods = team.world.pod_uids();
+    for (verb, limits) in [(Verb::Rollout, ["96Mi", "256Mi"]), (Verb::Rollback, ["128Mi", "128Mi"])] {
+        team.then(&[kapr(verb), kapr(Verb::Commit)]).await;
+        team.expect(&format!("adopt -f - --yes {HOLD}"), 0).await;
+        team.then(&[kapr(Verb::Commit)]).await;
+        team.expect("status --exit-code", 0).await;
+        assert_eq!(team.world.pod_uids(), pods);
+        for workload in [ASH, BIRCH] {
+            assert_eq!(team.world.states()[workload].template[1], limits[workload]);
+            assert_eq!(team.world.detached_request(workload), None);
+        }
+    }
 }

@@ -165,6 +165,9 @@ impl Simulation {
             let assignments = |name| {
                 let own = values.iter().filter(|(slot, _)| SLOTS[**slot][0] == name);
                 let own = own.map(|(slot, quantity)| format!("{}={quantity}", SLOTS[*slot][1..].join(".")));
+                let has_lone_limit = name == "app" && self.world.layout.has_lone_limits;
+                let limit = if has_lone_limit { values.get(&1) } else { None };
+                let own = own.chain(limit.map(|limit| format!("requests.memory={limit}")));
                 own.reduce(|all, next| format!("{all},{next}")).map(|all| format!("{name}={all}"))
             };
             let changes = ["app", "proxy"].into_iter().filter_map(assignments).collect::<Vec<_>>();

@@ -6,6 +6,7 @@ use kapr::sandbox::SeededRng;
 use serde::{Deserialize, Serialize};
 
 use super::review::actions::{self, Action};
+use super::review::detours;
 use crate::generator::between;
 
 pub const NAMES: [&str; 3] = ["ash", "birch", "cedar"];
@@ -20,9 +21,20 @@ pub struct Months {
     pub is_gitops: bool,
     /// The second workload is a StatefulSet, and the others are Deployments.
     pub replicas: Vec<usize>,
+    #[serde(default)]
+    pub layout: Layout,
     /// Any subset is valid, which shrinking relies on.
     #[serde(rename = "months")]
     pub steps: Vec<Step>,
+}
+
+/// How the manifests are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Layout {
+    /// `app` has a memory limit, and no memory request.
+    pub has_lone_limits: bool,
+    /// Each file also has its workload's twin, with the same name in another namespace.
+    pub has_twins: bool,
 }
 
 /// An index of [`SLOTS`], and millicores or mebibytes.
@@ -90,12 +102,14 @@ impl Months {
         let replicas = (0..rng.pick(&[2, 2, 3])).map(|_| rng.pick(&[1, 1, 2])).collect::<Vec<_>>();
         let is_gitops = rng.below(3) > 0;
         if seed.is_multiple_of(2) {
-            return Self { seed, is_gitops, steps: actions::draw(rng, replicas.len()), replicas };
+            let layout = Layout { has_lone_limits: seed.is_multiple_of(4), has_twins: seed.is_multiple_of(3) };
+            let actions = detours::insert(SeededRng(!rng.0), layout, &actions::draw(rng, replicas.len()));
+            return Self { seed, is_gitops, replicas, layout, steps: actions.into_iter().map(Step::Review).collect() };
         }
         let mut generator = Generator { rng, workloads: replicas.len(), last_amount: 200, steps: Vec::new() };
         (0..generator.rng.pick(&[2, 2, 3])).for_each(|_| generator.month(is_gitops));
         generator.steps.push(Step::Kapr(Verb::Commit, None));
-        Self { seed, is_gitops, replicas, steps: generator.steps }
+        Self { seed, is_gitops, replicas, layout: Layout::default(), steps: generator.steps }
     }
 }
 
@@ -184,7 +198,7 @@ impl Generator {
 
 impl fmt::Display for Months {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "  replicas {:?}, GitOps: {}", self.replicas, self.is_gitops)?;
+        write!(f, "  replicas {:?}, GitOps: {}, {:?}", self.replicas, self.is_gitops, self.layout)?;
         self.steps.iter().try_for_each(|step| write!(f, "\n  then {step:?}"))
     }
 }

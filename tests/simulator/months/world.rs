@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::steps::{Months, NAMES, SLOTS};
+use super::steps::{Layout, Months, NAMES, SLOTS};
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, sandbox_config};
 use crate::process::WallClock;
@@ -22,6 +22,9 @@ const SETTLE_TIME: Duration = Duration::from_secs(20);
 /// Every pod selects the only node by this label.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 pub const NODE: &str = "node-1";
+
+/// The namespace of the twins. The sync leaves it out.
+pub const OTHER_NAMESPACE: &str = "billing";
 
 /// For every repository, so that the user's settings do not apply.
 pub const GIT_SETTINGS: &str =
@@ -42,6 +45,7 @@ pub struct World {
     pub sandbox: Sandbox,
     pub repository: Arc<TempDir>,
     pub workloads: usize,
+    pub layout: Layout,
     clock: WallClock,
 }
 
@@ -75,13 +79,35 @@ fn path(work_tree: &Path, workload: usize) -> PathBuf {
     work_tree.join(format!("{}.json", NAMES[workload]))
 }
 
-fn read(work_tree: &Path, workload: usize) -> Value {
+fn read_file(work_tree: &Path, workload: usize) -> Value {
     serde_json::from_slice(&std::fs::read(path(work_tree, workload)).unwrap()).unwrap()
+}
+
+/// The manifest in a file that is for the team's namespace.
+pub fn own_manifest(file: &mut Value) -> &mut Value {
+    if file["kind"] == "List" { &mut file["items"][1] } else { file }
+}
+
+pub fn proxy_resources(manifest: &mut Value) -> &mut Value {
+    &mut manifest["spec"]["template"]["spec"]["containers"][1]["resources"]
+}
+
+fn file(workload: usize, months: &Months) -> Value {
+    let own = manifest(workload, months);
+    if !months.layout.has_twins {
+        return own;
+    }
+    let mut twin = own.clone();
+    twin["metadata"]["namespace"] = OTHER_NAMESPACE.into();
+    json!({"apiVersion": "v1", "kind": "List", "items": [twin, own]})
 }
 
 fn manifest(workload: usize, months: &Months) -> Value {
     let resources = json!({"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}});
-    let containers = ["app", "proxy"].map(|name| json!({"name": name, "image": "app:0", "resources": resources}));
+    let mut containers = ["app", "proxy"].map(|name| json!({"name": name, "image": "app:0", "resources": resources}));
+    if months.layout.has_lone_limits {
+        containers[0]["resources"]["requests"] = json!({"cpu": "100m"});
+    }
     let (name, pod) = (
         NAMES[workload],
         json!({"terminationGracePeriodSeconds": 1, "containers": containers, "nodeSelector": {HOSTNAME: NODE}}),
@@ -104,13 +130,13 @@ impl World {
             sandbox,
             repository: Arc::new(tempfile::tempdir().unwrap()),
             workloads: months.replicas.len(),
+            layout: months.layout,
             clock,
         };
         world.git(&["init", "--quiet", "--template=", "--initial-branch=main"]);
         std::fs::write(world.repository.path().join(".git/config"), GIT_SETTINGS).unwrap();
         for workload in 0..world.workloads {
-            std::fs::write(path(world.repository.path(), workload), format!("{:#}\n", manifest(workload, months)))
-                .unwrap();
+            std::fs::write(path(world.repository.path(), workload), format!("{:#}\n", file(workload, months))).unwrap();
         }
         world.git(&["add", "."]);
         world.git(&["commit", "--quiet", "--message=Start"]);
@@ -143,7 +169,35 @@ impl World {
     }
 
     fn read(&self, workload: usize) -> Value {
-        read(self.repository.path(), workload)
+        own_manifest(&mut read_file(self.repository.path(), workload)).take()
+    }
+
+    /// Null without twins.
+    pub fn twin_in(&self, work_tree: &Path, workload: usize) -> Value {
+        if self.layout.has_twins { read_file(work_tree, workload)["items"][0].take() } else { Value::Null }
+    }
+
+    pub fn has_proxy_limit(&self, workload: usize) -> bool {
+        !proxy_resources(&mut self.read(workload))["limits"].is_null()
+    }
+
+    /// Where the memory request of `app` does not follow its limit.
+    pub fn detached_request(&self, workload: usize) -> Option<String> {
+        let memory = |pod: &Value, section: &str| pod["spec"]["containers"][0]["resources"][section]["memory"].clone();
+        let in_git = memory(&self.read(workload)["spec"]["template"], "requests");
+        if !in_git.is_null() {
+            return Some(format!("git has a memory request of {in_git}"));
+        }
+        let view = self.sandbox.view();
+        let pod = self.pods(&view, workload).find(|pod| memory(pod, "requests") != memory(pod, "limits"))?;
+        Some(format!("a pod requests {}, and its limit is {}", memory(pod, "requests"), memory(pod, "limits")))
+    }
+
+    pub fn oom_kill(&self, workload: usize) {
+        let view = self.sandbox.view();
+        for pod in self.pods(&view, workload) {
+            self.sandbox.oom_kill(NAMESPACE, text(&pod["metadata"]["name"]));
+        }
     }
 
     /// The team changes a manifest and commits it.
@@ -152,7 +206,15 @@ impl World {
     }
 
     pub fn edit_in(&self, work_tree: &Path, workload: usize, change: impl FnOnce(&mut Value)) {
-        let old = read(work_tree, workload);
+        self.edit_file(work_tree, workload, |file| change(own_manifest(file)));
+    }
+
+    pub fn edit_twin(&self, workload: usize, change: impl FnOnce(&mut Value)) {
+        self.edit_file(self.repository.path(), workload, |file| change(&mut file["items"][0]));
+    }
+
+    fn edit_file(&self, work_tree: &Path, workload: usize, change: impl FnOnce(&mut Value)) {
+        let old = read_file(work_tree, workload);
         let mut new = old.clone();
         change(&mut new);
         if new != old {
@@ -170,7 +232,10 @@ impl World {
 
     pub async fn sync(&self) {
         for workload in 0..self.workloads {
-            self.sandbox.apply(self.read(workload)).await.unwrap();
+            let mut manifest = self.read(workload);
+            // The sandbox's apply removes only the fields that are null.
+            proxy_resources(&mut manifest).as_object_mut().unwrap().entry("limits").or_insert(Value::Null);
+            self.sandbox.apply(manifest).await.unwrap();
         }
     }
 

@@ -61,6 +61,9 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
             .map(|(name, priority)| Responder { name: (*name).into(), priority: *priority })
             .collect(),
         has_scheduling_group: false,
+        resources: [].into(),
+        boosted: Vec::new(),
+        protections: Vec::new(),
     }
 }
 

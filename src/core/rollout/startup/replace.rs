@@ -6,7 +6,6 @@ use crate::core::eviction::objects::Target;
 use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
-use crate::core::model::resources::contains_values;
 use crate::core::model::stable_hash::stable_order;
 use crate::core::rollout::pods::selection;
 use crate::core::rollout::pods::state::PodProgress;
@@ -171,7 +170,7 @@ impl Rollout {
         if !self.startup.phase.has_acted {
             let had_new_values = self.run.pods.contains_key(&pod.uid) || self.has_new_values(pod);
             let is_template_restored =
-                !contains_values(&current_template(self, observation), &self.template_target(observation));
+                !current_template(self, observation).gives_all(&self.template_target(observation));
             if !had_new_values || pod.is_ready() || !is_template_restored {
                 return false;
             }

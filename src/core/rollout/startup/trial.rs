@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{POLL_INTERVAL, notice, values_mismatch};
 use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, Stage};
-use crate::core::model::resources::{ContainerResources, contains_values};
+use crate::core::model::resources::ContainerResources;
 use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::rollout::result::current_template;
@@ -142,7 +142,7 @@ impl Rollout {
 
     /// The control pod's overrides: none, or the pods' baseline if the template already has the new values.
     fn control_values(&self, observation: &Observation<'_>) -> ContainerResources {
-        let is_in_template = contains_values(&current_template(self, observation), &self.template_target(observation));
+        let is_in_template = current_template(self, observation).gives_all(&self.template_target(observation));
         self.run.distinct_baselines().into_iter().next().filter(|_| is_in_template).unwrap_or_default()
     }
 

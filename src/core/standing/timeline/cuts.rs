@@ -212,6 +212,6 @@ impl ValueTimeline {
         let last = self.periods.iter().rposition(|period| period.is_set_by_run() && !period.is_cancelled())?;
         let period = &self.periods[last];
         let is_repeated = period.set_by == SetBy::BranchRun && period.amount == Some(setting.amount);
-        (is_repeated && !run.template.has(setting)).then_some(last)
+        (is_repeated && !run.template.gives(setting)).then_some(last)
     }
 }

@@ -121,7 +121,7 @@ impl ValueTimeline {
     pub(super) fn hold_after_rollback(&mut self, run: &RunSummary, amount: u64) {
         let is_requested = matches!(run.outcome.cause(), Some(Cause::Requested { .. }));
         let is_cut = lowered(&run.started.target, run.values_before()).amount(&self.slot).is_some();
-        if is_requested && is_cut {
+        if is_requested && is_cut && run.started.can_be_kept() {
             self.add_hold(Hold {
                 run: RunId::of(run),
                 amount,

@@ -82,6 +82,7 @@ impl ValueTimelines {
             !is_overruled && (is_retained || elapsed(rejection.at, run.at) < FAILED_CUT_HOLD)
         });
         let kind = match run.outcome.cause() {
+            Some(Cause::Requested { .. }) if !run.started.can_be_kept() => RejectionKind::Inconclusive,
             Some(Cause::Requested { by }) => RejectionKind::RolledBack { by: by.clone() },
             Some(cause) if !cause.denies_revision() => RejectionKind::Inconclusive,
             Some(_) | None => return,

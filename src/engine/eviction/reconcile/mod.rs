@@ -169,6 +169,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             EvictStopReason::Interrupted { .. } => "the eviction was withdrawn",
             EvictStopReason::TimedOut => "--timeout expired, and the eviction was withdrawn",
             EvictStopReason::Refused { message } => message,
+            EvictStopReason::OffTarget { .. } => "its replacement would be off target too",
         };
         for slot in self.pods.values_mut() {
             slot.eviction.withdraw(reason, now);
@@ -325,6 +326,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn update_pod(&mut self, mut pod: TargetPod, now: Timestamp) {
+        if self.stopped.is_none()
+            && let Some(reason) = self.spec.expected.iter().find_map(|expected| expected.check(&pod))
+        {
+            self.stop(reason);
+        }
         let Some(slot) = self.pods.get_mut(&pod.target.uid) else { return };
         if self.spec.mode == Mode::Api {
             // Neither responders nor the limits of the lifecycle API apply in this mode.

@@ -92,6 +92,11 @@ impl Run {
 }
 
 impl Branch {
+    /// Whether the fetched upstream has another amount for one of the branch's changes.
+    pub fn differs_upstream(&self) -> bool {
+        !has(&self.upstream, &self.changes())
+    }
+
     /// HEAD's values where the merge base has others.
     pub fn changes(&self) -> Values {
         let changed = (0..SLOTS.len()).filter(|slot| self.base[*slot] != self.head[*slot]);
@@ -205,6 +210,15 @@ impl Account {
     /// Whether one of the branch's values needs a canary.
     pub fn is_unvalidated(&self, branch: &Branch, now: &State) -> bool {
         branch.changes().iter().any(|(slot, quantity)| !self.may_merge(*slot, quantity, now))
+    }
+
+    /// Whether the last canary has validated the branch's values, and the pods have them while the template does not.
+    pub fn awaits_merge(&self, branch: &Branch, now: &State) -> bool {
+        let changes = branch.changes();
+        let is_last_canary =
+            self.last_canary.as_ref().is_some_and(|canary| canary.values == changes && !canary.is_merged);
+        let is_on_pods = now.pods.iter().all(|pod| has(pod, &changes));
+        is_last_canary && is_on_pods && now.template == branch.base && !self.is_unvalidated(branch, now)
     }
 
     fn may_merge(&self, slot: usize, quantity: &String, now: &State) -> bool {

@@ -4,7 +4,7 @@ use kapr::sandbox::SeededRng;
 use serde::{Deserialize, Serialize};
 
 use crate::generator::between;
-use crate::months::steps::{SLOTS, Step, Value};
+use crate::months::steps::{SLOTS, Value};
 
 /// Values by workload.
 pub type Changes = Vec<(usize, Vec<Value>)>;
@@ -23,6 +23,13 @@ pub enum Action {
     Veto {
         workload: usize,
         slot: Option<usize>,
+    },
+    /// A reviewer removes the memory limit of this workload's `proxy`, which no resize can.
+    RemoveLimit(usize),
+    /// A reviewer sets a value of the workload's twin.
+    EditTwin {
+        workload: usize,
+        value: Value,
     },
     /// The branch is rebased on the deployed one, and wins the conflicts.
     Rebase,
@@ -50,9 +57,15 @@ pub enum Action {
     Rollout,
     /// `adopt --from git`, around a squash merge and a sync.
     Merge,
+    /// The same on the deployed branch and without `--yes`, if the pods have values of the pull request.
+    MergeOnDeployed,
+    /// The workload's pods are OOM-killed, and the team tries to merge. Nothing follows it.
+    MergeAfterOomKill(usize),
     Rollback(usize),
     /// `rollback`, then `commit` on a new branch, which is pushed and merged with `adopt --from git`.
     Undo(usize),
+    /// The same, after `commit` and `adopt --from git` were tried on the merged branch.
+    UndoOnMerged(usize),
     /// `allow` for everything that `denied` lists.
     Allow(usize),
     /// `commit` without a file, on the branch.
@@ -80,7 +93,7 @@ struct Generator {
 }
 
 /// One to three months, each with a pull request.
-pub fn draw(rng: SeededRng, workloads: usize) -> Vec<Step> {
+pub fn draw(rng: SeededRng, workloads: usize) -> Vec<Action> {
     let mut generator = Generator { rng, workloads, values: 0, changes: Vec::new(), actions: Vec::new() };
     for _ in 0..generator.rng.pick(&[1, 2, 2]) {
         generator.month();
@@ -88,7 +101,7 @@ pub fn draw(rng: SeededRng, workloads: usize) -> Vec<Step> {
     if generator.one_in(3) {
         generator.regretted_edit();
     }
-    generator.actions.into_iter().map(Step::Review).collect()
+    generator.actions
 }
 
 impl Generator {

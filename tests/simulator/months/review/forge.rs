@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::months::steps::NAMES;
-use crate::months::world::{GIT_SETTINGS, Quantities, World, quantities};
+use crate::months::world::{GIT_SETTINGS, Quantities, World, own_manifest, quantities};
 
 const DEPLOYED: &str = "main";
 
@@ -27,6 +27,8 @@ pub struct Branch {
     pub head: Quantities,
     /// At the tip of the deployed branch, as last fetched.
     pub deployed: Quantities,
+    /// At the tip of the pushed branch, as last fetched.
+    pub upstream: Quantities,
 }
 
 impl Forge {
@@ -76,7 +78,9 @@ impl Forge {
         let arguments = ["show"].into_iter().chain(blobs.iter().map(String::as_str)).collect::<Vec<_>>();
         let text = self.world.try_git(folder, &arguments).unwrap();
         let manifests = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
-        let values = manifests.map(|manifest| quantities(&manifest.unwrap()["spec"]["template"])).collect::<Vec<_>>();
+        let values = manifests
+            .map(|manifest| quantities(&own_manifest(&mut manifest.unwrap())["spec"]["template"]))
+            .collect::<Vec<_>>();
         assert_eq!(values.len(), blobs.len());
         values.chunks(names.len()).map(<[_]>::to_vec).collect()
     }
@@ -85,13 +89,32 @@ impl Forge {
     pub fn read_clone(&self) -> Vec<Branch> {
         let deployed = format!("origin/{DEPLOYED}");
         let base = self.in_clone(&["merge-base", "HEAD", &deployed]);
-        let values = self.values_at(&self.clone_path(), &[&base, "HEAD", &deployed]);
+        let values = self.values_at(&self.clone_path(), &[&base, "HEAD", &deployed, "@{upstream}"]);
         let branch = |workload: usize| Branch {
             base: values[0][workload].clone(),
             head: values[1][workload].clone(),
             deployed: values[2][workload].clone(),
+            upstream: values[3][workload].clone(),
         };
         (0..self.world.workloads).map(branch).collect()
+    }
+
+    /// Whether the fetched upstream has every commit of HEAD.
+    pub fn is_part_of_upstream(&self) -> bool {
+        self.world.try_git(&self.clone_path(), &["merge-base", "--is-ancestor", "HEAD", "@{upstream}"]).is_ok()
+    }
+
+    /// Whether HEAD has the same files as the deployed branch, as last fetched.
+    pub fn equals_deployed(&self) -> bool {
+        self.in_clone(&["diff", "--name-only", "HEAD", &format!("origin/{DEPLOYED}")]).is_empty()
+    }
+
+    pub fn switch_to_deployed(&self) {
+        self.in_clone(&["switch", "--quiet", "--force-create", DEPLOYED, &format!("origin/{DEPLOYED}")]);
+    }
+
+    pub fn switch_back(&self) {
+        self.in_clone(&["switch", "--quiet", &self.branch()]);
     }
 
     pub fn create_branch(&mut self) {

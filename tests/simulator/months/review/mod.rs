@@ -3,7 +3,9 @@
 
 mod account;
 pub mod actions;
+pub mod detours;
 mod forge;
+mod gate;
 
 use std::sync::Arc;
 
@@ -14,10 +16,12 @@ use self::actions::{Action, Author, Changes};
 use self::forge::Forge;
 use super::intent::{Values, has};
 use super::steps::{self, NAMES, SLOTS, quantity};
-use super::world::{State, reference, set};
+use super::world::{State, proxy_resources, reference, set};
 use super::{PACE, Ran, Simulation};
 use crate::command_line::{items, text};
 use crate::invariants::Invariant;
+
+const MERGE: &str = "--from git -o json --hold-timeout 10s -- merge";
 
 pub struct Review {
     forge: Forge,
@@ -41,6 +45,10 @@ fn set_all(manifest: &mut Value, values: &Values) {
     }
 }
 
+fn remove_proxy_limit(manifest: &mut Value) {
+    proxy_resources(manifest).as_object_mut().unwrap().remove("limits");
+}
+
 impl Simulation {
     /// The first action creates the remote and the clone.
     pub(super) async fn take_review(&mut self, action: &Action) {
@@ -51,6 +59,7 @@ impl Simulation {
         // Shrinking may have removed the step that opens it.
         if review.forge.has_pull_request() || matches!(action, Action::Open(..)) {
             self.act(&mut review, action).await;
+            self.check_lone_limits();
         }
         self.review = Some(review);
     }
@@ -67,6 +76,10 @@ impl Simulation {
                 let vetoed = base.filter(|(other, _)| slot.is_none_or(|slot| slot == *other)).collect();
                 self.world.edit(workload, |manifest| set_all(manifest, &vetoed));
             }),
+            Action::RemoveLimit(workload) => forge.as_reviewer(|| self.world.edit(workload, remove_proxy_limit)),
+            Action::EditTwin { workload, value } => {
+                forge.as_reviewer(|| self.world.edit_twin(workload, |twin| set_all(twin, &values_of(&[value]))));
+            }
             Action::Rebase => forge.rebase(),
             Action::Hotfix { workload, value, is_synced } => {
                 match value {
@@ -97,8 +110,11 @@ impl Simulation {
             }
             Action::Rollout => self.roll_out_branch(review).await,
             Action::Merge => self.merge_branch(review).await,
+            Action::MergeOnDeployed => self.merge_on_deployed(review).await,
+            Action::MergeAfterOomKill(workload) => self.merge_after_oom_kill(review, workload).await,
             Action::Rollback(workload) => self.roll_back(&mut review.accounts[workload], workload).await,
-            Action::Undo(workload) => self.undo(review, workload).await,
+            Action::Undo(workload) => self.undo(review, workload, false).await,
+            Action::UndoOnMerged(workload) => self.undo(review, workload, true).await,
             Action::Allow(workload) => self.allow(&mut review.accounts[workload], workload).await,
             Action::Commit => self.commit_standing_values(forge).await,
         }
@@ -115,7 +131,11 @@ impl Simulation {
 
     /// Runs a command in the clone. Its deploy command squashes the pushed branch, and syncs.
     async fn run_in_clone(&mut self, forge: &Forge, verb: &str, flags: &str) -> Ran {
-        let line = format!("{verb} --repo {} --yes {flags}", forge.clone_path().display());
+        self.run_unconfirmed(forge, verb, &format!("--yes {flags}")).await
+    }
+
+    async fn run_unconfirmed(&mut self, forge: &Forge, verb: &str, flags: &str) -> Ran {
+        let line = format!("{verb} --repo {} {flags}", forge.clone_path().display());
         let forge = forge.clone();
         let world = self.world.clone();
         let program = Arc::new(move || -> futures::future::BoxFuture<'static, bool> {
@@ -133,7 +153,11 @@ impl Simulation {
 
     async fn commit_in_clone(&mut self, forge: &Forge, flags: &str) {
         let head = forge.head();
+        let twins = self.twins_in(&forge.clone_path());
         self.run_in_clone(forge, "commit", flags).await;
+        if self.twins_in(&forge.clone_path()) != twins {
+            self.violate(Invariant::OtherNamespaceNamed, 0, "commit changes a twin");
+        }
         forge.redate_since(&head);
     }
 
@@ -183,6 +207,9 @@ impl Simulation {
             if let Some(problem) = account.check_rollout(run.as_ref(), branch, before, after) {
                 self.violate(Invariant::OnlyBranchValues, workload, &problem);
             }
+            if branch.differs_upstream() && review.forge.is_part_of_upstream() {
+                self.check_outdated_rollout(&ran, workload);
+            }
             let changes = branch.changes();
             if ran.exit_code == Some(0) && !after.pods.iter().all(|pod| has(pod, &changes)) {
                 self.violate(Invariant::RolloutSucceeded, workload, &format!("a pod lacks {changes:?}"));
@@ -204,21 +231,29 @@ impl Simulation {
         let branches = review.forge.read_clone();
         let before = self.world.states();
         let pods_before = self.world.pod_uids();
-        let ran = self.run_in_clone(&review.forge, "adopt", "--from git -o json --hold-timeout 10s -- merge").await;
+        let untested_before = self.untested_parts();
+        let ran = self.run_in_clone(&review.forge, "adopt", MERGE).await;
         self.world.settle().await;
         let after = self.world.states();
         let pods_after = self.world.pod_uids();
         self.cover(&format!("adopt: {:?}", ran.exit_code));
+        let untested_after = self.untested_parts();
+        self.check_outdated_merge(&ran, &branches);
         for (workload, account) in review.accounts.iter_mut().enumerate() {
             let branch = &branches[workload];
             let before = &before[workload];
             let after = &after[workload];
+            self.check_warnings(&ran, workload, &untested_before[workload], &untested_after[workload]);
             if before.git != after.git {
                 self.cover("values are merged");
                 if let Some(problem) = account.check_merge(branch, before, after) {
                     self.violate(Invariant::MergedValuesValidated, workload, &problem);
                 }
-                let keeps_pods = ran.exit_code == Some(0) && needs_no_new_pod(before, after);
+                let keeps_limit = untested_before[workload].has_proxy_limit == untested_after[workload].has_proxy_limit;
+                let keeps_pods = ran.exit_code == Some(0) && keeps_limit && needs_no_new_pod(before, after);
+                if keeps_pods && self.world.layout.has_lone_limits && before.git[1] != after.git[1] {
+                    self.cover("a limit without a request is merged");
+                }
                 if keeps_pods && pods_before[workload] != pods_after[workload] {
                     self.violate(Invariant::NoPodReplaced, workload, "the merge of validated values replaces a pod");
                 }
@@ -244,9 +279,12 @@ impl Simulation {
         }
     }
 
-    async fn undo(&mut self, review: &mut Review, workload: usize) {
+    async fn undo(&mut self, review: &mut Review, workload: usize, tries_merged_branch: bool) {
         let merge = review.accounts[workload].last_merge(&self.world.states()[workload]);
         self.roll_back(&mut review.accounts[workload], workload).await;
+        if tries_merged_branch && merge.is_some() {
+            self.undo_on_merged(&review.forge, workload).await;
+        }
         review.forge.create_branch();
         self.commit_standing_values(&review.forge).await;
         review.forge.push().unwrap();

@@ -1,0 +1,250 @@
+//! Reads what the gate needs to decide on each object that a branch changes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::MAX_NAMES;
+use super::deployed::{Deployed, Problem};
+use super::reader::{BranchReader, BranchSource, Reading};
+use crate::clock::Clock as _;
+use crate::cluster::resources::namespaces;
+use crate::commands::session::Session;
+use crate::commands::validated_values::Present;
+use crate::core::evidence::recheck::unhealthy_pods;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::name_list::name_list;
+use crate::core::preflight::next_pod::TemplateChange;
+use crate::core::preflight::recommender::with_injected;
+use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::review::{Action, Checkout, Conditions, Gate, Review};
+use crate::error::{CommandError, CommandResult};
+use crate::render::review::{BranchReview, ChangedObject};
+use crate::repository::committed::objects::RenderedObject;
+use crate::repository::git::Git;
+
+/// A workload whose source the branch touches.
+pub(super) struct Touched {
+    pub workload: WorkloadRef,
+    pub source: Box<BranchSource>,
+    /// `None` if its template does not change.
+    pub review: Option<Review>,
+}
+
+/// What a branch does to some workloads.
+pub(crate) struct Survey {
+    pub(super) gate: Gate,
+    allow_unhealthy: bool,
+    /// That takes a server dry run.
+    pub(super) asks_admission: bool,
+    pub(super) touched: Vec<Touched>,
+    pub(super) unreadable: Vec<(WorkloadRef, Problem)>,
+    pub(super) removed: Vec<WorkloadRef>,
+    /// The workloads whose source is in the repository and unchanged.
+    pub(super) untouched: Vec<WorkloadRef>,
+    /// The other objects whose requests or limits change.
+    pub(super) outside: BTreeSet<RenderedObject>,
+    /// The distinct deployed branches of all workloads.
+    pub(super) deployed: Vec<Arc<Deployed>>,
+}
+
+impl Survey {
+    pub(crate) const fn new(gate: Gate, allow_unhealthy: bool) -> Self {
+        Self {
+            gate,
+            allow_unhealthy,
+            asks_admission: true,
+            touched: Vec::new(),
+            unreadable: Vec::new(),
+            removed: Vec::new(),
+            untouched: Vec::new(),
+            outside: BTreeSet::new(),
+            deployed: Vec::new(),
+        }
+    }
+
+    pub(super) async fn read_all(
+        &mut self,
+        session: &Session,
+        reader: &BranchReader<'_>,
+        workloads: Vec<WorkloadRef>,
+    ) -> CommandResult<()> {
+        for workload in workloads {
+            Box::pin(self.read(session, reader, workload)).await?;
+        }
+        self.read_outside(reader).await
+    }
+
+    pub(crate) async fn read(
+        &mut self,
+        session: &Session,
+        reader: &BranchReader<'_>,
+        workload: WorkloadRef,
+    ) -> CommandResult<()> {
+        let mut reading = Box::pin(reader.read(&workload, false)).await?;
+        // A branch that merges nothing may be meant as an undo.
+        if let Reading::Untouched(deployed) = &reading
+            && matches!(deployed.checkout, Checkout::Merged { .. })
+            && Present::find(session, &workload).await.is_ok_and(|present| present.standing.restored.is_some())
+            && let read @ Reading::Read(_) = Box::pin(reader.read(&workload, true)).await?
+        {
+            reading = read;
+        }
+        match reading {
+            Reading::Absent => {}
+            Reading::Unreadable(problem) => self.unreadable.push((workload, problem)),
+            Reading::Removed(deployed) => {
+                self.add_deployed(&deployed);
+                self.removed.push(workload);
+            }
+            Reading::Untouched(deployed) => {
+                self.add_deployed(&deployed);
+                self.untouched.push(workload);
+            }
+            Reading::Read(source) => {
+                self.add_deployed(&source.deployed);
+                let review = self.review(session, &workload, &source).await?;
+                self.touched.push(Touched { workload, source, review });
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the changed objects that are none of the workloads that were read.
+    pub(crate) async fn read_outside(&mut self, reader: &BranchReader<'_>) -> CommandResult<()> {
+        for deployed in &self.deployed {
+            self.outside.extend(reader.changed_objects(deployed).await?);
+        }
+        self.outside.retain(|object| {
+            let is_own = |one: &Touched| object.may_be(&one.workload) && one.source.inputs.contains(&object.source);
+            !self.touched.iter().any(is_own) && !self.unreadable.iter().any(|(workload, _)| object.may_be(workload))
+        });
+        Ok(())
+    }
+
+    /// The record and the pods are read only if they can matter.
+    async fn review(
+        &self,
+        session: &Session,
+        workload: &WorkloadRef,
+        source: &BranchSource,
+    ) -> CommandResult<Option<Review>> {
+        let branch = &source.values;
+        if !branch.has_changes() && !matches!(branch.checkout, Checkout::Merged { .. }) {
+            return Ok(Review::of_other_changes(branch));
+        }
+        let present = Present::find(session, workload).await?;
+        if let Some(error) = present.pods_error {
+            return Err(error.into());
+        }
+        let Some(live) = &present.workload else { return Ok(None) };
+        let Some(review) = Review::of(branch, live, &present.pods, &present.record) else { return Ok(None) };
+        let conditions = self.conditions(session, &present, live, &review).await?;
+        Ok(Some(review.under(conditions)))
+    }
+
+    async fn conditions(
+        &self,
+        session: &Session,
+        present: &Present,
+        live: &WorkloadView,
+        review: &Review,
+    ) -> CommandResult<Conditions> {
+        let Present { record, pods, standing, .. } = present;
+        let mut conditions = Conditions::default();
+        if !self.allow_unhealthy {
+            let now = session.clock.now();
+            let running = pods.iter().filter(|pod| !pod.terminating);
+            conditions.unhealthy = unhealthy_pods(&record.summaries(now), &standing.values(), running, now);
+            conditions.can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
+        }
+        if self.asks_admission && !review.target.is_empty() {
+            let change = TemplateChange::new(live, pods, standing, &review.target);
+            let next_pod = match self.gate {
+                Gate::Merge { .. } => session.preflight().require_next_pod(live, &change).await?,
+                Gate::Rollout { .. } | Gate::Deploy | Gate::Commit => {
+                    session.preflight().try_next_pod(live, &change).await
+                }
+            };
+            conditions.admission = next_pod.objection;
+        }
+        let of_namespace = namespaces::annotations(&session.connection.read, &live.reference.namespace).await;
+        present.warn(of_namespace.as_ref().err().map(|error| format!("not checked for kapr.dev/min: {error}")));
+        let annotations = live.annotations.clone().or(&of_namespace.unwrap_or_default());
+        let containers = with_injected(&live.template, pods.iter());
+        conditions.pin_violations = annotations.pin_violations(&containers, &review.changes);
+        Ok(conditions)
+    }
+
+    /// Those of the workloads whose source was read.
+    pub(crate) fn reviews(&self) -> impl Iterator<Item = (&WorkloadRef, &Review)> {
+        self.touched.iter().filter_map(|touched| Some((&touched.workload, touched.review.as_ref()?)))
+    }
+
+    /// The decision on every object that the merge changes.
+    pub(super) fn decisions(&self) -> BranchReview {
+        let mut objects =
+            self.reviews().map(|(workload, review)| (workload.into(), review.clone())).collect::<Vec<_>>();
+        objects.extend(self.removed.iter().map(|workload| (workload.into(), Review::removed())));
+        for (workload, problem) in &self.unreadable {
+            objects.push((workload.into(), Review::unreadable(problem.message.clone())));
+        }
+        for RenderedObject { kind, namespace, name, source } in self.outside.iter().cloned() {
+            objects.push((ChangedObject { kind, namespace, name, source: Some(source) }, Review::outside_selection()));
+        }
+        BranchReview { context: None, checkout: self.deployed.first().map(|deployed| deployed.checkout), objects }
+    }
+
+    /// Names every workload that the gate refuses.
+    pub(super) fn refusal(&self, headline: &str) -> Option<CommandError> {
+        let refused = self.reviews().filter_map(|(workload, review)| {
+            let Action::Refuse(objection) = self.gate.action(review) else { return None };
+            Some(objection.into_error(workload.clone()).into())
+        });
+        combined(headline, self.unreadable_error().into_iter().chain(refused).collect())
+    }
+
+    fn add_deployed(&mut self, deployed: &Arc<Deployed>) {
+        if !self.deployed.contains(deployed) {
+            self.deployed.push(deployed.clone());
+        }
+    }
+
+    /// Fails if the repository has no source of any workload, as with the wrong `--repo` or namespace.
+    pub(super) fn require_a_source(&self, namespace: &str, git: &Git) -> CommandResult<()> {
+        if !self.deployed.is_empty() || !self.unreadable.is_empty() {
+            return Ok(());
+        }
+        let message = format!("{} has no source of these workloads in namespace {namespace}", git.root.display());
+        Err(CommandError::refused(message).hint("check -n and --repo, or pass the values with -f FILE"))
+    }
+
+    /// Names the workloads whose source cannot be read, grouped by the reason.
+    pub(super) fn unreadable_error(&self) -> Option<CommandError> {
+        let mut problems = Vec::<&Problem>::new();
+        for (_, problem) in &self.unreadable {
+            if !problems.contains(&problem) {
+                problems.push(problem);
+            }
+        }
+        let describe = |problem: &&Problem| {
+            let affected = self.unreadable.iter().filter(|(_, own)| own == *problem);
+            let names = affected.map(|(workload, _)| workload.to_string()).collect::<Vec<_>>();
+            format!("cannot read the values of {} from git: {}", name_list(&names, MAX_NAMES), problem.message)
+        };
+        let message = problems.iter().map(describe).reduce(|all, next| format!("{all}; {next}"))?;
+        let hints = problems.iter().map(|problem| problem.hint.as_str()).collect::<BTreeSet<_>>();
+        Some(hints.into_iter().fold(CommandError::refused(message), CommandError::hint))
+    }
+}
+
+/// One refusal with the messages and hints of all.
+pub(super) fn combined(headline: &str, errors: Vec<CommandError>) -> Option<CommandError> {
+    let problems = errors.iter().map(|error| error.error.to_string()).reduce(|all, next| format!("{all}; {next}"))?;
+    let mut refusal = CommandError::refused(format!("{headline}: {problems}"));
+    for hint in errors.into_iter().flat_map(|error| error.hints) {
+        if !refusal.hints.contains(&hint) {
+            refusal.hints.push(hint);
+        }
+    }
+    Some(refusal)
+}

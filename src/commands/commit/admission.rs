@@ -1,0 +1,44 @@
+//! Whether admission accepts the template that a commit would deploy.
+
+use super::choice::Chooser;
+use super::output::CommitItem;
+use crate::commands::session::Session;
+use crate::commands::validated_values::Present;
+use crate::core::preflight::next_pod::TemplateChange;
+use crate::error::{CommandError, CommandResult};
+
+/// Warns about values to which admission objects. `--strict` refuses to write them.
+pub(super) async fn check(chooser: &Chooser<'_>, present: &Present, item: CommitItem) -> CommandResult<CommitItem> {
+    let Some(objection) = objection(chooser.session, present, &item).await else { return Ok(item) };
+    if chooser.args.strict && !item.placement.changes.is_empty() {
+        let message = format!("{} cannot keep the values: {objection}", present.reference);
+        return Err(CommandError::refused(message).hint("choose values that admission accepts unchanged"));
+    }
+    present.warn(Some(format!("these values cannot be kept: {objection}")));
+    Ok(CommitItem { objection: Some(objection), ..item })
+}
+
+/// Admission's answer of today. For a user who may not ask, the one that the run has recorded.
+async fn objection(session: &Session, present: &Present, item: &CommitItem) -> Option<String> {
+    let is_proposal = item.evidence.is_proposal();
+    let is_undo = item.evidence.validated.is_empty() && !is_proposal;
+    if is_undo {
+        return None;
+    }
+    let workload = present.workload.as_ref()?;
+    let change = TemplateChange::new(workload, &present.pods, &present.standing, item.recommendation.containers());
+    let next_pod = session.preflight().try_next_pod(workload, &change).await;
+    let is_answered = next_pod.not_checked.is_empty();
+    if is_answered || is_proposal {
+        return next_pod.objection.as_ref().map(ToString::to_string);
+    }
+    item.evidence.validated.last()?.started.not_admitted.clone()
+}
+
+/// The next steps, unless they would deploy values to which admission objects.
+pub(super) fn unless_objected(items: &[CommitItem], next_steps: String) -> String {
+    if items.iter().all(|item| item.objection.is_none()) {
+        return next_steps;
+    }
+    "before you deploy, replace the values that cannot be kept\n".to_owned()
+}

@@ -1,0 +1,121 @@
+//! The decision on one object that a merge changes.
+
+use std::fmt;
+
+use super::Objection;
+use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::preflight::in_place::Obstacle;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Decision {
+    NeedsCanary(Unvalidated),
+    /// A run has validated the values, or a rollback has restored them.
+    Validated,
+    /// The template has the values.
+    AlreadyDeployed,
+    /// Nothing is left for a canary. With the first reason.
+    CannotBeTested(Untested),
+    /// It is in another namespace or cluster, is not named, does not run yet, or is of a kind that kapr does not resize.
+    OutsideSelection,
+    Refused(Objection),
+}
+
+/// Values that may not be merged before a canary.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Unvalidated {
+    New(ContainerResources),
+    /// The pods have an earlier edit, and must go back to these.
+    PutBack(ContainerResources),
+}
+
+/// A change that a resize cannot make.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Untested {
+    RemovedValue(Slot),
+    /// Those of a new container or an init container.
+    NotRunning(ContainerResources),
+    NotInPlace {
+        values: ContainerResources,
+        obstacle: Obstacle,
+    },
+    /// Only other fields of the pod template change.
+    OtherFields,
+    RemovedWorkload,
+}
+
+impl Decision {
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::NeedsCanary(_) => "NeedsCanary",
+            Self::Validated => "Validated",
+            Self::AlreadyDeployed => "AlreadyDeployed",
+            Self::CannotBeTested(_) => "CannotBeTested",
+            Self::OutsideSelection => "OutsideSelection",
+            Self::Refused(_) => "Refused",
+        }
+    }
+
+    /// The code of its reason.
+    pub(crate) const fn reason(&self) -> &'static str {
+        match self {
+            Self::NeedsCanary(Unvalidated::New(_)) => "NewValues",
+            Self::NeedsCanary(Unvalidated::PutBack(_)) => "ValuesTakenOut",
+            Self::Validated => "ValuesStand",
+            Self::AlreadyDeployed => "InTemplate",
+            Self::CannotBeTested(untested) => untested.code(),
+            Self::OutsideSelection => "NotSelected",
+            Self::Refused(objection) => objection.code(),
+        }
+    }
+}
+
+impl Untested {
+    pub(crate) const fn code(&self) -> &'static str {
+        match self {
+            Self::RemovedValue(_) => "RemovedValue",
+            Self::NotRunning(_) => "ContainerNotRunning",
+            Self::NotInPlace { .. } => "NotInPlace",
+            Self::OtherFields => "OtherFields",
+            Self::RemovedWorkload => "RemovedWorkload",
+        }
+    }
+}
+
+impl fmt::Display for Decision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NeedsCanary(unvalidated) => unvalidated.fmt(f),
+            Self::Validated => f.write_str("its values stand"),
+            Self::AlreadyDeployed => f.write_str("the template has its values"),
+            Self::CannotBeTested(untested) => untested.fmt(f),
+            Self::OutsideSelection => f.write_str("its requests or limits change, and it is not checked"),
+            Self::Refused(objection) => objection.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for Unvalidated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::New(values) => write!(f, "no run has validated {}", format_values(values)),
+            Self::PutBack(values) => {
+                let values = format_values(values);
+                write!(f, "its pods have values that the branch no longer has, and must go back to {values}")
+            }
+        }
+    }
+}
+
+impl fmt::Display for Untested {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::RemovedValue(slot) => write!(f, "{}: a resize cannot remove {}", slot.container, slot.key),
+            Self::NotRunning(values) => {
+                write!(f, "{}: a new container or an init container is not resized", format_values(values))
+            }
+            Self::NotInPlace { values, obstacle } => write!(f, "{}: {obstacle}", format_values(values)),
+            Self::OtherFields => f.write_str("its template changes, but no request or limit"),
+            Self::RemovedWorkload => f.write_str("the branch removes it"),
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! What each command does with the state of the checkout and with a decision. `tests/gate.rs` has the whole table.
+
+use super::{Checkout, Decision, Objection, Review, Untested};
+use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::name_list::name_list;
+
+/// The most fields that a warning lists.
+pub(crate) const MAX_FIELDS: usize = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Gate {
+    /// `plan`, `rollout` and `job` with `--from git`.
+    Rollout { require_canary: bool },
+    /// `adopt --from git`.
+    Merge { require_canary: bool },
+    /// `adopt -f FILE -- COMMAND`, whose file selects the workloads to hold.
+    Deploy,
+    /// `commit` without a file.
+    Commit,
+}
+
+/// What a command does with one object.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Action {
+    Pass,
+    /// Starts a run of [`Review::target`]. Its preflight has checks of its own.
+    RollOut,
+    Hold,
+    /// Writes the values of the merge base in place of these.
+    TakeOut {
+        values: ContainerResources,
+        reasons: Vec<String>,
+    },
+    Refuse(Objection),
+}
+
+/// What a command does with the branch as a whole.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Passage {
+    Open,
+    /// If nothing is to be held, the command may merge another branch, whose validated values wait.
+    AskIfValuesWait,
+    /// A forge would merge another commit than HEAD.
+    NotPushed,
+}
+
+impl Gate {
+    pub(crate) const fn passage(self, checkout: Checkout) -> Passage {
+        match self {
+            Self::Merge { .. } if !checkout.is_pushed() => Passage::NotPushed,
+            Self::Merge { .. } if checkout.is_deployed_branch() => Passage::AskIfValuesWait,
+            Self::Rollout { .. } | Self::Merge { .. } | Self::Deploy | Self::Commit => Passage::Open,
+        }
+    }
+
+    pub(crate) fn action(self, review: &Review) -> Action {
+        if let Self::Rollout { require_canary: true } | Self::Merge { require_canary: true } = self
+            && let Some(objection) = review.strict_objection()
+        {
+            return Action::Refuse(objection);
+        }
+        match self {
+            Self::Rollout { .. } => review.for_rollout(),
+            Self::Merge { .. } => review.for_merge(),
+            // The commits there are those of runs, or have the trailers of `commit -f`.
+            Self::Deploy | Self::Commit if review.checkout.is_deployed_branch() => Action::Pass,
+            Self::Deploy => review.for_deploy(),
+            Self::Commit => review.for_commit(),
+        }
+    }
+
+    /// What the command says about an object that it does not refuse.
+    pub(crate) fn warnings(self, review: &Review) -> Vec<String> {
+        let untested =
+            |prefix: &str| review.untested.iter().map(|what| format!("{prefix}: {what}")).collect::<Vec<_>>();
+        let mut warnings = match self {
+            Self::Commit => return Vec::new(),
+            Self::Deploy if review.checkout.is_deployed_branch() => return Vec::new(),
+            Self::Rollout { .. } => untested("not rolled out"),
+            Self::Merge { .. } => untested("the merge replaces its pods, with untested values"),
+            Self::Deploy => untested("the branch has untested values"),
+        };
+        let is_passed_over = self.action(review) == Action::Pass;
+        if let Decision::Refused(_) | Decision::OutsideSelection | Decision::CannotBeTested(Untested::RemovedWorkload) =
+            review.decision
+            && is_passed_over
+        {
+            warnings.push(review.decision.to_string());
+        }
+        if !review.merged_early.is_empty() {
+            let values = format_values(&review.merged_early);
+            warnings.push(format!("the template already has {values}, which no canary has validated"));
+        }
+        if let Some(pinned) = &review.pinned {
+            warnings.push(format!("its owner syncs revision {pinned}, so a merge deploys nothing"));
+        }
+        // The preflight of a run names a pin itself.
+        if !matches!(self, Self::Rollout { .. }) {
+            warnings.extend(review.pin_violations.iter().cloned());
+            if !review.other_changes.is_empty() {
+                let fields = name_list(&review.other_changes, MAX_FIELDS);
+                warnings.push(format!("the branch also changes {fields}, so the merge replaces its pods"));
+            }
+        }
+        warnings
+    }
+}
+
+impl Review {
+    /// What `--require-canary` refuses.
+    fn strict_objection(&self) -> Option<Objection> {
+        if let Decision::Refused(objection) = &self.decision {
+            Some(objection.clone())
+        } else if !self.pin_violations.is_empty() {
+            Some(Objection::BelowPin(self.pin_violations.clone()))
+        } else {
+            self.untested_cut.as_ref().map(|cut| Objection::UntestedCut(cut.to_string()))
+        }
+    }
+
+    fn for_rollout(&self) -> Action {
+        match &self.decision {
+            Decision::Refused(objection) if objection.stops_rollout() || !self.rejections.is_empty() => {
+                Action::Refuse(objection.clone())
+            }
+            _ if self.target.is_empty() => Action::Pass,
+            // Pods may lack validated values.
+            Decision::NeedsCanary(_)
+            | Decision::Validated
+            | Decision::AlreadyDeployed
+            | Decision::CannotBeTested(_)
+            | Decision::Refused(_) => Action::RollOut,
+            Decision::OutsideSelection => Action::Pass,
+        }
+    }
+
+    fn for_merge(&self) -> Action {
+        match &self.decision {
+            Decision::Refused(objection) => Action::Refuse(objection.clone()),
+            Decision::NeedsCanary(unvalidated) => Action::Refuse(Objection::Unvalidated(unvalidated.clone())),
+            Decision::Validated | Decision::AlreadyDeployed if self.pinned.is_none() => Action::Hold,
+            // A hold would wait for a manifest with only the validated values.
+            Decision::Validated
+            | Decision::AlreadyDeployed
+            | Decision::CannotBeTested(_)
+            | Decision::OutsideSelection => Action::Pass,
+        }
+    }
+
+    /// Its command need not merge, so only values that lack a canary are refused.
+    fn for_deploy(&self) -> Action {
+        match &self.unvalidated {
+            Some(_) if !self.rejections.is_empty() => Action::Refuse(Objection::Rejected(self.rejections.clone())),
+            Some(unvalidated) => Action::Refuse(Objection::Unvalidated(unvalidated.clone())),
+            None => Action::Pass,
+        }
+    }
+
+    fn for_commit(&self) -> Action {
+        if let Decision::Refused(objection @ Objection::EmptyUndo { needs_new_branch: true, .. }) = &self.decision {
+            return Action::Refuse(objection.clone());
+        }
+        if self.rejections.is_empty() {
+            return Action::Pass;
+        }
+        Action::TakeOut {
+            values: self.rejections.iter().flat_map(|rejection| rejection.values.settings()).collect(),
+            reasons: self.rejections.iter().map(|rejection| rejection.reason.clone()).collect(),
+        }
+    }
+}

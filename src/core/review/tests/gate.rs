@@ -1,0 +1,146 @@
+//! Every state of the checkout and every decision, for every command.
+
+use super::*;
+use crate::core::evidence::recheck::UnhealthyPod;
+use crate::core::preflight::next_pod::{self, Object};
+
+const GATES: [Gate; 6] = [
+    Gate::Rollout { require_canary: false },
+    Gate::Rollout { require_canary: true },
+    Gate::Merge { require_canary: false },
+    Gate::Merge { require_canary: true },
+    Gate::Deploy,
+    Gate::Commit,
+];
+
+/// Each with what `adopt --from git` does there. The other commands go ahead in all of them.
+const CHECKOUTS: [(Checkout, Passage); 8] = [
+    (Checkout::OnDeployedBranch { is_pushed: true }, Passage::AskIfValuesWait),
+    (Checkout::OnDeployedBranch { is_pushed: false }, Passage::NotPushed),
+    (Checkout::Ahead { is_pushed: true }, Passage::Open),
+    (Checkout::Ahead { is_pushed: false }, Passage::NotPushed),
+    (Checkout::BehindUpstream, Passage::NotPushed),
+    (Checkout::Diverged, Passage::NotPushed),
+    (Checkout::Merged { is_pushed: true }, Passage::Open),
+    (Checkout::Merged { is_pushed: false }, Passage::NotPushed),
+];
+
+const VALIDATED: &[&str] = &["validated cpu=50m"];
+
+fn cut(runs: &[&str]) -> Review {
+    review(&branch("cpu=50m"), "", runs)
+}
+
+/// The container has only these values.
+fn only(head: &str, runs: &[&str]) -> Review {
+    review(&BranchValues { head: containers(&[("app", head)]), ..branch("") }, "", runs)
+}
+
+fn crashed(review: Review) -> Review {
+    let pod = UnhealthyPod { pod: "web-0".into(), container: "app".into(), reason: "CrashLoopBackOff" };
+    review.under(Conditions { unhealthy: vec![pod], ..Conditions::default() })
+}
+
+fn not_admitted(review: Review) -> Review {
+    let admission = Some(next_pod::Objection::Rejected { object: Object::Pod, reason: "too low".into() });
+    review.under(Conditions { admission, ..Conditions::default() })
+}
+
+fn below_pin(review: Review) -> Review {
+    review.under(Conditions { pin_violations: vec!["below its pin".into()], ..Conditions::default() })
+}
+
+fn at_zero() -> Review {
+    let workload = WorkloadView { template: whole(""), replicas: 0, ..testing::workload("") };
+    Review::of(&branch("cpu=50m"), &workload, &[], &Record::default()).unwrap()
+}
+
+fn edited_upstream(at_fork: &str, tip: &str) -> Review {
+    let upstream = UpstreamValues { name: "origin/resize".into(), at_fork: whole(at_fork), tip: whole(tip) };
+    review(&BranchValues { upstream: Some(upstream), ..branch("cpu=50m") }, "", &[])
+}
+
+/// 50m is deployed, and was rolled back.
+fn undo(base: &str, head: &str, checkout: Checkout) -> Review {
+    let branch = BranchValues { base: whole(base), deployed: whole("cpu=50m"), checkout, ..branch(head) };
+    review(&branch, "cpu=50m", &["undone cpu=50m"])
+}
+
+fn with(change: fn(&mut BranchValues), head: &str, runs: &[&str]) -> Review {
+    let mut branch = branch(head);
+    change(&mut branch);
+    review(&branch, "", runs)
+}
+
+const MERGED: Checkout = Checkout::Merged { is_pushed: true };
+const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
+
+/// The actions are in the order of `GATES`.
+#[rstest]
+#[case(cut(&[]), "NeedsCanary NewValues", "roll roll no no no pass")]
+#[case(cut(&["reviewed cpu=50m mem=96Mi"]), "NeedsCanary ValuesTakenOut", "roll roll no no no pass")]
+#[case(only(NO_LIMIT, &[]), "NeedsCanary NewValues", "roll roll no no no pass")]
+#[case(below_pin(cut(&[])), "NeedsCanary NewValues", "roll no no no no pass")]
+#[case(edited_upstream("cpu=50m", "cpu=50m mem=96Mi"), "NeedsCanary NewValues", "roll roll no no no pass")]
+#[case(edited_upstream("cpu=60m", "cpu=60m"), "NeedsCanary NewValues", "roll roll no no no pass")]
+#[case(cut(VALIDATED), "Validated ValuesStand", "roll roll hold hold pass pass")]
+#[case(undo("cpu=50m", "", Checkout::default()), "Validated ValuesStand", "roll roll hold hold pass pass")]
+#[case(below_pin(cut(VALIDATED)), "Validated ValuesStand", "roll no hold no pass pass")]
+#[case(with(|one| one.pinned = Some("v1".into()), "cpu=50m", VALIDATED), "Validated ValuesStand", "roll roll pass pass pass pass")]
+#[case(review(&branch("cpu=50m"), "cpu=50m", &[]), "AlreadyDeployed InTemplate", "roll roll hold hold pass pass")]
+#[case(only(NO_LIMIT, VALIDATED), "CannotBeTested RemovedValue", "roll roll pass pass pass pass")]
+#[case(only("requests.memory=32Mi,limits.memory=128Mi", &[]), "CannotBeTested RemovedValue", "pass no pass no pass pass")]
+#[case(only("limits.cpu=100m,limits.memory=32Mi", &["validated limits.cpu=100m"]), "CannotBeTested NotInPlace", "roll no pass no pass pass")]
+#[case(with(|one| one.other_changes = vec!["image".into()], "", &[]), "CannotBeTested OtherFields", "pass pass pass pass pass pass")]
+#[case(Review::removed(), "CannotBeTested RemovedWorkload", "pass pass pass pass pass pass")]
+#[case(Review::outside_selection(), "OutsideSelection NotSelected", "pass pass pass pass pass pass")]
+#[case(cut(&["denied cpu=50m"]), "Refused Rejected", "no no no no no take-out")]
+#[case(review(&branch("cpu=50m"), "cpu=300m", &[]), "Refused Stale", "no no no no no pass")]
+#[case(with(|one| one.deployed = whole("cpu=300m"), "cpu=50m", VALIDATED), "Refused Stale", "no no no no pass pass")]
+#[case(cut(&["validated mem=256Mi"]), "Refused NotOnBranch", "no no no no no pass")]
+#[case(review(&branch("mem=16Mi"), "", &[]), "Refused RequestAboveLimit", "no no no no pass pass")]
+#[case(edited_upstream("cpu=50m", "cpu=60m"), "Refused ReplacedUpstream", "no no no no no pass")]
+#[case(undo("", "cpu=50m", MERGED), "Refused EmptyUndo", "no no no no no no")]
+#[case(undo("", "", MERGED), "Refused EmptyUndo", "pass no no no pass no")]
+#[case(undo("cpu=50m", "cpu=50m", MERGED), "Refused EmptyUndo", "pass no no no pass pass")]
+#[case(at_zero(), "Refused NoPods", "roll no no no no pass")]
+#[case(crashed(cut(VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
+#[case(crashed(only(NO_LIMIT, VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
+#[case(not_admitted(cut(&[])), "Refused NotAdmitted", "roll no no no no pass")]
+#[case(not_admitted(only(NO_LIMIT, VALIDATED)), "Refused NotAdmitted", "roll no no no pass pass")]
+#[case(Review::unreadable("no render".into()), "Refused Unreadable", "no no no no pass pass")]
+fn every_command_has_its_action(#[case] review: Review, #[case] decision: &str, #[case] actions: &str) {
+    assert_eq!(format!("{} {}", review.decision.name(), review.decision.reason()), decision);
+    for (checkout, of_merge) in CHECKOUTS {
+        let review = Review { checkout, ..review.clone() };
+        for (gate, want) in GATES.into_iter().zip(actions.split(' ')) {
+            let action = match gate.action(&review) {
+                Action::Pass => "pass",
+                Action::RollOut => "roll",
+                Action::Hold => "hold",
+                Action::TakeOut { .. } => "take-out",
+                Action::Refuse(_) => "no",
+            };
+            let is_exempt = checkout.is_deployed_branch() && matches!(gate, Gate::Deploy | Gate::Commit);
+            assert_eq!(action, if is_exempt { "pass" } else { want }, "{gate:?} {checkout:?}");
+            assert_eq!(
+                gate.passage(checkout),
+                if matches!(gate, Gate::Merge { .. }) { of_merge } else { Passage::Open }
+            );
+        }
+    }
+}
+
+#[rstest]
+#[case("64Mi")]
+#[case("256Mi")]
+fn a_missing_request_follows_its_limit(#[case] limit: &str) {
+    let base = values("cpu=100m mem=128Mi");
+    let head = values(&format!("cpu=100m mem={limit}"));
+    let workload = WorkloadView { template: base.clone(), ..testing::workload("") };
+    let pod = testing::pod(&[("app", "requests.cpu=100m,requests.memory=128Mi,limits.memory=128Mi")]);
+    let branch = BranchValues { deployed: base.clone(), base, head, ..BranchValues::default() };
+    let review = Review::of(&branch, &workload, &[pod], &Record::default()).unwrap();
+    let both = values(&format!("requests.memory={limit} mem={limit}"));
+    assert_eq!(review.decision, Decision::NeedsCanary(Unvalidated::New(both)));
+}

@@ -1,0 +1,111 @@
+//! The gate's decisions on a branch, for `plan --from git`.
+
+use std::fmt;
+
+use serde_json::{Value, json};
+
+use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
+use super::term::text;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::name_list::name_list;
+use crate::core::review::{Checkout, Decision, MAX_FIELDS, Review};
+
+const COLUMNS: &[Column] =
+    &[Column::non_empty("CONTEXT"), Column::new("OBJECT"), Column::new("DECISION"), Column::new("MERGE RESTARTS IT")];
+
+/// An object that a merge changes.
+#[derive(Clone)]
+pub(crate) struct ChangedObject {
+    pub kind: String,
+    pub namespace: Option<String>,
+    pub name: String,
+    /// The file that renders it, if it is outside the selection.
+    pub source: Option<String>,
+}
+
+pub(crate) struct BranchReview {
+    /// Set if the command has several.
+    pub context: Option<String>,
+    /// `None` if no source could be read.
+    pub checkout: Option<Checkout>,
+    pub objects: Vec<(ChangedObject, Review)>,
+}
+
+impl From<&WorkloadRef> for ChangedObject {
+    fn from(WorkloadRef { kind, namespace, name }: &WorkloadRef) -> Self {
+        Self { kind: kind.name().to_owned(), namespace: Some(namespace.clone()), name: name.clone(), source: None }
+    }
+}
+
+impl ChangedObject {
+    fn label(&self) -> String {
+        format!("{}/{}", self.kind.to_lowercase(), self.name)
+    }
+
+    /// Tells it from a namesake in the selection.
+    fn place(&self) -> Option<String> {
+        let source = self.source.as_ref()?;
+        Some(self.namespace.as_ref().map_or_else(|| source.clone(), |name| format!("namespace {name}, {source}")))
+    }
+}
+
+impl fmt::Display for ChangedObject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.label())?;
+        self.place().map_or(Ok(()), |place| write!(f, " ({place})"))
+    }
+}
+
+/// Empty if the merge changes no object.
+pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
+    if branch.objects.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(COLUMNS, false);
+    let mut details = Vec::new();
+    for (object, review) in &branch.objects {
+        table.row([
+            branch.context.clone().unwrap_or_else(|| "-".to_owned()),
+            text::sanitize(&object.label()).into_owned(),
+            review.decision.name().to_owned(),
+            if review.restarts() { "yes" } else { "no" }.to_owned(),
+        ]);
+        let mut lines = Vec::from_iter(object.place());
+        if let Decision::Refused(_) | Decision::CannotBeTested(_) = review.decision {
+            lines.push(review.decision.to_string());
+        }
+        if !review.other_changes.is_empty() {
+            lines.push(format!("changes {}", name_list(&review.other_changes, MAX_FIELDS)));
+        }
+        let room = columns.saturating_sub(DETAIL_INDENT.len());
+        let wrap = |line: &String| {
+            text::wrap(&text::sanitize(line), room, usize::MAX).into_iter().map(String::from).collect::<Vec<_>>()
+        };
+        details.push(lines.iter().flat_map(wrap).collect::<Vec<_>>());
+    }
+    table.fit(columns, &[(1, TruncateAt::Middle), (0, TruncateAt::Middle)]);
+    table.with_details(details) + "\n"
+}
+
+pub(crate) fn json(branch: &BranchReview) -> Value {
+    let decisions = branch.objects.iter().map(|(object, review)| {
+        let untested = review.untested.iter().map(|one| json!({"reason": one.code(), "message": one.to_string()}));
+        json!({
+            "object": {"kind": object.kind, "namespace": object.namespace, "name": object.name},
+            "source": object.source,
+            "decision": review.decision.name(),
+            "reason": review.decision.reason(),
+            "message": review.decision.to_string(),
+            "values": review.target,
+            "untested": untested.collect::<Vec<_>>(),
+            "belowPin": review.pin_violations,
+            "otherChanges": review.other_changes,
+            "restarts": review.restarts(),
+        })
+    });
+    json!({
+        "context": branch.context,
+        "checkout": branch.checkout.map(Checkout::name),
+        "decisions": decisions.collect::<Vec<_>>(),
+    })
+}
