@@ -82,7 +82,16 @@ pub(crate) fn is_well_formed(text: &str) -> bool {
     documents(text).iter().all(|document| parse_document(document.text).is_some())
 }
 
+/// Whether every document parses and repeats no key, as two manifests without a separator do.
+pub(crate) fn is_unambiguous(text: &str) -> bool {
+    documents(text).iter().all(|document| parse_with(document.text, DuplicateKeyPolicy::Error).is_some())
+}
+
 fn parse_document(text: &str) -> Option<Json> {
+    parse_with(text, DuplicateKeyPolicy::LastWins)
+}
+
+fn parse_with(text: &str, duplicates: DuplicateKeyPolicy) -> Option<Json> {
     // Lift the parser's size limits, so that large manifests parse. The depth limit is the same as in `tree`.
     // Comments are skipped, because the parser buffers only a few in a row.
     let max = usize::MAX;
@@ -90,7 +99,7 @@ fn parse_document(text: &str) -> Option<Json> {
     max_depth: 200, max_events: max, max_nodes: max, max_total_scalar_bytes: max, enforce_alias_anchor_ratio: false,
     };
     let options = serde_saphyr::options! {
-    budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins,
+    budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: duplicates,
     emit_comments: false,
     };
     serde_saphyr::from_str_with_options(text, options).ok()

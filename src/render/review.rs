@@ -74,6 +74,7 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
         if let Decision::Refused(_) | Decision::CannotBeTested(_) = review.decision {
             lines.push(review.decision.to_string());
         }
+        lines.extend(review.pin_violations.iter().cloned());
         if !review.other_changes.is_empty() {
             lines.push(format!("changes {}", name_list(&review.other_changes, MAX_FIELDS)));
         }

@@ -300,6 +300,10 @@ pub(crate) fn is_yaml(name: &str) -> bool {
     ["yaml", "yml", "json"].contains(&extension(name)) || is_gotmpl(name) || is_kustomization(name)
 }
 
+pub(crate) fn is_documentation(name: &str) -> bool {
+    ["md", "txt"].contains(&extension(name))
+}
+
 pub(crate) fn is_gotmpl(name: &str) -> bool {
     extension(name) == "gotmpl"
 }

@@ -147,10 +147,19 @@ impl Git {
         Ok(tree)
     }
 
-    /// `origin`, or else the only remote, or the first with a default branch, starting with that of the current branch.
-    pub(crate) async fn main_remote(&self) -> Result<String, GitError> {
+    /// The remote with one of the `synced` URLs, because `origin` may be a fork. Otherwise `origin`, the only remote,
+    /// or the first with a default branch, starting with that of the current branch.
+    pub(crate) async fn main_remote(&self, synced: &BTreeSet<String>) -> Result<String, GitError> {
         let listed = self.query("remote", &[]).await?;
         let mut remotes = listed.lines().collect::<Vec<_>>();
+        remotes.sort_by_key(|remote| *remote != "origin");
+        for remote in &remotes {
+            let url = self.query("config", &["--get", &format!("remote.{remote}.url")]).await.unwrap_or_default();
+            let is_synced = synced.iter().any(|other| owner_and_name(other) == owner_and_name(&url));
+            if is_synced && self.remote_default(remote).await?.is_some() {
+                return Ok((*remote).to_owned());
+            }
+        }
         if remotes.is_empty() || remotes.contains(&"origin") {
             return Ok("origin".to_owned());
         }
@@ -187,18 +196,29 @@ impl Git {
 
     /// Where the current branch is pushed: the remote branch of the same name, or else its upstream.
     pub(crate) async fn pushed_branch(&self) -> Result<Option<RemoteBranch>, GitError> {
-        let Some(branch) = &self.branch().await else { return Ok(None) };
+        let Some(branch) = &self.branch().await else { return self.only_branch_with_head().await };
         let format = "--format=%(push:remotename)%00%(upstream:remotename)%00%(upstream:remoteref)";
         let listed = self.query("for-each-ref", &[format, &format!("refs/heads/{branch}")]).await?;
         let [push_remote, upstream_remote, upstream] = listed.trim_end().split('\0').collect::<Vec<_>>()[..] else {
             return Ok(None);
         };
-        let remote = if push_remote.is_empty() { self.main_remote().await? } else { push_remote.to_owned() };
+        let remote =
+            if push_remote.is_empty() { self.main_remote(&BTreeSet::new()).await? } else { push_remote.to_owned() };
         if let Some(same_name) = self.remote_branch(&remote, branch).await? {
             return Ok(Some(same_name));
         }
         let Some(upstream) = upstream.strip_prefix("refs/heads/") else { return Ok(None) };
         self.remote_branch(upstream_remote, upstream).await
+    }
+
+    /// The remote-tracking branch that a detached HEAD is part of, unless there are several.
+    async fn only_branch_with_head(&self) -> Result<Option<RemoteBranch>, GitError> {
+        let options = ["--contains=HEAD", "--format=%(refname:lstrip=2)", "refs/remotes/"];
+        let listed = self.query("for-each-ref", &options).await?;
+        match listed.lines().filter_map(|name| name.split_once('/')).collect::<Vec<_>>()[..] {
+            [(remote, branch)] => self.remote_branch(remote, branch).await,
+            _ => Ok(None),
+        }
     }
 
     /// Compares the `pushed` branch with `head`. A detached HEAD is pushed if it is the tip of any remote-tracking branch.
@@ -208,7 +228,8 @@ impl Git {
         head: &str,
     ) -> Result<Upstream, GitError> {
         let Some(branch) = self.branch().await else {
-            return Ok(if self.is_remote_tip(head).await? { Upstream::Same } else { Upstream::Outdated });
+            let off_tip = if pushed.is_some() { Upstream::Newer } else { Upstream::Outdated };
+            return Ok(if self.is_remote_tip(head).await? { Upstream::Same } else { off_tip });
         };
         let Some(pushed) = pushed else { return Ok(Upstream::Outdated) };
         Ok(match self.merge_base(&pushed.commit, head).await? {
@@ -248,4 +269,10 @@ impl Git {
             answer => answer.map(Some),
         }
     }
+}
+
+/// The part of a repository's URL that is the same for every protocol, and differs for a fork.
+fn owner_and_name(url: &str) -> Vec<String> {
+    let path = url.trim().trim_end_matches('/').trim_end_matches(".git");
+    path.rsplit(['/', ':']).take(2).map(str::to_lowercase).collect()
 }

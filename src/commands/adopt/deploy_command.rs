@@ -24,7 +24,10 @@ use crate::render::term::text::sanitize;
 /// How many lines of each stream the error of a failed command repeats.
 const REPEATED_LINES: usize = 5;
 
-/// A shorter argument is a word such as `merge`, and no token.
+/// What follows a word with one of these is a secret, however short.
+const SECRET_NAMES: [&str; 6] = ["token", "pass", "secret", "key", "auth", "bearer"];
+
+/// Any other argument that is shorter is a word such as `merge`.
 const MIN_SECRET_LENGTH: usize = 12;
 
 /// Delay between the end of the command and the notice that the manifests have not arrived.
@@ -179,7 +182,10 @@ pub(super) fn program_name(program: &str) -> String {
 /// The last lines of `output`, without the arguments that a usage error or a trace echoes.
 fn last_lines(output: &str, arguments: &[String]) -> Vec<String> {
     let words = arguments.iter().flat_map(|argument| argument.split([' ', '=', '"', '\'']));
-    let secrets = words.filter(|word| word.len() >= MIN_SECRET_LENGTH);
+    let words = words.filter(|word| !word.is_empty()).collect::<Vec<_>>();
+    let names_secret = |word: &str| SECRET_NAMES.iter().any(|name| word.to_lowercase().contains(name));
+    let named = words.windows(2).filter(|pair| names_secret(pair[0])).map(|pair| &pair[1]);
+    let secrets = words.iter().filter(|word| word.len() >= MIN_SECRET_LENGTH).chain(named);
     let output = secrets.fold(output.to_owned(), |output, secret| output.replace(secret, "…"));
     let lines = output.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>();
     lines[lines.len().saturating_sub(REPEATED_LINES)..].iter().map(|line| sanitize(line).into_owned()).collect()

@@ -332,7 +332,7 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
 }
 
 /// Fails if another process holds the lease. That error is more useful than the preflight refusal.
-async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
+pub(crate) async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
     let workload = session.workload(reference).await?;
     let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
     let LeaseHolder::Held { identity, expired_age: None, .. } = holder else { return Ok(()) };

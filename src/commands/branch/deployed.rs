@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::core::review::{Checkout, Upstream};
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
+use crate::repository::committed::Synced;
 use crate::repository::deploy::HEAD;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
@@ -79,20 +80,16 @@ impl Problem {
             }
             None => Self {
                 message: format!("the clone does not know the default branch of remote {remote}"),
-                hint: format!("run `{fetch}` and `git remote set-head {remote} BRANCH`, or {USE_FILE}"),
+                hint: format!("run `{fetch}` and `git remote set-head {remote} --auto`, or {USE_FILE}"),
             },
         }
     }
 }
 
 impl Deployed {
-    /// `revisions` are those that the workload's owner syncs.
-    pub(super) async fn find(
-        git: &Git,
-        head: &str,
-        revisions: &BTreeSet<String>,
-    ) -> CommandResult<Result<Self, Problem>> {
-        let remote = git.main_remote().await?;
+    pub(super) async fn find(git: &Git, head: &str, synced: &Synced) -> CommandResult<Result<Self, Problem>> {
+        let Synced { revisions, urls } = synced;
+        let remote = git.main_remote(urls).await?;
         let mut branches = Vec::new();
         let mut pinned = None;
         for revision in revisions.iter().filter(|revision| *revision != HEAD) {
@@ -125,7 +122,6 @@ impl Deployed {
             return Ok(Err(Problem { message, hint: hint.to_owned() }));
         };
         let changed = git.changed_files(&base, head).await?;
-        let is_checked_out = git.branch().await.is_some_and(|local| local == branch.branch);
         let submodules = git.changed_submodules(&base, head).await?;
         let tree = if branch.commit == base { None } else { git.merged_tree(&branch.commit, head).await };
         let merge = match tree {
@@ -138,6 +134,11 @@ impl Deployed {
         if upstream.as_ref() == Some(&branch) && compared != Upstream::Same {
             compared = Upstream::Outdated;
         }
+        let is_at_tip = head == branch.commit;
+        let is_checked_out = match git.branch().await {
+            Some(local) => local == branch.branch || (is_at_tip && upstream.as_ref() == Some(&branch)),
+            None => is_at_tip,
+        };
         let merges_nothing = merge.as_ref().map_or(&changed, |merge| &merge.changed).is_empty();
         let checkout = Checkout::of(compared, is_checked_out, merges_nothing);
         Ok(Ok(Self { branch, base, changed, submodules, merge, pinned, upstream, checkout }))

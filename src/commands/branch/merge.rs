@@ -1,12 +1,13 @@
 //! The gate for `adopt --from git`. It never looks at the merge command.
 
+use super::deployed::Deployed;
 use super::{GitArgs, Survey, workloads_in};
 use crate::commands::session::Session;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::review::Checkout;
 use crate::core::review::{Action, Gate, Passage};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
-use crate::repository::git_commits::RemoteBranch;
 
 /// A merge that may go ahead.
 pub(crate) struct Merge {
@@ -20,6 +21,7 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     let namespace = &session.connection.namespace;
     let (git, reader) = args.open(session).await?;
     let mut survey = Survey::new(gate, allow_unhealthy);
+    survey.namespace = Some(namespace.clone());
     survey.read_all(session, &reader, workloads_in(session, namespace).await?).await?;
     survey.require_a_source(namespace, &git)?;
     let mut waiting = Vec::new();
@@ -29,7 +31,7 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
             Passage::AskIfValuesWait => {
                 waiting = survey.waiting(session).await?.iter().map(ToString::to_string).collect();
             }
-            Passage::NotPushed => return Err(not_pushed(&git, deployed.upstream.as_ref()).await),
+            Passage::NotPushed => return Err(not_pushed(&git, deployed).await),
         }
     }
     if let Some(error) = survey.refusal("the branch may not be merged") {
@@ -40,13 +42,23 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     Ok(Merge { to_hold: held.map(|(workload, _)| workload.clone()).collect(), waiting })
 }
 
-async fn not_pushed(git: &Git, upstream: Option<&RemoteBranch>) -> CommandError {
-    let problem = match (upstream, git.branch().await) {
+async fn not_pushed(git: &Git, deployed: &Deployed) -> CommandError {
+    let problem = match (&deployed.upstream, git.branch().await) {
         (Some(upstream), _) => format!("HEAD is not the tip of {}", upstream.name()),
         (None, Some(branch)) => format!("branch {branch} is not pushed"),
         (None, None) => "HEAD is detached, and is not the tip of a remote-tracking branch".to_owned(),
     };
+    let remedy = match deployed.checkout {
+        Checkout::BehindUpstream | Checkout::Diverged => "to get its commits: git pull --rebase",
+        Checkout::Ahead { .. } => "push to the branch of the pull request",
+        Checkout::Merged { .. } => {
+            "a merge of this branch would change nothing; start a new one from the deployed branch"
+        }
+        Checkout::OnDeployedBranch { .. } => {
+            "pull, or move your commits to another branch; a push to the deployed branch would deploy them untested"
+        }
+    };
     CommandError::refused(format!("{problem}, so a merge could deploy other values than those that were read"))
-        .hint("pull, or push to the branch of the pull request; a push to the deployed branch would deploy it untested")
+        .hint(remedy)
         .hint(r#"kapr does not fetch; to merge only this commit: gh pr merge --match-head-commit "$(git rev-parse HEAD)""#)
 }

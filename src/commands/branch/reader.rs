@@ -13,8 +13,8 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::{BranchValues, UpstreamValues};
 use crate::error::{CommandError, CommandResult};
-use crate::repository::committed::objects::RenderedObject;
-use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery};
+use crate::repository::committed::objects::{self, ObjectChange, RenderedObject};
+use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery, Synced};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
@@ -34,7 +34,7 @@ pub(crate) struct BranchReader<'a> {
     /// The index of each commit that has been read.
     commits: Mutex<BTreeMap<String, Arc<Mutex<Committed>>>>,
     /// What each set of synced revisions stands for.
-    deployed: Mutex<BTreeMap<BTreeSet<String>, FoundDeployed>>,
+    deployed: Mutex<BTreeMap<Synced, FoundDeployed>>,
 }
 
 type FoundDeployed = Result<Arc<Deployed>, Problem>;
@@ -103,16 +103,16 @@ impl<'a> BranchReader<'a> {
         Ok(self.render(commit, &query, at_head.as_ref()).await?.ok().map(|rendition| rendition.values))
     }
 
-    /// The objects to which the branch gives other requests or limits, including new ones.
-    pub(super) async fn changed_objects(&self, deployed: &Deployed) -> CommandResult<Vec<RenderedObject>> {
+    /// The objects with pods or resources that the branch changes.
+    pub(super) async fn changed_objects(
+        &self,
+        deployed: &Deployed,
+    ) -> CommandResult<BTreeMap<RenderedObject, ObjectChange>> {
         let objects_at = async |commit: &str| {
             let files = deployed.changed.clone();
             self.with(commit, move |committed| committed.objects_reading(&files)).await
         };
-        let before = objects_at(&deployed.base).await?;
-        let mut after = objects_at(&self.head).await?;
-        after.retain(|object, resources| before.get(object) != Some(resources));
-        Ok(after.into_keys().collect())
+        Ok(objects::changes(objects_at(&deployed.base).await?, &objects_at(&self.head).await?))
     }
 
     /// `always` renders the source even if the branch does not touch it.
@@ -217,10 +217,12 @@ impl<'a> BranchReader<'a> {
     ) -> CommandResult<Reading> {
         let Some(base) = base else { return Ok(Reading::Absent) };
         let elsewhere = self.changed_objects(&deployed).await?;
-        let has_moved = elsewhere.iter().any(|object| object.may_be(&query.workload));
+        let has_moved =
+            elsewhere.iter().any(|(object, change)| object.may_be(&query.workload) && *change != ObjectChange::Removed);
         let changed = deployed.changed.clone();
-        let renders = self.with(&self.head, move |head| head.renders_without(&query, &base, &changed)).await?;
-        let is_removed = renders && !has_moved && deployed.submodules.is_empty();
+        let before = self.with(&deployed.base, move |base| base.documents(&changed)).await?;
+        let is_proven = self.with(&self.head, move |head| head.proves_removal(&query, &base, &before)).await?;
+        let is_removed = is_proven && !has_moved && deployed.submodules.is_empty();
         Ok(if is_removed { Reading::Removed(deployed) } else { Reading::Unreadable(Problem::at("HEAD", error)) })
     }
 
@@ -239,6 +241,8 @@ impl<'a> BranchReader<'a> {
             checkout: deployed.checkout,
             deployed_branch: deployed.branch.name(),
             pinned: deployed.pinned.clone(),
+            has_own_commits: deployed.base != self.head,
+            outside_containers: base.map(|base| base.changes_outside_containers(head)).unwrap_or_default(),
             other_changes: base.map_or_else(|| vec!["its whole manifest".to_owned()], |base| base.other_changes(head)),
             ..BranchValues::default()
         };
@@ -315,13 +319,13 @@ impl<'a> BranchReader<'a> {
 
     async fn deployed(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Arc<Deployed>, Problem>> {
         let query = query.clone();
-        let revisions = self.with(&self.head, move |head| head.synced_revisions(&query)).await?;
-        let known = self.deployed.lock().unwrap_or_else(PoisonError::into_inner).get(&revisions).cloned();
+        let synced = self.with(&self.head, move |head| head.synced(&query)).await?;
+        let known = self.deployed.lock().unwrap_or_else(PoisonError::into_inner).get(&synced).cloned();
         if let Some(known) = known {
             return Ok(known);
         }
-        let found = Deployed::find(&self.git, &self.head, &revisions).await?.map(Arc::new);
-        self.deployed.lock().unwrap_or_else(PoisonError::into_inner).insert(revisions, found.clone());
+        let found = Deployed::find(&self.git, &self.head, &synced).await?.map(Arc::new);
+        self.deployed.lock().unwrap_or_else(PoisonError::into_inner).insert(synced, found.clone());
         Ok(found)
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::survey::{Touched, combined};
 use super::{Survey, workloads_in};
+use crate::commands::adopt::fail_if_locked;
 use crate::commands::args::rollout::{DryRun, RolloutArgs};
 use crate::commands::args::workload::parse_all;
 use crate::commands::pipeline::Target;
@@ -16,6 +17,7 @@ use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
 use crate::core::review::{Action, Gate};
 use crate::core::run::policy::PolicyPatch;
+use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::review::BranchReview;
 
@@ -49,9 +51,11 @@ pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandRes
         session.workload(workload).await?;
     }
     let (git, reader) = git_args.open(session).await?;
-    let workloads = if named.is_empty() { workloads_in(session, namespace).await? } else { named };
+    let is_whole_namespace = named.is_empty();
+    let workloads = if is_whole_namespace { workloads_in(session, namespace).await? } else { named };
     let require_canary = git_args.require_canary;
     let mut survey = Survey::new(Gate::Rollout { require_canary }, args.policy.allow_unhealthy == Some(true));
+    survey.namespace = is_whole_namespace.then(|| namespace.clone());
     survey.asks_admission = rollout.dry_run != DryRun::Client;
     survey.read_all(session, &reader, workloads).await?;
     survey.require_a_source(namespace, &git)?;
@@ -107,13 +111,24 @@ async fn require_preflights(args: &RolloutArgs, session: &Session, specs: &[RunS
     let targets = specs.iter().map(|spec| args.target(session, spec.clone())).collect::<Vec<Target<'_>>>();
     let mut errors = Vec::new();
     for (spec, history) in specs.iter().zip(plan::read_histories(&targets).await) {
-        let report = Box::pin(plan::read_only_preflight(session, args, spec, history, args.survey_depth())).await?;
+        let history_error = history.as_ref().err().cloned();
+        let report = match Box::pin(plan::read_only_preflight(session, args, spec, history, args.survey_depth())).await
+        {
+            Err(PreflightFailure::Refused(error)) => {
+                errors.push(error.into());
+                continue;
+            }
+            report => report?,
+        };
         if report.idle_reason(spec).is_some() {
             continue;
         }
+        if args.dry_run == DryRun::None && !args.supersede {
+            fail_if_locked(session, &spec.recommendation.workload).await?;
+        }
         // The cuts of a fleet go first, and may make room.
         let is_certain = |error: &PreflightError| specs.len() == 1 || !error.is_lack_of_room();
-        errors.extend(report.errors(spec).into_iter().find(is_certain).map(CommandError::from));
+        errors.extend(report.errors(spec).into_iter().find(is_certain).or(history_error).map(CommandError::from));
     }
     combined(REFUSAL, errors).map_or(Ok(()), Err)
 }

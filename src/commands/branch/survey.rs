@@ -1,6 +1,6 @@
 //! Reads what the gate needs to decide on each object that a branch changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::MAX_NAMES;
@@ -11,7 +11,7 @@ use crate::cluster::resources::namespaces;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::evidence::recheck::unhealthy_pods;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::name_list::name_list;
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::preflight::recommender::with_injected;
@@ -19,8 +19,12 @@ use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::review::{Action, Checkout, Conditions, Gate, Review};
 use crate::error::{CommandError, CommandResult};
 use crate::render::review::{BranchReview, ChangedObject};
-use crate::repository::committed::objects::RenderedObject;
+use crate::repository::committed::objects::{ObjectChange, RenderedObject};
 use crate::repository::git::Git;
+
+/// The kinds of `workloads_in`.
+const SURVEYED_KINDS: [WorkloadKind; 4] =
+    [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::DaemonSet, WorkloadKind::Rollout];
 
 /// A workload whose source the branch touches.
 pub(super) struct Touched {
@@ -41,8 +45,10 @@ pub(crate) struct Survey {
     pub(super) removed: Vec<WorkloadRef>,
     /// The workloads whose source is in the repository and unchanged.
     pub(super) untouched: Vec<WorkloadRef>,
-    /// The other objects whose requests or limits change.
-    pub(super) outside: BTreeSet<RenderedObject>,
+    /// The other objects that the merge changes.
+    pub(super) outside: BTreeMap<RenderedObject, ObjectChange>,
+    /// Set if all of a namespace is selected, and so also its objects of other kinds.
+    pub(super) namespace: Option<String>,
     /// The distinct deployed branches of all workloads.
     pub(super) deployed: Vec<Arc<Deployed>>,
 }
@@ -57,7 +63,8 @@ impl Survey {
             unreadable: Vec::new(),
             removed: Vec::new(),
             untouched: Vec::new(),
-            outside: BTreeSet::new(),
+            outside: BTreeMap::new(),
+            namespace: None,
             deployed: Vec::new(),
         }
     }
@@ -114,9 +121,10 @@ impl Survey {
         for deployed in &self.deployed {
             self.outside.extend(reader.changed_objects(deployed).await?);
         }
-        self.outside.retain(|object| {
+        self.outside.retain(|object, _| {
             let is_own = |one: &Touched| object.may_be(&one.workload) && one.source.inputs.contains(&object.source);
-            !self.touched.iter().any(is_own) && !self.unreadable.iter().any(|(workload, _)| object.may_be(workload))
+            let mut decided = self.unreadable.iter().map(|(workload, _)| workload).chain(&self.removed);
+            !self.touched.iter().any(is_own) && !decided.any(|workload| object.may_be(workload))
         });
         Ok(())
     }
@@ -188,19 +196,42 @@ impl Survey {
         for (workload, problem) in &self.unreadable {
             objects.push((workload.into(), Review::unreadable(problem.message.clone())));
         }
-        for RenderedObject { kind, namespace, name, source } in self.outside.iter().cloned() {
-            objects.push((ChangedObject { kind, namespace, name, source: Some(source) }, Review::outside_selection()));
-        }
+        objects.extend(self.other_objects());
         BranchReview { context: None, checkout: self.deployed.first().map(|deployed| deployed.checkout), objects }
     }
 
-    /// Names every workload that the gate refuses.
+    /// The decisions on the objects that are none of the workloads.
+    fn other_objects(&self) -> impl Iterator<Item = (ChangedObject, Review)> {
+        self.outside.iter().map(|(object, change)| {
+            let RenderedObject { kind, namespace, name, source } = object.clone();
+            let may_be_selected = self.namespace.is_some() && (namespace.is_none() || namespace == self.namespace);
+            let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == kind);
+            let review = match change {
+                ObjectChange::Changed(resources) if may_be_selected && !is_resizable => {
+                    Review::not_resizable(resources).unwrap_or_else(Review::outside_selection)
+                }
+                ObjectChange::Changed(_) => Review::outside_selection(),
+                ObjectChange::Added | ObjectChange::Removed => Review::outside_selection().without_restart(),
+            };
+            let review = if kind == "CronJob" { review.without_restart() } else { review };
+            (ChangedObject { kind, namespace, name, source: Some(source) }, review)
+        })
+    }
+
+    /// Names every object that the gate refuses.
     pub(super) fn refusal(&self, headline: &str) -> Option<CommandError> {
         let refused = self.reviews().filter_map(|(workload, review)| {
             let Action::Refuse(objection) = self.gate.action(review) else { return None };
             Some(objection.into_error(workload.clone()).into())
         });
-        combined(headline, self.unreadable_error().into_iter().chain(refused).collect())
+        let others = self.other_objects().filter_map(|(object, review)| {
+            let Action::Refuse(objection) = self.gate.action(&review) else { return None };
+            Some(
+                CommandError::refused(format!("{object}: {objection}"))
+                    .hint("take the change out of the branch, or omit --require-canary"),
+            )
+        });
+        combined(headline, self.unreadable_error().into_iter().chain(refused).chain(others).collect())
     }
 
     fn add_deployed(&mut self, deployed: &Arc<Deployed>) {

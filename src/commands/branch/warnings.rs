@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::path::Path;
 
 use super::survey::Touched;
 use super::{MAX_NAMES, Survey};
@@ -13,6 +12,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
 use crate::core::suggestion::command;
 use crate::error::CommandResult;
+use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
 use crate::store::Store as _;
 
@@ -64,8 +64,8 @@ impl Survey {
         }
         let changed = self.touched.iter().filter(|touched| touched.source.values.has_changes()).collect::<Vec<_>>();
         let is_explained = |file: &String| changed.iter().any(|touched| touched.source.files.contains(file));
-        resource_files.retain(|file| may_be_source(file) && !is_explained(file));
-        resource_files.retain(|file| self.outside.iter().all(|object| object.source != *file));
+        resource_files.retain(|file| !is_documentation(file) && !is_explained(file));
+        resource_files.retain(|file| self.outside.keys().all(|object| object.source != *file));
         if !resource_files.is_empty() && self.unreadable.is_empty() {
             let files = name_list(resource_files, MAX_NAMES);
             warnings
@@ -80,7 +80,7 @@ impl Survey {
         }
         let is_read = |file: &String| self.touched.iter().any(|touched| touched.source.files.contains(file));
         let mut dirty = git.dirty().await?;
-        dirty.retain(|file| may_be_source(file) && (is_read(file) || self.touched.is_empty()));
+        dirty.retain(|file| !is_documentation(file) && (is_read(file) || self.touched.is_empty()));
         if !dirty.is_empty() {
             warnings
                 .push(format!("only commits count, not the uncommitted changes of {}", name_list(&dirty, MAX_NAMES)));
@@ -114,9 +114,4 @@ impl Survey {
         }
         Ok(waiting)
     }
-}
-
-/// Whether a file is not just documentation.
-fn may_be_source(file: &str) -> bool {
-    Path::new(file).extension().is_none_or(|extension| extension != "md" && extension != "txt")
 }

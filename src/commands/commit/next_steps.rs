@@ -82,7 +82,7 @@ impl Checkout {
             recursive: args.recursive,
             ..SourceArgs::default()
         };
-        let remote = git.main_remote().await.unwrap_or_default();
+        let remote = git.main_remote(&BTreeSet::new()).await.unwrap_or_default();
         let mut checkout = Self {
             root: git.root.clone(),
             current_dir: std::env::current_dir().unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::ResourceChange;
 use super::{Checkout, Objection};
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
 
@@ -26,6 +27,10 @@ pub struct BranchValues {
     pub pinned: Option<String>,
     /// The other fields of the pod template that the branch changes.
     pub other_changes: Vec<String>,
+    /// At the level of the pod, and in renamed containers.
+    pub outside_containers: Vec<ResourceChange>,
+    /// HEAD is not part of the deployed branch.
+    pub has_own_commits: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::Objection;
+use super::ResourceChange;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
 use crate::core::preflight::in_place::Obstacle;
 
@@ -15,7 +16,7 @@ pub(crate) enum Decision {
     AlreadyDeployed,
     /// Nothing is left for a canary. With the first reason.
     CannotBeTested(Untested),
-    /// It is in another namespace or cluster, is not named, does not run yet, or is of a kind that kapr does not resize.
+    /// It is in another namespace or cluster, is not named, or does not run yet.
     OutsideSelection,
     Refused(Objection),
 }
@@ -38,6 +39,7 @@ pub(crate) enum Untested {
         values: ContainerResources,
         obstacle: Obstacle,
     },
+    NotResizable(ResourceChange),
     /// Only other fields of the pod template change.
     OtherFields,
     RemovedWorkload,
@@ -75,6 +77,7 @@ impl Untested {
             Self::RemovedValue(_) => "RemovedValue",
             Self::NotRunning(_) => "ContainerNotRunning",
             Self::NotInPlace { .. } => "NotInPlace",
+            Self::NotResizable(_) => "NotResizable",
             Self::OtherFields => "OtherFields",
             Self::RemovedWorkload => "RemovedWorkload",
         }
@@ -88,7 +91,7 @@ impl fmt::Display for Decision {
             Self::Validated => f.write_str("its values stand"),
             Self::AlreadyDeployed => f.write_str("the template has its values"),
             Self::CannotBeTested(untested) => untested.fmt(f),
-            Self::OutsideSelection => f.write_str("its requests or limits change, and it is not checked"),
+            Self::OutsideSelection => f.write_str("the merge changes it, and it is not checked"),
             Self::Refused(objection) => objection.fmt(f),
         }
     }
@@ -114,6 +117,7 @@ impl fmt::Display for Untested {
                 write!(f, "{}: a new container or an init container is not resized", format_values(values))
             }
             Self::NotInPlace { values, obstacle } => write!(f, "{}: {obstacle}", format_values(values)),
+            Self::NotResizable(change) => write!(f, "{change}, which kapr cannot resize"),
             Self::OtherFields => f.write_str("its template changes, but no request or limit"),
             Self::RemovedWorkload => f.write_str("the branch removes it"),
         }

@@ -117,6 +117,7 @@ impl Facts<'_> {
             Untested::NotRunning(values) | Untested::NotInPlace { values, .. } => {
                 !lowered(values, [&self.branch.base]).is_empty()
             }
+            Untested::NotResizable(change) => change.is_cut(),
             Untested::OtherFields | Untested::RemovedWorkload => false,
         }
     }
@@ -131,7 +132,9 @@ impl Facts<'_> {
         };
         let merges_nothing = matches!(checkout, Checkout::Merged { .. });
         let stays = |one: &Setting| deployed.has(one) && (merges_nothing || (head.has(one) && !base.has(one)));
-        let values: ContainerResources = rejected.settings().filter(stays).collect();
+        // The clone has not fetched their merge, and the branch has brought them and taken them out again.
+        let cancels_out = |one: &Setting| merges_nothing && self.branch.has_own_commits && !base.has(one);
+        let values: ContainerResources = rejected.settings().filter(|one| stays(one) || cancels_out(one)).collect();
         if values.is_empty() || checkout.is_deployed_branch() {
             return None;
         }

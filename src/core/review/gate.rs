@@ -77,8 +77,8 @@ impl Gate {
             Self::Commit => return Vec::new(),
             Self::Deploy if review.checkout.is_deployed_branch() => return Vec::new(),
             Self::Rollout { .. } => untested("not rolled out"),
-            Self::Merge { .. } => untested("the merge replaces its pods, with untested values"),
-            Self::Deploy => untested("the branch has untested values"),
+            Self::Merge { .. } if review.may_restart => untested("the merge replaces its pods, with untested values"),
+            Self::Merge { .. } | Self::Deploy => untested("the branch has untested values"),
         };
         let is_passed_over = self.action(review) == Action::Pass;
         if let Decision::Refused(_) | Decision::OutsideSelection | Decision::CannotBeTested(Untested::RemovedWorkload) =

@@ -21,6 +21,7 @@ mod decision;
 mod facts;
 mod gate;
 mod objection;
+mod resource_change;
 
 use self::branch::defaulted;
 pub use self::branch::{BranchValues, UpstreamValues};
@@ -31,6 +32,7 @@ pub(crate) use self::decision::{Decision, Untested};
 use self::facts::{Facts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub use self::objection::{Objection, Rejection, StaleValue};
+pub use self::resource_change::ResourceChange;
 use super::evidence::recheck::UnhealthyPod;
 use super::journal::Record;
 use super::model::pod::PodView;
@@ -38,6 +40,7 @@ use super::model::resources::{ContainerResources, Setting, contains_values};
 use super::model::workload::WorkloadView;
 use super::preflight::next_pod;
 use super::standing::{Standing, lowered};
+use crate::core::model::resources::Slot;
 
 /// The decision on one object, with its evidence. Commands ask the [`Gate`] what follows from it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,6 +59,7 @@ pub(crate) struct Review {
     pub other_changes: Vec<String>,
     checkout: Checkout,
     pinned: Option<String>,
+    may_restart: bool,
     unvalidated: Option<Unvalidated>,
     untested_cut: Option<Untested>,
     rejections: Vec<Rejection>,
@@ -88,6 +92,7 @@ impl Review {
             other_changes: Vec::new(),
             checkout: Checkout::default(),
             pinned: None,
+            may_restart: true,
             unvalidated: None,
             untested_cut: None,
             rejections: Vec::new(),
@@ -104,13 +109,28 @@ impl Review {
         Self::new(Decision::OutsideSelection)
     }
 
+    /// For an object whose only changes of resources are these. `None` if there are none.
+    pub(crate) fn not_resizable(changes: &[ResourceChange]) -> Option<Self> {
+        let untested = changes.iter().cloned().map(Untested::NotResizable).collect::<Vec<_>>();
+        let untested_cut = changes.iter().find(|change| change.is_cut()).cloned().map(Untested::NotResizable);
+        let review = Self::new(Decision::CannotBeTested(untested.first()?.clone()));
+        Some(Self { untested, untested_cut, ..review })
+    }
+
+    /// For an object that is new or goes away, or whose running pods stay as they are.
+    #[must_use]
+    pub(crate) fn without_restart(self) -> Self {
+        Self { may_restart: false, ..self }
+    }
+
     pub(crate) fn unreadable(reason: String) -> Self {
         Self::new(Decision::Refused(Objection::Unreadable(reason)))
     }
 
-    /// For a branch that changes no request or limit. `None` if it leaves the whole template alone.
+    /// For a branch that changes no value of a container. `None` if it leaves the whole template alone.
     pub(crate) fn of_other_changes(branch: &BranchValues) -> Option<Self> {
-        let review = Self::new(Decision::CannotBeTested(Untested::OtherFields));
+        let review = Self::not_resizable(&branch.outside_containers)
+            .unwrap_or_else(|| Self::new(Decision::CannotBeTested(Untested::OtherFields)));
         let other_changes = branch.other_changes.clone();
         (!other_changes.is_empty()).then_some(Self { other_changes, checkout: branch.checkout, ..review })
     }
@@ -124,6 +144,11 @@ impl Review {
     ) -> Option<Self> {
         let standing = Standing::of(record, Some(workload), pods.iter());
         let branch = &written.defaulted();
+        let mut other_changes = branch.other_changes.clone();
+        let is_new_to_template = |slot: &Slot| workload.template.amount(slot) != written.head.amount(slot);
+        if !branch.has_changes() && written.changed_slots().iter().any(is_new_to_template) {
+            other_changes.push("whether a request is written out".to_owned());
+        }
         let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
         let facts = Facts { branch, workload, record, standing: &standing };
         if !written.has_changes() {
@@ -139,6 +164,7 @@ impl Review {
         let mut target = changes.settings().chain(put_back).collect();
         let mut untested = facts.removals(&changed);
         untested.extend(exclude_not_in_place(&mut target, workload, pods));
+        untested.extend(branch.outside_containers.iter().cloned().map(Untested::NotResizable));
 
         let unproven = standing.unproven(&workload.template, &changes);
         let rejections = facts.rejections(&unproven);
@@ -164,9 +190,10 @@ impl Review {
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
             pin_violations: Vec::new(),
-            other_changes: branch.other_changes.clone(),
+            other_changes,
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
+            may_restart: true,
             changes,
             target,
             untested,
@@ -198,7 +225,7 @@ impl Review {
     pub(crate) fn restarts(&self) -> bool {
         let is_deployed_by_merge = self.pinned.is_none() && !matches!(self.checkout, Checkout::Merged { .. });
         let is_unheld = !self.untested.is_empty() || self.decision == Decision::OutsideSelection;
-        is_deployed_by_merge && (is_unheld || !self.other_changes.is_empty())
+        self.may_restart && is_deployed_by_merge && (is_unheld || !self.other_changes.is_empty())
     }
 }
 

@@ -135,7 +135,7 @@ impl fmt::Display for Objection {
                 let values = format_values(values);
                 write!(
                     f,
-                    "{deployed_branch} has rolled-back values ({values}), and a merge of this branch undoes nothing"
+                    "rolled-back values ({values}) were deployed, and a merge of this branch into {deployed_branch} undoes nothing"
                 )
             }
             Self::NoPods(values) => write!(f, "it has no pods on which a run could validate {}", format_values(values)),

@@ -30,7 +30,10 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
         Objection::EmptyUndo { deployed_branch, needs_new_branch: true, .. } => {
             let start = shell_quote(deployed_branch);
             vec![
-                hint![format!("start a new branch: git switch --no-track -c undo-{} {start}", workload.name)],
+                hint![format!(
+                    "start a new branch: git fetch --all && git switch --no-track -c undo-{} {start}",
+                    workload.name
+                )],
                 hint!["then commit the undo: ", commit],
             ]
         }

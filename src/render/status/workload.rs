@@ -186,6 +186,12 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
             page.messages("warning", [problem]);
         }
     }
+    next_step_fields(view, run, page);
+}
+
+/// What to do with the values, and what stands in the way.
+fn next_step_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
+    let status = view.status;
     if let Some(objection) = admission_objection(&status.record, &status.standing) {
         page.messages("warning", [format!("when their run started, these values could not be kept: {objection}")]);
     }

@@ -2,6 +2,8 @@
 
 mod chart_values;
 pub(crate) mod objects;
+mod removal;
+mod resource_changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +14,7 @@ use super::PlacementOptions;
 use super::config::{CONFIG_FILE, ChartEntry, RepositoryConfig};
 use super::discovery::catalog::Catalog;
 pub(crate) use super::discovery::footprint::Footprint;
+use super::discovery::owner::application_sources;
 use super::discovery::pipeline::{Pipeline, narrow};
 use super::discovery::select::{CandidateSource, Lookup};
 use super::edit::target::Target;
@@ -24,6 +27,7 @@ use super::render::build::Build;
 use super::render::helm::{effective_values, user_values};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::review::ResourceChange;
 use crate::manifest::path::{Segment, dotted, is_well_formed};
 
 /// The files of one commit. Its methods block while renderers run.
@@ -39,6 +43,15 @@ pub(crate) struct SourceQuery {
     pub workload: WorkloadRef,
     pub live: LiveSource,
     pub options: PlacementOptions,
+}
+
+/// What a workload's owner syncs; empty if no owner says.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Synced {
+    /// Only those of this repository.
+    pub revisions: BTreeSet<String>,
+    /// They may contain credentials.
+    pub urls: BTreeSet<String>,
 }
 
 /// What a commit gives a workload.
@@ -111,14 +124,15 @@ impl Committed {
         Ok(PlacementOptions { values_file, values_paths: entry.values_paths.clone(), ..PlacementOptions::default() })
     }
 
-    /// The revisions of this repository that the workload's owner syncs; empty if no owner says. An owner in another
-    /// cluster is known only from its declaration.
-    pub(crate) fn synced_revisions(&self, query: &SourceQuery) -> BTreeSet<String> {
+    /// An owner in another cluster is known only from its declaration.
+    pub(crate) fn synced(&self, query: &SourceQuery) -> Synced {
         let revisions = |owner: &Value| self.catalog.source_resolver.synced_revisions(owner);
-        let live = query.live.owners.iter().map(revisions).find(|found| !found.is_empty());
-        live.unwrap_or_else(|| {
-            self.lookup(query, &query.live_values()).declared_owners().iter().flat_map(revisions).collect()
-        })
+        let owners = match query.live.owners.iter().find(|owner| !revisions(owner).is_empty()) {
+            Some(live) => vec![live.clone()],
+            None => self.lookup(query, &query.live_values()).declared_owners(),
+        };
+        let urls = owners.iter().flat_map(application_sources).filter_map(|source| source["repoURL"].as_str());
+        Synced { revisions: owners.iter().flat_map(revisions).collect(), urls: urls.map(str::to_owned).collect() }
     }
 
     pub(crate) fn footprint(&self, query: &SourceQuery) -> Footprint {
@@ -277,6 +291,14 @@ fn invalid_quantity(workload: &Value) -> Option<String> {
 }
 
 impl Rendition {
+    /// The changes of resources that `values` does not show.
+    pub(crate) fn changes_outside_containers(&self, later: &Self) -> Vec<ResourceChange> {
+        let (Content::Rendered(before), Content::Rendered(after)) = (&self.content, &later.content) else {
+            return Vec::new();
+        };
+        resource_changes::outside_containers(before, after)
+    }
+
     /// The fields that differ besides the containers' CPU and memory. A change of any of them replaces the pods.
     pub(crate) fn other_changes(&self, other: &Self) -> Vec<String> {
         let changed = match (&self.content, &other.content) {

@@ -1,14 +1,17 @@
-//! The objects whose containers get other requests or limits from one commit to another, whoever deploys them.
+//! The objects whose containers, requests or limits change from one commit to another, whoever deploys them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Committed, Rendition, SourceQuery};
+use super::{Committed, Rendition, resource_changes};
 use crate::core::model::workload::WorkloadRef;
-use crate::manifest::path::{dotted, is_well_formed};
+use crate::core::review::ResourceChange;
+use crate::manifest::path::Segment;
+use crate::repository::discovery::application_set::is_application_set;
 use crate::repository::files::is_yaml;
 use crate::repository::json::{self, JsonPath, string};
+use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource};
 
 /// An object as one build renders it.
@@ -22,10 +25,52 @@ pub(crate) struct RenderedObject {
     pub source: String,
 }
 
-/// The requests and limits of each object's containers, as they are written.
-pub(crate) type ObjectResources = BTreeMap<RenderedObject, BTreeMap<JsonPath, Value>>;
+pub(crate) type Objects = BTreeMap<RenderedObject, Value>;
+
+/// The YAML documents of some files. A missing file has none.
+pub(crate) type Documents = BTreeMap<String, Vec<Value>>;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum ObjectChange {
+    Added,
+    Removed,
+    /// With the changes of its requests and limits, if any.
+    Changed(Vec<ResourceChange>),
+}
+
+/// An object that has only moved to another file has not changed.
+pub(crate) fn changes(mut before: Objects, after: &Objects) -> BTreeMap<RenderedObject, ObjectChange> {
+    let mut changes = BTreeMap::new();
+    for (object, new) in after {
+        let moved_from = before.keys().find(|old| old.has_name_of(object) && !after.contains_key(old)).cloned();
+        let Some(old) = before.remove(object).or_else(|| before.remove(&moved_from?)) else {
+            changes.extend(has_pods(new).then(|| (object.clone(), ObjectChange::Added)));
+            continue;
+        };
+        let resources = resource_changes::between(&old["spec"], &new["spec"], "spec");
+        let is_of_pods = |path: &JsonPath| path.contains(&json::key("template")) || is_in_container(path);
+        if !resources.is_empty() || has_pods(new) && json::differences(&old, new).iter().any(is_of_pods) {
+            changes.insert(object.clone(), ObjectChange::Changed(resources));
+        }
+    }
+    before.retain(|_, old| has_pods(old));
+    changes.extend(before.into_keys().map(|object| (object, ObjectChange::Removed)));
+    changes
+}
+
+fn is_in_container(path: &JsonPath) -> bool {
+    path.windows(2).any(|pair| pair[0] == json::key("containers") && matches!(pair[1], Segment::Index(_)))
+}
+
+fn has_pods(object: &Value) -> bool {
+    json::leaves(object).keys().any(is_in_container)
+}
 
 impl RenderedObject {
+    fn has_name_of(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.namespace == other.namespace && self.name == other.name
+    }
+
     pub(crate) fn may_be(&self, workload: &WorkloadRef) -> bool {
         let is_in_namespace = self.namespace.as_ref().is_none_or(|namespace| *namespace == workload.namespace);
         self.kind == workload.kind.name() && self.name == workload.name && is_in_namespace
@@ -39,56 +84,42 @@ impl Committed {
         self.catalog.inputs(whole.as_ref().unwrap_or(&rendition.leaf)).files.clone()
     }
 
-    /// What the manifests, kustomizations and local charts render that read one of the files.
-    pub(crate) fn objects_reading(&self, files: &BTreeSet<String>) -> ObjectResources {
+    pub(crate) fn documents(&self, files: &BTreeSet<String>) -> Documents {
+        let read = |file: &String| if is_yaml(file) { self.snapshot().documents(file) } else { Vec::new() };
+        files.iter().map(|file| (file.clone(), read(file))).collect()
+    }
+
+    /// What the manifests, kustomizations and local charts render that read one of the files, except for owners.
+    pub(crate) fn objects_reading(&self, files: &BTreeSet<String>) -> Objects {
         let mut builds = Vec::new();
         for file in files.iter().filter(|file| self.snapshot().has(file)) {
             if is_yaml(file) && !self.catalog.files.is_chart_template(file) {
                 builds.extend(self.catalog.roots(file).iter().map(|root| Build::of_file(root)));
             }
-            let leaves = self.catalog.owners.iter().filter(|owner| owner.leaf_reads(file)).map(|owner| &owner.leaf);
-            let is_local =
-                |leaf: &&Build| matches!(leaf, Build::Helm(helm) if matches!(helm.chart, ChartSource::Local(_)));
-            builds.extend(leaves.filter(is_local).cloned());
+            builds.extend(self.local_charts_reading(file));
         }
-        let mut objects = ObjectResources::new();
+        let mut objects = Objects::new();
         for build in builds {
             for object in &self.catalog.renderer.render(self.snapshot(), &build, None).objects {
-                let is_in_container = |path: &JsonPath| dotted(path).to_lowercase().contains("containers");
-                let mut fields = json::leaves(object);
-                fields.retain(|path, _| is_in_container(path));
-                // It has no containers, or only values for a chart.
-                if fields.is_empty() || !object["spec"]["values"].is_null() {
+                if OwnerKind::of(object).is_some() || is_application_set(object) {
                     continue;
                 }
-                fields.retain(|path, _| json::resource_key(path).is_some());
                 let key = RenderedObject {
                     kind: string(&object["kind"]).to_owned(),
                     namespace: json::namespace(object).map(str::to_owned),
                     name: json::name(object).to_owned(),
                     source: build.label(),
                 };
-                objects.insert(key, fields.into_iter().map(|(path, value)| (path, value.clone())).collect());
+                objects.insert(key, object.clone());
             }
         }
         objects
     }
 
-    /// Whether the source that had a workload still renders completely, so that the workload's absence is no accident.
-    pub(crate) fn renders_without(&self, query: &SourceQuery, earlier: &Rendition, changed: &BTreeSet<String>) -> bool {
-        let snapshot = self.snapshot();
-        let is_malformed = |file: &String| {
-            is_yaml(file) && !self.catalog.files.is_chart_template(file) && !is_well_formed(&snapshot.masked_text(file))
-        };
-        // Without its owner, another one may deploy it.
-        let Ok(resolved) = earlier.pipeline.resolve(&self.catalog, snapshot) else { return false };
-        if earlier.unverified.is_some() || resolved.incomplete_reason().is_some() || changed.iter().any(is_malformed) {
-            return false;
-        }
-        let mut leaf = resolved.leaf;
-        if let Build::Manifests(manifests) = &mut leaf {
-            manifests.entries.retain(|entry| snapshot.has(entry));
-        }
-        self.catalog.renderer.render(snapshot, &leaf, query.live.release.as_ref()).incomplete_reason.is_none()
+    /// The builds of local charts that the declared owners deploy, and that read a file.
+    pub(super) fn local_charts_reading(&self, file: &str) -> Vec<Build> {
+        let leaves = self.catalog.owners.iter().filter(|owner| owner.leaf_reads(file)).map(|owner| &owner.leaf);
+        let is_local = |leaf: &&Build| matches!(leaf, Build::Helm(helm) if matches!(helm.chart, ChartSource::Local(_)));
+        leaves.filter(is_local).cloned().collect()
     }
 }

@@ -29,6 +29,8 @@ async fn values_that_the_upstream_has_replaced_get_no_canary() {
     team.tree.git(&["remote", "rename", "origin", "forge"]);
     assert_eq!(decisions(&team), ["BehindUpstream", "web Refused ReplacedUpstream"]);
     assert!(words(&team.kapr(&rollout(), 7)).contains("git pull --rebase forge resize"));
+    team.tree.git(&["switch", "--quiet", "--detach"]);
+    assert_eq!(decisions(&team), ["BehindUpstream", "web Refused ReplacedUpstream"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,6 +42,8 @@ async fn the_deployed_branch_is_found_whatever_the_names() {
     team.tree.git(&["remote", "set-head", "forge", "production"]);
     team.recommend(&[("web", "50m")]);
     assert!(words(&team.kapr("commit -f ../shop.yaml --yes", 7)).contains("branch production is deployed"));
+    assert_eq!(decisions(&team), ["OnDeployedBranch"]);
+    team.tree.git(&["switch", "--quiet", "--detach"]);
     assert_eq!(decisions(&team), ["OnDeployedBranch"]);
 }
 
@@ -73,9 +77,17 @@ async fn each_object_of_a_file_has_its_decision() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_provable_removal_may_be_merged() {
     let team = with_branch().await;
-    team.tree.put("web.yaml", "kind: [Deployment\n");
-    push_all(&team);
-    team.kapr(ADOPT, 7);
+    let web = team.tree.text("web.yaml");
+    let chart =
+        "{apiVersion: argoproj.io/v1alpha1, kind: Application, metadata: {name: shop}, spec: {source: {chart: web}}}";
+    let without_separator = web.clone() + &team.tree.text("api.yaml").replace("name: api", "name: new");
+    for text in
+        ["kind: [Deployment", chart, &web.replace("kind:", "knd:"), &web.replace("shop", "'${NS}'"), &without_separator]
+    {
+        team.tree.put("web.yaml", text);
+        push_all(&team);
+        team.kapr(ADOPT, 7);
+    }
     team.tree.git(&["rm", "--quiet", "web.yaml"]);
     push_all(&team);
     assert!(words(&team.kapr(&ADOPT.replace("--yes", "--yes --require-canary"), 0)).contains("the branch removes it"));
@@ -92,4 +104,25 @@ async fn require_canary_refuses_the_whole_branch_before_any_write() {
     }
     assert!(team.kapr("status -n shop", 0).contains("no runs are recorded"));
     team.kapr(&rollout(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn require_canary_refuses_cuts_that_no_resize_reaches() {
+    let team = Team::start().await;
+    let web = team.tree.text("web.yaml");
+    let job = web.replace("Deployment", "Job");
+    team.tree.put("job.yaml", &job);
+    push_all(&team);
+    let edits = [
+        ("pod", "web.yaml", web.replace("containers:", "resources: {limits: {memory: 256Mi}}\n      containers:")),
+        ("renamed", "web.yaml", web.replace("name: app", "name: main").replace("100m", "5m")),
+        ("job", "job.yaml", job.replace("100m", "5m")),
+    ];
+    for (branch, file, text) in edits {
+        team.tree.git(&["switch", "--quiet", "--create", branch, "main"]);
+        team.tree.put(file, &text);
+        push_all(&team);
+        assert!(words(&team.kapr("plan -n shop --from git --require-canary", 7)).contains("a cut cannot be tested"));
+        team.kapr(ADOPT, 0);
+    }
 }

@@ -72,6 +72,16 @@ fn with(change: fn(&mut BranchValues), head: &str, runs: &[&str]) -> Review {
     review(&branch, "", runs)
 }
 
+fn in_cron_job(after: &str) -> Review {
+    let change = ResourceChange { place: "app".into(), before: whole("")["app"], after: whole(after)["app"] };
+    Review::not_resizable(&[change]).unwrap()
+}
+
+/// The clone has not fetched the merge of 50m, which a second commit of the branch takes out.
+fn undo_without_fetch() -> Review {
+    review(&BranchValues { has_own_commits: true, checkout: MERGED, ..branch("") }, "cpu=50m", &["undone cpu=50m"])
+}
+
 const MERGED: Checkout = Checkout::Merged { is_pushed: true };
 const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 
@@ -92,6 +102,8 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 #[case(only("requests.memory=32Mi,limits.memory=128Mi", &[]), "CannotBeTested RemovedValue", "pass no pass no pass pass")]
 #[case(only("limits.cpu=100m,limits.memory=32Mi", &["validated limits.cpu=100m"]), "CannotBeTested NotInPlace", "roll no pass no pass pass")]
 #[case(with(|one| one.other_changes = vec!["image".into()], "", &[]), "CannotBeTested OtherFields", "pass pass pass pass pass pass")]
+#[case(in_cron_job("cpu=50m"), "CannotBeTested NotResizable", "pass no pass no pass pass")]
+#[case(in_cron_job("cpu=500m"), "CannotBeTested NotResizable", "pass pass pass pass pass pass")]
 #[case(Review::removed(), "CannotBeTested RemovedWorkload", "pass pass pass pass pass pass")]
 #[case(Review::outside_selection(), "OutsideSelection NotSelected", "pass pass pass pass pass pass")]
 #[case(cut(&["denied cpu=50m"]), "Refused Rejected", "no no no no no take-out")]
@@ -103,6 +115,7 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 #[case(undo("", "cpu=50m", MERGED), "Refused EmptyUndo", "no no no no no no")]
 #[case(undo("", "", MERGED), "Refused EmptyUndo", "pass no no no pass no")]
 #[case(undo("cpu=50m", "cpu=50m", MERGED), "Refused EmptyUndo", "pass no no no pass pass")]
+#[case(undo_without_fetch(), "Refused EmptyUndo", "pass no no no pass no")]
 #[case(at_zero(), "Refused NoPods", "roll no no no no pass")]
 #[case(crashed(cut(VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
 #[case(crashed(only(NO_LIMIT, VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
