@@ -19,7 +19,8 @@ fn values(text: &str) -> ContainerResources {
     if text.is_empty() {
         return ContainerResources::new();
     }
-    let text = text.replace("cpu=", "requests.cpu=").replace("mem=", "limits.memory=").replace(' ', ",");
+    let text = format!(" {text}").replace(" cpu=", " requests.cpu=").replace("mem=", "limits.memory=");
+    let text = text.trim().replace(' ', ",");
     containers(&[("app", &text)])
 }
 
