@@ -10,6 +10,8 @@
 # kapr-adopt can change every workload of its namespace, as the role edit can. Its permission to create pods is
 # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.
 # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.
+# kapr-read-owners (optional, one ClusterRoleBinding) lets commit and --from git read Argo CD and Flux objects,
+# with their inline values, instead of guessing a source.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -196,3 +198,19 @@ rules:
 - apiGroups: ["coordination.k8s.io"]
   resources: ["leases"]
   verbs: ["list"]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: kapr-read-owners
+  labels: {app.kubernetes.io/name: kubectl-kapr}
+rules:
+- apiGroups: ["argoproj.io"]
+  resources: ["applications"]
+  verbs: ["get", "list"]
+- apiGroups: ["helm.toolkit.fluxcd.io"]
+  resources: ["helmreleases"]
+  verbs: ["get"]
+- apiGroups: ["kustomize.toolkit.fluxcd.io"]
+  resources: ["kustomizations"]
+  verbs: ["get"]

@@ -1,12 +1,10 @@
 //! A `kustomization.yaml` as text: reads its resources and patches, and appends a patch. `repository/` resolves paths.
 
-use std::collections::BTreeSet;
-
 use serde_json::json;
 
 use super::layout::Layout;
 use super::path::{Segment, append};
-use super::tree::{Entry, Node, parse};
+use super::tree::{Node, parse};
 use crate::source::diagnostic::InputError;
 
 /// The file names that kustomize looks for in a directory.
@@ -24,8 +22,6 @@ pub(crate) struct Kustomization {
     pub namespace: Option<String>,
     /// In the order in which kustomize applies them.
     pub patches: Vec<PatchEntry>,
-    /// Candidates for file references: the single-line strings inside lists and maps, except in literal data.
-    pub possible_file_references: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,11 +55,6 @@ pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
     let field = |name| root.get(name).and_then(Node::text).map(str::to_owned);
     let items = |name| root.get(name).map(Node::items).unwrap_or_default().iter();
     let list = |name| items(name).filter_map(Node::text).map(str::to_owned);
-    let mut strings = BTreeSet::new();
-    // Top-level scalars are names and settings, never files.
-    for entry in root.entries().iter().filter(|entry| entry.value.text().is_none() && !is_literal_data(entry)) {
-        collect_strings(&entry.value, &mut strings);
-    }
     Ok(Kustomization {
         resources: list("resources").chain(list("bases")).collect(),
         components: list("components").collect(),
@@ -71,21 +62,7 @@ pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
         suffix: field("nameSuffix").unwrap_or_default(),
         namespace: field("namespace"),
         patches: PATCH_FIELDS.into_iter().flat_map(items).filter_map(read_patch).collect(),
-        possible_file_references: strings,
     })
-}
-
-/// Whether a field holds literal data, in which a URL or path is not a reference.
-fn is_literal_data(entry: &Entry) -> bool {
-    ["annotations", "commonAnnotations", "literals", "patch", "repo", "valuesInline"].contains(&entry.name())
-}
-
-fn collect_strings(node: &Node, strings: &mut BTreeSet<String>) {
-    strings.extend(node.text().filter(|text| !text.contains('\n')).map(str::to_owned));
-    node.items().iter().for_each(|item| collect_strings(item, strings));
-    for entry in node.entries().iter().filter(|entry| !is_literal_data(entry)) {
-        collect_strings(&entry.value, strings);
-    }
 }
 
 fn read_patch(node: &Node) -> Option<PatchEntry> {

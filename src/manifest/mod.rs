@@ -12,5 +12,6 @@ pub(crate) mod job;
 pub(crate) mod kustomization;
 pub(crate) mod layout;
 pub(crate) mod path;
+pub(crate) mod references;
 pub(crate) mod tree;
 pub(crate) mod workloads;

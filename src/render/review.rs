@@ -1,5 +1,6 @@
 //! The gate's decisions on a branch, for `plan --from git`.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::{Value, json};
@@ -29,6 +30,16 @@ pub(crate) struct BranchReview {
     /// `None` if no source could be read.
     pub checkout: Option<Checkout>,
     pub objects: Vec<(ChangedObject, Review)>,
+    pub not_checked: BTreeSet<UncheckedFile>,
+}
+
+/// A changed file that is no input of a rendered source.
+#[derive(PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UncheckedFile {
+    pub file: String,
+    /// A line about CPU or memory differs.
+    pub mentions_resources: bool,
 }
 
 impl From<&WorkloadRef> for ChangedObject {
@@ -108,5 +119,6 @@ pub(crate) fn json(branch: &BranchReview) -> Value {
         "context": branch.context,
         "checkout": branch.checkout.map(Checkout::name),
         "decisions": decisions.collect::<Vec<_>>(),
+        "notChecked": branch.not_checked,
     })
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::git_commits::{Blob, Tree};
+use super::git_tree::{self, Blob, Tree};
 use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
 use crate::manifest::path::json_documents;
@@ -22,7 +22,7 @@ const MAX_LINKS: usize = 40;
 /// The most linked directories in one path. Links can form a cycle.
 const MAX_LINKED_DIRECTORIES: usize = 3;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Files {
     root: PathBuf,
     /// The paths of the tracked files and symbolic links.
@@ -33,9 +33,7 @@ pub struct Files {
     links: BTreeMap<String, String>,
     /// The paths that reach a tracked file through a linked directory.
     aliases: BTreeSet<String>,
-    /// The committed contents of files that were deleted from the work tree.
-    deleted: BTreeMap<String, String>,
-    /// For the files of a commit, those that are read from git, because the work tree has other contents or none.
+    /// The files that are read from git, because the work tree has other contents or none.
     blobs: BTreeMap<String, Blob>,
     /// The directories of the submodules. Their files are rendered, but neither searched nor edited.
     submodules: BTreeSet<String>,
@@ -44,56 +42,36 @@ pub struct Files {
 }
 
 impl Files {
-    /// Reads the work tree at `root`. `names`: the files that git tracks.
+    /// Reads a directory without git, for tests and benchmarks.
     pub fn read(root: &Path, names: BTreeSet<String>) -> Self {
-        let mut files = Self::empty(root);
+        let mut files = Self { root: root.to_owned(), ..Self::default() };
         for name in names {
             files.add_from_work_tree(name);
         }
         files.with_links_resolved()
     }
 
-    /// The files of a commit. Those that the work tree at `root` has unchanged are read from there.
-    pub(crate) fn of_commit(root: &Path, tree: Tree) -> std::io::Result<Self> {
-        let mut files = Self::empty(root).with_submodules(tree.submodules);
+    /// Paths, modes and links are git's. The work tree at `root` supplies the contents that it has.
+    pub(crate) fn of_tree(root: &Path, tree: Tree) -> std::io::Result<Self> {
+        let mut files = Self { root: root.to_owned(), submodules: tree.submodules, ..Self::default() };
         for (name, blob) in tree.blobs {
-            // A sparse checkout lacks files without differing.
-            if !tree.differing.contains(&name) && root.join(&name).symlink_metadata().is_ok() {
+            // A sparse checkout lacks files, and `core.symlinks=false` makes a link a file.
+            let has_mode = |found: std::fs::Metadata| if blob.is_link { found.is_symlink() } else { found.is_file() };
+            if !tree.differing.contains(&name) && root.join(&name).symlink_metadata().is_ok_and(has_mode) {
                 files.add_from_work_tree(name);
             } else if blob.is_link {
                 let target = blob.read(root, &name)?;
                 files.add_link(name, Path::new(&*String::from_utf8_lossy(&target)));
             } else {
-                if is_yaml(&name) {
-                    let text = String::from_utf8(blob.read(root, &name)?).ok();
-                    files.texts.extend(text.map(|text| (name.clone(), text)));
-                }
                 files.names.insert(name.clone());
                 files.blobs.insert(name, blob);
             }
         }
-        Ok(files.with_links_resolved())
-    }
-
-    fn empty(root: &Path) -> Self {
-        let (names, texts, links, aliases, deleted, blobs, parsed) = Default::default();
-        Self {
-            root: root.to_owned(),
-            names,
-            texts,
-            links,
-            aliases,
-            deleted,
-            blobs,
-            submodules: BTreeSet::new(),
-            parsed,
+        let yaml = files.blobs.iter().filter(|(name, _)| is_yaml(name)).map(|(name, blob)| (name.as_str(), blob));
+        for (name, contents) in git_tree::read_all(root, &yaml.collect())? {
+            files.texts.extend(String::from_utf8(contents).ok().map(|text| (name, text)));
         }
-    }
-
-    /// Marks the files below these directories as those of submodules.
-    #[must_use]
-    pub(crate) fn with_submodules(self, submodules: BTreeSet<String>) -> Self {
-        Self { submodules, ..self }
+        Ok(files.with_links_resolved())
     }
 
     /// The outermost submodule that contains a file, or the target of a link.
@@ -137,20 +115,12 @@ impl Files {
         files
     }
 
-    /// Adds the files whose deletion is not committed. They are still inputs of whatever is deployed from git.
-    #[must_use]
-    pub(crate) fn with_deleted(mut self, deleted: BTreeMap<String, String>) -> Self {
-        self.names.extend(deleted.keys().cloned());
-        self.texts.extend(deleted.clone().into_iter().filter(|(name, _)| is_yaml(name)));
-        Self { deleted, ..self }
-    }
-
     /// The contents of any tracked file, before any edit.
     pub fn contents(&self, name: &str) -> std::io::Result<Vec<u8>> {
         if let Some(blob) = self.blobs.get(name) {
-            return blob.read(&self.root, name);
+            return self.texts.get(name).map_or_else(|| blob.read(&self.root, name), |text| Ok(text.clone().into()));
         }
-        self.deleted.get(name).map_or_else(|| std::fs::read(self.root.join(name)), |text| Ok(text.clone().into()))
+        std::fs::read(self.root.join(name))
     }
 
     /// Adds the path through `link` of each file below the directory `target`, with the file that it resolves to.

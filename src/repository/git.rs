@@ -1,6 +1,5 @@
 //! A wrapper around the `git` program, so that the user's author, signing and hook settings apply.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -12,14 +11,6 @@ use tokio::process::Command;
 #[derive(Clone, Debug)]
 pub(crate) struct Git {
     pub root: PathBuf,
-}
-
-/// The tracked files of a work tree and its checked-out submodules, relative to the root.
-#[derive(Debug, Default)]
-pub(crate) struct Tracked {
-    pub files: BTreeSet<String>,
-    /// The directories of the submodules.
-    pub submodules: BTreeSet<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -43,39 +34,10 @@ impl Git {
         Ok(Self { root: root.trim_end_matches(['\r', '\n']).into() })
     }
 
-    pub(crate) async fn files(&self) -> Result<Tracked, GitError> {
-        let mut tracked = Tracked::default();
-        // Each entry is `MODE ID STAGE`, a tab and the path.
-        let listed = self.query("ls-files", &["-z", "--stage"]).await?;
-        for (fields, path) in split_nul(&listed).filter_map(|entry| entry.split_once('\t')) {
-            if !fields.starts_with("160000 ") {
-                tracked.files.insert(path.to_owned());
-            } else if let Some(submodule) = self.submodule(path) {
-                // One that git does not open counts as not checked out.
-                let Ok(inner) = Box::pin(submodule.files()).await else { continue };
-                tracked.files.extend(inner.files.iter().map(|file| format!("{path}/{file}")));
-                tracked.submodules.insert(path.to_owned());
-            }
-        }
-        Ok(tracked)
-    }
-
     /// The work tree of a submodule; `None` if it is not checked out.
     pub(super) fn submodule(&self, path: &str) -> Option<Self> {
         let root = self.root.join(path);
         root.join(".git").exists().then_some(Self { root })
-    }
-
-    /// The files of `HEAD` that were deleted from the work tree or the index, with their committed contents.
-    pub(crate) async fn deleted(&self) -> BTreeMap<String, String> {
-        // This fails in a repository without commits.
-        let listed = self.query("diff-index", &["--name-only", "-z", "--diff-filter=D", "HEAD", "--"]).await;
-        let mut deleted = BTreeMap::new();
-        for name in split_nul(&listed.unwrap_or_default()) {
-            let contents = self.query("cat-file", &["blob", &format!("HEAD:{name}")]).await;
-            deleted.insert(name.to_owned(), contents.unwrap_or_default());
-        }
-        deleted
     }
 
     /// The current branch; `None` for a detached HEAD.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
-use super::files::Edits;
+use super::files::{Edits, folder};
 use super::git::{Git, GitError};
 
 /// The file in the git directory that keeps what [`PendingChange::undo`] takes out of files that kapr has not edited.
@@ -33,6 +33,10 @@ impl Git {
         originals: &'a Edits,
     ) -> Result<PendingChange<'a>, GitError> {
         let parent = self.head().await?;
+        if self.is_sparse().await {
+            let missing = originals.keys().filter(|file| !self.root.join(file).exists()).cloned().collect();
+            self.run_on("checkout", &["--quiet", "--ignore-skip-worktree-bits"], &missing).await?;
+        }
         let dirty = self.diff_names(&[&parent]).await?;
         let mut change = PendingChange { git: self, parent, originals, written: BTreeSet::new(), dirty, commit: None };
         if let Err(error) = change.write(files).await {
@@ -49,6 +53,10 @@ impl Git {
         Ok(path)
     }
 
+    async fn is_sparse(&self) -> bool {
+        self.query("config", &["--bool", "core.sparseCheckout"]).await.is_ok_and(|value| value.trim() == "true")
+    }
+
     async fn head(&self) -> Result<String, GitError> {
         Ok(self.query("rev-parse", &["HEAD"]).await?.trim().to_owned())
     }
@@ -63,7 +71,11 @@ impl Git {
         if files.is_empty() {
             return Ok(String::new());
         }
-        self.run(subcommand, options, files.iter().map(String::as_str), "").await
+        let mut options = options.to_vec();
+        if ["add", "rm"].contains(&subcommand) && self.is_sparse().await {
+            options.push("--sparse");
+        }
+        self.run(subcommand, &options, files.iter().map(String::as_str), "").await
     }
 
     /// The contents of files in a commit, as a checkout would have them. A missing file is empty.
@@ -91,6 +103,7 @@ impl PendingChange<'_> {
                 Some(_) => options.write(true).truncate(true),
                 None => options.write(true).create_new(true),
             };
+            std::fs::create_dir_all(self.git.root.join(folder(file))).map_err(failed)?;
             let mut opened = options.open(self.git.root.join(file)).map_err(failed)?;
             self.written.insert(file.clone());
             io::Write::write_all(&mut opened, text.as_bytes()).map_err(failed)?;
@@ -152,7 +165,13 @@ impl PendingChange<'_> {
     /// What the commit has for the edited files, and for those that a hook has added to it.
     pub(crate) async fn in_commit(&self) -> Result<Edits, GitError> {
         let Some(commit) = &self.commit else { return Ok(Edits::new()) };
-        Ok(self.git.contents_at(commit, &(&self.committed_files().await? | &self.written)).await)
+        let files = &self.committed_files().await? | &self.written;
+        let mut contents = self.git.contents_at(commit, &files).await;
+        // A checkout may have other line ends than the file that was committed.
+        for file in &files - &self.git.diff_names(&[commit]).await? {
+            contents.extend(self.git.read(&file).map(|text| (file, text)));
+        }
+        Ok(contents)
     }
 
     /// The contents of files before the edit.

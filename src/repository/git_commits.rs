@@ -1,10 +1,7 @@
 //! Queries about commits and remote-tracking branches. None of them contacts a remote.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::Path;
+use std::collections::BTreeSet;
 
-use super::files::child;
 use super::git::{Git, GitError, split_nul};
 use crate::core::review::Upstream;
 
@@ -12,25 +9,6 @@ use crate::core::review::Upstream;
 const RESOURCE_LINE: &str = "-G[cC][pP][uU]|[mM]emory";
 
 pub(crate) const USUAL_DEFAULT_BRANCHES: [&str; 3] = ["main", "master", "trunk"];
-
-/// A file of a commit.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Blob {
-    id: String,
-    pub is_link: bool,
-    /// The directory of the submodule that has it; empty for the repository itself.
-    submodule: String,
-}
-
-/// The files of a commit.
-#[derive(Debug)]
-pub(crate) struct Tree {
-    pub blobs: BTreeMap<String, Blob>,
-    /// The paths at which the work tree has something else.
-    pub differing: BTreeSet<String>,
-    /// The directories of the submodules whose files are included.
-    pub submodules: BTreeSet<String>,
-}
 
 /// A remote-tracking branch.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,42 +25,26 @@ impl RemoteBranch {
     }
 }
 
-impl Tree {
-    fn add_submodule(&mut self, directory: &str, inner: Self) {
-        for (path, blob) in inner.blobs {
-            let submodule = child(directory, &blob.submodule).trim_end_matches('/').to_owned();
-            self.blobs.insert(child(directory, &path), Blob { submodule, ..blob });
-        }
-        self.differing.extend(inner.differing.iter().map(|path| child(directory, path)));
-        self.submodules.insert(directory.to_owned());
-    }
-}
-
-impl Blob {
-    /// The contents as a checkout would have them, which decrypts a file of git-crypt. Blocks.
-    pub(crate) fn read(&self, root: &Path, path: &str) -> io::Result<Vec<u8>> {
-        let mut command = std::process::Command::new("git");
-        command.arg("-C").arg(root.join(&self.submodule)).arg("cat-file");
-        let inner_path = path.strip_prefix(&child(&self.submodule, "")).unwrap_or(path);
-        if self.is_link {
-            command.arg("blob");
-        } else {
-            command.arg("--filters").arg(format!("--path={inner_path}"));
-        }
-        let output = command.arg(&self.id).stdin(std::process::Stdio::null()).output()?;
-        if output.status.success() {
-            Ok(output.stdout)
-        } else {
-            Err(io::Error::other(format!("git cannot read {path} of a commit")))
-        }
-    }
-}
-
 impl Git {
     /// The ID of the commit that a full ref name or `HEAD` names.
     pub(crate) async fn commit_of(&self, name: &str) -> Result<Option<String>, GitError> {
         let found = self.query_optional("rev-parse", &["--verify", "--quiet", &format!("{name}^{{commit}}")]).await?;
         Ok(found.map(|id| id.trim().to_owned()))
+    }
+
+    /// The commit of a remote's branch, a tag or an ID.
+    pub(crate) async fn revision(&self, remote: &str, name: &str) -> Result<Option<String>, GitError> {
+        // In a range of versions, these are no operators of git.
+        if name.contains(['^', '~', ':', '{']) {
+            return Ok(None);
+        }
+        let id = name.bytes().all(|byte| byte.is_ascii_hexdigit()).then(|| name.to_owned());
+        for name in [format!("refs/remotes/{remote}/{name}"), format!("refs/tags/{name}")].into_iter().chain(id) {
+            if let Some(commit) = self.commit_of(&name).await? {
+                return Ok(Some(commit));
+            }
+        }
+        Ok(None)
     }
 
     /// `None` if the histories have no common commit, as in a shallow clone.
@@ -118,33 +80,6 @@ impl Git {
     pub(super) async fn diff_names(&self, arguments: &[&str]) -> Result<BTreeSet<String>, GitError> {
         let options = [&["--name-only", "-z", "--no-renames", "--no-ext-diff"], arguments, &["--"]].concat();
         Ok(split_nul(&self.query("diff", &options).await?).map(str::to_owned).collect())
-    }
-
-    /// The files of a commit or tree, with those of the submodules that are checked out and have the recorded commit.
-    pub(crate) async fn tree(&self, id: &str) -> Result<Tree, GitError> {
-        let listed = self.query("ls-tree", &["-r", "-z", "--full-tree", id]).await?;
-        // Each entry is `MODE TYPE ID`, a tab and the path.
-        let blob = |entry: &str| {
-            let (fields, path) = entry.split_once('\t')?;
-            let [mode, "blob", id] = fields.split(' ').collect::<Vec<_>>()[..] else { return None };
-            Some((path.to_owned(), Blob { id: id.to_owned(), is_link: mode == "120000", submodule: String::new() }))
-        };
-        let mut differing = self.diff_names(&[id]).await?;
-        // `git diff` skips files that are marked assume-unchanged or skip-worktree. Only the others have the tag `H`.
-        let tagged = self.query("ls-files", &["-v", "-z"]).await?;
-        let unwatched = split_nul(&tagged).filter(|entry| !entry.starts_with("H "));
-        differing.extend(unwatched.filter_map(|entry| entry.get(2..)).map(str::to_owned));
-        let mut tree =
-            Tree { blobs: split_nul(&listed).filter_map(blob).collect(), differing, submodules: BTreeSet::new() };
-        for entry in split_nul(&listed) {
-            if let Some((commit, path)) = entry.strip_prefix("160000 commit ").and_then(|rest| rest.split_once('\t'))
-                && let Some(submodule) = self.submodule(path)
-                && matches!(submodule.commit_of(commit).await, Ok(Some(_)))
-            {
-                tree.add_submodule(path, Box::pin(submodule.tree(commit)).await?);
-            }
-        }
-        Ok(tree)
     }
 
     /// The remote with one of the `synced` URLs, because `origin` may be a fork. Otherwise `origin`, the only remote,

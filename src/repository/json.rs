@@ -80,7 +80,7 @@ pub(crate) fn merge_maps(values: &mut Value, documents: &[Value]) {
 }
 
 /// Replaces the placeholders between `delimiters` in every string, except those for which `resolve` returns `None`.
-pub(crate) fn substitute<'a>(value: &mut Value, delimiters: [&str; 2], resolve: &impl Fn(&str) -> Option<&'a String>) {
+pub(crate) fn substitute(value: &mut Value, delimiters: [&str; 2], resolve: &impl Fn(&str) -> Option<String>) {
     let [open, close] = delimiters;
     match value {
         Value::String(text) if text.contains(open) => {

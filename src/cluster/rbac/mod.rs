@@ -29,6 +29,8 @@ pub enum RbacFeature {
     Adopt,
     /// `--verify-startup`. Its `replace` mode also needs [`Self::Evict`].
     VerifyStartup,
+    /// `commit` and `--from git`, to read the Argo CD and Flux objects that name a source.
+    ReadOwners,
 }
 
 /// One RBAC verb on one resource.
@@ -217,6 +219,13 @@ const VERIFY_STARTUP: &[PermissionRule] = &[
     optional("leases.coordination.k8s.io", LIST, "detect that a trial pod is a standby"),
 ];
 
+/// Owners are usually in another namespace than their workloads.
+const READ_OWNERS: &[PermissionRule] = &[
+    optional("applications.argoproj.io", &["get", "list"], "find the source of a workload").cluster_wide(),
+    optional("kustomizations.kustomize.toolkit.fluxcd.io", &["get"], "find the source of a workload").cluster_wide(),
+    optional("helmreleases.helm.toolkit.fluxcd.io", &["get"], "find the source of a workload").cluster_wide(),
+];
+
 /// A feature's permissions, one per verb, in order of use.
 pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
     let rules = match feature {
@@ -226,6 +235,7 @@ pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
         RbacFeature::Persist => PERSIST,
         RbacFeature::Adopt => ADOPT,
         RbacFeature::VerifyStartup => VERIFY_STARTUP,
+        RbacFeature::ReadOwners => READ_OWNERS,
     };
     rules.iter().flat_map(PermissionRule::permissions).collect()
 }
@@ -311,7 +321,9 @@ pub(crate) fn reference_yaml() -> String {
          # cluster at admission. Bind them only to trusted users.\n\
          # kapr-adopt can change every workload of its namespace, as the role edit can. Its permission to create pods is\n\
          # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.\n\
-         # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n",
+         # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n\
+         # kapr-read-owners (optional, one ClusterRoleBinding) lets commit and --from git read Argo CD and Flux objects,\n\
+         # with their inline values, instead of guessing a source.\n",
     );
     let roles = [
         ("kapr-rollout", namespaced),
@@ -321,6 +333,7 @@ pub(crate) fn reference_yaml() -> String {
         ("kapr-persist", permissions_for(RbacFeature::Persist)),
         ("kapr-adopt", permissions_for(RbacFeature::Adopt)),
         ("kapr-verify-startup", permissions_for(RbacFeature::VerifyStartup)),
+        ("kapr-read-owners", permissions_for(RbacFeature::ReadOwners)),
     ];
     text.push_str(&roles.map(|(name, permissions)| role("ClusterRole", name, None, &permissions)).join("---\n"));
     text

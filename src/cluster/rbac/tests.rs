@@ -2,13 +2,14 @@
 
 use super::*;
 
-const ALL_FEATURES: [RbacFeature; 6] = [
+const ALL_FEATURES: [RbacFeature; 7] = [
     RbacFeature::Rollout,
     RbacFeature::Analyze,
     RbacFeature::Evict,
     RbacFeature::Persist,
     RbacFeature::Adopt,
     RbacFeature::VerifyStartup,
+    RbacFeature::ReadOwners,
 ];
 
 fn permission_named(text: &str) -> Permission {

@@ -18,6 +18,8 @@ pub(crate) struct Deployed {
     pub base: String,
     /// The files that differ between the merge base and the commit under review.
     pub changed: BTreeSet<String>,
+    /// Those in which a line about CPU or memory differs.
+    pub with_resources: BTreeSet<String>,
     /// The submodules among them, whose contents kapr does not read.
     pub submodules: Vec<String>,
     /// Set if the deployed branch is ahead of the merge base, and the two merge without a conflict.
@@ -59,6 +61,15 @@ impl Problem {
             };
         }
         Self { message: format!("at {commit}, {error}"), hint: format!("make the source render, or {USE_FILE}") }
+    }
+
+    pub(super) fn of_owner(message: String) -> Self {
+        Self { message, hint: format!("{USE_FILE}; `kubectl kapr check` shows whether you may read its owner") }
+    }
+
+    pub(super) fn behind_upstream() -> Self {
+        let message = "the pushed branch has newer commits, which may change its owner again".to_owned();
+        Self { message, hint: "git pull --rebase".to_owned() }
     }
 
     pub(super) fn in_submodule(path: &str) -> Self {
@@ -141,7 +152,8 @@ impl Deployed {
         };
         let merges_nothing = merge.as_ref().map_or(&changed, |merge| &merge.changed).is_empty();
         let checkout = Checkout::of(compared, is_checked_out, merges_nothing);
-        Ok(Ok(Self { branch, base, changed, submodules, merge, pinned, upstream, checkout }))
+        let with_resources = git.changed_resource_files(&base, head).await?;
+        Ok(Ok(Self { branch, base, changed, with_resources, submodules, merge, pinned, upstream, checkout }))
     }
 
     /// Whether it has commits that are not in the commit under review.
@@ -155,7 +167,9 @@ impl Deployed {
 async fn is_pin(git: &Git, revision: &str) -> CommandResult<bool> {
     let is_commit = revision.len() >= 7 && revision.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_range = revision.contains(['*', '^', '~', '<', '>', '=', ' ']);
-    if is_commit || is_range || revision.starts_with("refs/tags/") {
+    let numbers = revision.trim_start_matches('v').split('-').next().unwrap_or_default();
+    let is_version = numbers.split('.').all(|number| number.parse::<u32>().is_ok());
+    if is_commit || is_range || is_version || revision.starts_with("refs/tags/") {
         return Ok(true);
     }
     Ok(git.commit_of(&format!("refs/tags/{revision}")).await?.is_some())

@@ -54,7 +54,12 @@ impl GitArgs {
         let git = Git::open(&directory).await.map_err(|error| {
             CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
         })?;
-        let reader = BranchReader::open(session, &git, Tools { is_offline: self.offline, ..Tools::default() }).await?;
+        let reader = BranchReader::open(
+            session,
+            &git,
+            Tools { is_offline: self.offline, is_untrusted: true, ..Tools::default() },
+        )
+        .await?;
         Ok((git, reader))
     }
 }

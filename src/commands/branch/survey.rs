@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::MAX_NAMES;
 use super::deployed::{Deployed, Problem};
+use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
@@ -18,8 +19,9 @@ use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::review::{Action, Checkout, Conditions, Gate, Review};
 use crate::error::{CommandError, CommandResult};
-use crate::render::review::{BranchReview, ChangedObject};
+use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
+use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
 
 /// The kinds of `workloads_in`.
@@ -43,6 +45,8 @@ pub(crate) struct Survey {
     pub(super) touched: Vec<Touched>,
     pub(super) unreadable: Vec<(WorkloadRef, Problem)>,
     pub(super) removed: Vec<WorkloadRef>,
+    /// The workloads of which only a revision changes that the clone lacks.
+    unknown: Vec<(WorkloadRef, Review)>,
     /// The workloads whose source is in the repository and unchanged.
     pub(super) untouched: Vec<WorkloadRef>,
     /// The other objects that the merge changes.
@@ -62,6 +66,7 @@ impl Survey {
             touched: Vec::new(),
             unreadable: Vec::new(),
             removed: Vec::new(),
+            unknown: Vec::new(),
             untouched: Vec::new(),
             outside: BTreeMap::new(),
             namespace: None,
@@ -78,6 +83,15 @@ impl Survey {
         for workload in workloads {
             Box::pin(self.read(session, reader, workload)).await?;
         }
+        // All workloads may be an operator's.
+        if self.deployed.is_empty()
+            && let Some(deployed) = reader.default_deployed().await?
+        {
+            self.outside = reader.changed_objects(&deployed).await?;
+            if self.other_objects().any(|(_, review)| !review.untested.is_empty()) {
+                self.deployed.push(deployed);
+            }
+        }
         self.read_outside(reader).await
     }
 
@@ -87,7 +101,11 @@ impl Survey {
         reader: &BranchReader<'_>,
         workload: WorkloadRef,
     ) -> CommandResult<()> {
-        let mut reading = Box::pin(reader.read(&workload, false)).await?;
+        let FullReading { mut reading, unknown_revision } = match self.gate {
+            Gate::Rollout { .. } | Gate::Merge { .. } => Box::pin(reader.read_with_owners(&workload)).await?,
+            // They pass what is unreadable, so a doubt about an owner would hide the values that can be read.
+            Gate::Deploy | Gate::Commit => Box::pin(reader.read(&workload, false)).await?.into(),
+        };
         // A branch that merges nothing may be meant as an undo.
         if let Reading::Untouched(deployed) = &reading
             && matches!(deployed.checkout, Checkout::Merged { .. })
@@ -105,11 +123,17 @@ impl Survey {
             }
             Reading::Untouched(deployed) => {
                 self.add_deployed(&deployed);
-                self.untouched.push(workload);
+                match unknown_revision {
+                    Some(revision) => self.unknown.push((workload, Review::with_unknown_revision(None, revision))),
+                    None => self.untouched.push(workload),
+                }
             }
             Reading::Read(source) => {
                 self.add_deployed(&source.deployed);
-                let review = self.review(session, &workload, &source).await?;
+                let mut review = self.review(session, &workload, &source).await?;
+                if let Some(revision) = unknown_revision {
+                    review = Some(Review::with_unknown_revision(review, revision));
+                }
                 self.touched.push(Touched { workload, source, review });
             }
         }
@@ -120,6 +144,15 @@ impl Survey {
     pub(crate) async fn read_outside(&mut self, reader: &BranchReader<'_>) -> CommandResult<()> {
         for deployed in &self.deployed {
             self.outside.extend(reader.changed_objects(deployed).await?);
+        }
+        for (object, change) in self.touched.iter().flat_map(|touched| &touched.source.objects) {
+            let is_known = |(known, own): (&RenderedObject, &ObjectChange)| {
+                known.kind == object.kind && known.name == object.name && own == change
+            };
+            let is_workload = self.touched.iter().any(|touched| object.may_be(&touched.workload));
+            if !is_workload && !self.outside.iter().any(is_known) {
+                self.outside.insert(object.clone(), change.clone());
+            }
         }
         self.outside.retain(|object, _| {
             let is_own = |one: &Touched| object.may_be(&one.workload) && one.source.inputs.contains(&object.source);
@@ -185,7 +218,8 @@ impl Survey {
 
     /// Those of the workloads whose source was read.
     pub(crate) fn reviews(&self) -> impl Iterator<Item = (&WorkloadRef, &Review)> {
-        self.touched.iter().filter_map(|touched| Some((&touched.workload, touched.review.as_ref()?)))
+        let touched = self.touched.iter().filter_map(|touched| Some((&touched.workload, touched.review.as_ref()?)));
+        touched.chain(self.unknown.iter().map(|(workload, review)| (workload, review)))
     }
 
     /// The decision on every object that the merge changes.
@@ -197,7 +231,27 @@ impl Survey {
             objects.push((workload.into(), Review::unreadable(problem.message.clone())));
         }
         objects.extend(self.other_objects());
-        BranchReview { context: None, checkout: self.deployed.first().map(|deployed| deployed.checkout), objects }
+        BranchReview {
+            context: None,
+            checkout: self.deployed.first().map(|deployed| deployed.checkout),
+            objects,
+            not_checked: self.not_checked(),
+        }
+    }
+
+    /// The changed files that no decision accounts for.
+    pub(super) fn not_checked(&self) -> BTreeSet<UncheckedFile> {
+        let decided = self.other_objects().filter(|(_, review)| !review.untested.is_empty());
+        let mut checked = decided.filter_map(|(object, _)| object.source).collect::<BTreeSet<_>>();
+        checked.extend(self.touched.iter().flat_map(|touched| touched.source.rendered_files.clone()));
+        let mut files = BTreeSet::new();
+        for deployed in &self.deployed {
+            for file in deployed.changed.difference(&checked) {
+                let mentions_resources = deployed.with_resources.contains(file) && !is_documentation(file);
+                files.insert(UncheckedFile { file: file.clone(), mentions_resources });
+            }
+        }
+        files
     }
 
     /// The decisions on the objects that are none of the workloads.

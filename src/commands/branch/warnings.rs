@@ -16,6 +16,9 @@ use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
 use crate::store::Store as _;
 
+/// The most files that a warning lists as not checked. JSON has all.
+const MAX_UNCHECKED: usize = 10;
+
 /// Validated values of a branch that neither the template nor this branch has.
 pub(super) struct Waiting {
     workload: WorkloadRef,
@@ -51,9 +54,7 @@ impl Survey {
             let rollback = command("rollback", &waiting.workload);
             warnings.push(format!("{waiting}, which this branch does not have; if they were taken out: {rollback}"));
         }
-        let mut resource_files = BTreeSet::new();
         for deployed in &self.deployed {
-            resource_files.extend(git.changed_resource_files(&deployed.base, head).await?);
             if let Some(upstream) = &deployed.upstream
                 && deployed.checkout.has_newer_upstream()
             {
@@ -63,13 +64,13 @@ impl Survey {
             }
         }
         let changed = self.touched.iter().filter(|touched| touched.source.values.has_changes()).collect::<Vec<_>>();
-        let is_explained = |file: &String| changed.iter().any(|touched| touched.source.files.contains(file));
-        resource_files.retain(|file| !is_documentation(file) && !is_explained(file));
-        resource_files.retain(|file| self.outside.keys().all(|object| object.source != *file));
-        if !resource_files.is_empty() && self.unreadable.is_empty() {
-            let files = name_list(resource_files, MAX_NAMES);
-            warnings
-                .push(format!("not checked: the branch changes CPU or memory in {files}, but not for these workloads"));
+        let (with_resources, others) =
+            self.not_checked().into_iter().partition::<Vec<_>, _>(|one| one.mentions_resources);
+        for (what, files) in [("CPU or memory in ", with_resources), ("", others)] {
+            if !files.is_empty() {
+                let files = name_list(files.into_iter().map(|one| one.file), MAX_UNCHECKED);
+                warnings.push(format!("not checked: the branch changes {what}{files}"));
+            }
         }
         let shared = changed.iter().flat_map(|touched| &touched.source.shared_with).collect::<BTreeSet<_>>();
         if !shared.is_empty() {

@@ -32,8 +32,13 @@ pub(super) struct AccessReviews(Vec<(RbacFeature, Result<Vec<Permission>, Operat
 
 impl AccessReviews {
     pub(super) async fn run(connection: &Connection, supports_persistence: bool) -> Self {
-        let mut features =
-            vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
+        let mut features = vec![
+            RbacFeature::Rollout,
+            RbacFeature::Adopt,
+            RbacFeature::Evict,
+            RbacFeature::VerifyStartup,
+            RbacFeature::ReadOwners,
+        ];
         if supports_persistence {
             features.push(RbacFeature::Persist);
         }
@@ -43,6 +48,9 @@ impl AccessReviews {
             let mut permissions = permissions_for(feature);
             // Permissions for an API that is not served are irrelevant.
             permissions.retain(|permission| !absent.contains(&permission.group));
+            if permissions.is_empty() {
+                continue;
+            }
             let missing = missing_permissions(&connection.read, &connection.namespace, &permissions).await;
             reviews.push((feature, missing));
         }
@@ -75,7 +83,13 @@ impl AccessReviews {
 /// The optional API groups that this server is known not to serve.
 async fn absent_api_groups(connection: &Connection) -> Vec<&'static str> {
     let mut absent = Vec::new();
-    for group in ["lifecycle.k8s.io", "autoscaling.k8s.io", "argoproj.io"] {
+    for group in [
+        "lifecycle.k8s.io",
+        "autoscaling.k8s.io",
+        "argoproj.io",
+        "kustomize.toolkit.fluxcd.io",
+        "helm.toolkit.fluxcd.io",
+    ] {
         if served_versions(&connection.read, group).await.is_ok_and(|versions| versions.is_empty()) {
             absent.push(group);
         }
@@ -91,6 +105,7 @@ pub(super) fn feature_name(feature: RbacFeature) -> &'static str {
         RbacFeature::Persist => "persist",
         RbacFeature::Adopt => "adopt",
         RbacFeature::VerifyStartup => "verify-startup",
+        RbacFeature::ReadOwners => "read-owners",
     }
 }
 
@@ -110,6 +125,15 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], namespace: &str)
     let describe = |permissions: &[Permission]| {
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
     };
+    if feature == RbacFeature::ReadOwners {
+        let limitation =
+            format!("commit and --from git may have to guess a source: no permission to {}", describe(missing));
+        return vec![if missing.is_empty() {
+            Check::pass(id, "you may read Argo CD and Flux objects")
+        } else {
+            Check::warn(id, limitation, hint)
+        }];
+    }
     let action = format!("{name} in namespace {namespace}");
     let check = if !missing_required.is_empty() {
         Check::warn(id, format!("you may not {action}: no permission to {}", describe(&missing_required)), hint)

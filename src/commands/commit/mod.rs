@@ -159,7 +159,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     }
     let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
-        output::print(session, &git, &items, || output::diff(&git, &items))?;
+        output::print(session, &git, &items, || output::diff(&items))?;
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
         output::print(session, &git, &items, String::new)?;
         suggest_deploy(&chooser, &items).await;
@@ -202,7 +202,7 @@ async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> 
         );
     }
     if !args.yes {
-        super::session::write_stderr_verbatim(&output::preview(git, items));
+        super::session::write_stderr_verbatim(&output::preview(items));
         let branch =
             checkout.branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |name| format!("branch {name}"));
         let action = if args.no_commit {

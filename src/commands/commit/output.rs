@@ -104,8 +104,8 @@ pub(super) fn note_scripts(items: &[CommitItem]) {
 }
 
 /// The diff and each workload's changes, shown before the prompt.
-pub(crate) fn preview(git: &Git, items: &[CommitItem]) -> String {
-    let mut text = diff(git, items).lines().fold(String::new(), |text, line| text + &sanitize(line) + "\n");
+pub(crate) fn preview(items: &[CommitItem]) -> String {
+    let mut text = diff(items).lines().fold(String::new(), |text, line| text + &sanitize(line) + "\n");
     for CommitItem { recommendation, placement, .. } in items.iter().filter(|item| !item.placement.changes.is_empty()) {
         let _ = writeln!(text, "\n{} in {}", recommendation.workload, recommendation.workload.namespace);
         for change in &placement.changes {
@@ -118,12 +118,13 @@ pub(crate) fn preview(git: &Git, items: &[CommitItem]) -> String {
 }
 
 /// All planned changes, as input for `git apply`.
-pub(crate) fn diff(git: &Git, items: &[CommitItem]) -> String {
+pub(crate) fn diff(items: &[CommitItem]) -> String {
     // Later edits of a file include the earlier ones.
     let files = items.iter().flat_map(|item| &item.placement.files).collect::<BTreeMap<_, _>>();
     let mut out = String::new();
     for (file, after) in files {
-        let before = git.read(file);
+        let first = items.iter().map(|item| &item.placement).find(|placement| placement.files.contains_key(file));
+        let before = first.and_then(|placement| placement.original_files.get(file)).cloned();
         let old_path = before.as_ref().map_or_else(|| "/dev/null".to_owned(), |_| format!("a/{file}"));
         let before = before.unwrap_or_default();
         let diff = TextDiff::from_lines(&before, after);

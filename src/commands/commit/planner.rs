@@ -72,15 +72,13 @@ impl Planner {
         tools: Tools,
         signals: &Signals,
     ) -> CommandResult<Self> {
-        let tracked = signals.interruptible("interrupted", git.files()).await??;
+        let tracked = signals.interruptible("interrupted", git.index()).await??;
         let (root, remotes) = (git.root.clone(), git.remotes().await);
         let renderer = Renderer::new(tools.clone())?;
-        let deleted = git.deleted().await;
-        let build_index = move || {
-            let files = Files::read(&root, tracked.files).with_submodules(tracked.submodules).with_deleted(deleted);
-            Repository::new(files, renderer, &remotes)
-        };
-        let repository = blocking(&tools, signals, build_index).await?;
+        let build_index =
+            move || Files::of_tree(&root, tracked).map(|files| Repository::new(files, renderer, &remotes));
+        let repository =
+            blocking(&tools, signals, build_index).await?.map_err(|error| CommandError::refused(error.to_string()))?;
         let cluster_id = gitops::cluster_id(&session.connection).await;
         let dirty = signals.interruptible("interrupted", git.dirty()).await??;
         Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster_id, dirty })

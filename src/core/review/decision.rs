@@ -40,6 +40,8 @@ pub(crate) enum Untested {
         obstacle: Obstacle,
     },
     NotResizable(ResourceChange),
+    /// An owner is to sync this revision, which the clone lacks.
+    UnknownRevision(String),
     /// Only other fields of the pod template change.
     OtherFields,
     RemovedWorkload,
@@ -78,6 +80,7 @@ impl Untested {
             Self::NotRunning(_) => "ContainerNotRunning",
             Self::NotInPlace { .. } => "NotInPlace",
             Self::NotResizable(_) => "NotResizable",
+            Self::UnknownRevision(_) => "UnknownRevision",
             Self::OtherFields => "OtherFields",
             Self::RemovedWorkload => "RemovedWorkload",
         }
@@ -118,6 +121,7 @@ impl fmt::Display for Untested {
             }
             Self::NotInPlace { values, obstacle } => write!(f, "{}: {obstacle}", format_values(values)),
             Self::NotResizable(change) => write!(f, "{change}, which kapr cannot resize"),
+            Self::UnknownRevision(name) => write!(f, "revision {name} is not checked, because this clone lacks it"),
             Self::OtherFields => f.write_str("its template changes, but no request or limit"),
             Self::RemovedWorkload => f.write_str("the branch removes it"),
         }

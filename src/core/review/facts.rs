@@ -118,6 +118,7 @@ impl Facts<'_> {
                 !lowered(values, [&self.branch.base]).is_empty()
             }
             Untested::NotResizable(change) => change.is_cut(),
+            Untested::UnknownRevision(_) => true,
             Untested::OtherFields | Untested::RemovedWorkload => false,
         }
     }

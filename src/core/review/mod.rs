@@ -117,6 +117,15 @@ impl Review {
         Some(Self { untested, untested_cut, ..review })
     }
 
+    /// Adds to a workload's review, if it has one, that it gets a revision which may have any cut.
+    pub(crate) fn with_unknown_revision(review: Option<Self>, revision: String) -> Self {
+        let untested = Untested::UnknownRevision(revision);
+        let mut review = review.unwrap_or_else(|| Self::new(Decision::CannotBeTested(untested.clone())));
+        review.untested.push(untested.clone());
+        review.untested_cut.get_or_insert(untested);
+        Self { pinned: None, ..review }
+    }
+
     /// For an object that is new or goes away, or whose running pods stay as they are.
     #[must_use]
     pub(crate) fn without_restart(self) -> Self {

@@ -1,4 +1,4 @@
-//! A change of requests or limits that no resize reaches, such as in a CronJob or at the level of the pod.
+//! A change of requests or limits that no resize reaches, such as in a `CronJob` or at the level of the pod.
 
 use std::fmt;
 

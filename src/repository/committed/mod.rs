@@ -1,11 +1,16 @@
 //! Reads the requests and limits that a commit gives a workload, with the discovery of `commit`.
 
 mod chart_values;
+mod guess;
+pub(crate) mod lineage;
 pub(crate) mod objects;
 mod removal;
 mod resource_changes;
+mod settings;
+mod template;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -21,10 +26,10 @@ use super::edit::target::Target;
 use super::error::PlacementError;
 use super::files::{Edits, Files, Snapshot, is_gotmpl};
 use super::json::{self, JsonPath, string};
-use super::live::LiveSource;
-use super::render::Renderer;
+use super::live::{LiveSource, OwnerKind};
 use super::render::build::Build;
 use super::render::helm::{effective_values, user_values};
+use super::render::{Output, Renderer};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::ResourceChange;
@@ -46,7 +51,7 @@ pub(crate) struct SourceQuery {
 }
 
 /// What a workload's owner syncs; empty if no owner says.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Synced {
     /// Only those of this repository.
     pub revisions: BTreeSet<String>,
@@ -63,6 +68,7 @@ pub(crate) struct Rendition {
     pub unverified: Option<String>,
     pipeline: Pipeline,
     leaf: Build,
+    output: Arc<Output>,
     /// The pipelines that were candidates, for a workload without an owner.
     candidates: Vec<Pipeline>,
     /// The Helm values that the commit's files set.
@@ -164,6 +170,41 @@ impl Committed {
         Ok(rendition)
     }
 
+    /// Reads the source that this Application or Flux Kustomization syncs, whatever the commit itself declares.
+    pub(crate) fn read_as(
+        &self,
+        query: &SourceQuery,
+        owner: &Value,
+        earlier: Option<&Rendition>,
+    ) -> Result<Rendition, PlacementError> {
+        let live =
+            earlier.map_or_else(|| query.live.clone(), |earlier| self.without_earlier_files(&query.live, earlier));
+        let live_values = query.live_values();
+        let lookup = Lookup { live: &live, ..self.lookup(query, &live_values) };
+        let pipeline = |build| match live.owner() {
+            Some(release) if release.kind == OwnerKind::HelmRelease => Pipeline::of(build).then(release, 0),
+            _ => Pipeline::of(build),
+        };
+        let builds = self.catalog.source_resolver.builds(&self.catalog.files, owner, &[]);
+        self.render(lookup, lookup.select_among(builds.into_iter().flatten().map(pipeline).collect())?, earlier)
+    }
+
+    /// Whether a request or limit was taken from a default, although the live owner takes variables from the cluster.
+    fn has_uncertain_default(&self, live: &LiveSource, selected: &CandidateSource) -> bool {
+        let reads_cluster = |owner: &Value| !json::items(&owner["spec"]["postBuild"]["substituteFrom"]).is_empty();
+        let has_default = |file: &String| {
+            let text = self.catalog.files.text(file).unwrap_or_default();
+            text.lines().any(|line| {
+                line.contains("${") && (line.contains('=') || line.contains(":-")) && settings::mentions_resources(line)
+            })
+        };
+        let uses_default = |build: &Build| {
+            matches!(build, Build::Manifests(own) if own.uses_defaults)
+                && self.catalog.inputs(build).files.iter().any(has_default)
+        };
+        live.owners.iter().any(reads_cluster) && selected.resolved.builds().any(uses_default)
+    }
+
     /// The other environments that read one of the `changed` files of a source.
     pub(crate) fn sharing(&self, source: &Rendition, changed: &BTreeSet<String>) -> BTreeSet<String> {
         let inputs = self.catalog.inputs(&source.leaf);
@@ -203,6 +244,9 @@ impl Committed {
         earlier: Option<&Rendition>,
     ) -> Result<Rendition, PlacementError> {
         let unreadable = |reason| PlacementError::Unrenderable { workload: lookup.workload.clone(), reason };
+        if self.has_uncertain_default(lookup.live, &selected) {
+            return Err(unreadable("the cluster may override the default of a variable in its resources".to_owned()));
+        }
         let release = lookup.live.release.as_ref();
         self.catalog.renderer.take_transient_failure();
         let leaf = narrow(&self.catalog, &selected.resolved.leaf, &lookup.definitions());
@@ -238,6 +282,7 @@ impl Committed {
             supplied: if let Build::Helm(helm) = &leaf { user_values(lookup.snapshot, helm) } else { Value::Null },
             malformed: self.malformed_values(&leaf),
             leaf,
+            output,
             content,
         })
     }

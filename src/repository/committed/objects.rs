@@ -25,6 +25,13 @@ pub(crate) struct RenderedObject {
     pub source: String,
 }
 
+/// Two versions of an object; `null` where it does not exist.
+pub(crate) struct ObjectPair {
+    pub object: RenderedObject,
+    pub before: Value,
+    pub after: Value,
+}
+
 pub(crate) type Objects = BTreeMap<RenderedObject, Value>;
 
 /// The YAML documents of some files. A missing file has none.
@@ -38,24 +45,61 @@ pub(crate) enum ObjectChange {
     Changed(Vec<ResourceChange>),
 }
 
-/// An object that has only moved to another file has not changed.
-pub(crate) fn changes(mut before: Objects, after: &Objects) -> BTreeMap<RenderedObject, ObjectChange> {
-    let mut changes = BTreeMap::new();
+/// The objects that differ. One that has only moved to another file does not.
+pub(crate) fn pairs(mut before: Objects, after: &Objects) -> Vec<ObjectPair> {
+    let mut pairs = Vec::new();
     for (object, new) in after {
-        let moved_from = before.keys().find(|old| old.has_name_of(object) && !after.contains_key(old)).cloned();
-        let Some(old) = before.remove(object).or_else(|| before.remove(&moved_from?)) else {
-            changes.extend(has_pods(new).then(|| (object.clone(), ObjectChange::Added)));
-            continue;
-        };
-        let resources = resource_changes::between(&old["spec"], &new["spec"], "spec");
-        let is_of_pods = |path: &JsonPath| path.contains(&json::key("template")) || is_in_container(path);
-        if !resources.is_empty() || has_pods(new) && json::differences(&old, new).iter().any(is_of_pods) {
-            changes.insert(object.clone(), ObjectChange::Changed(resources));
+        let old = before.remove(object).or_else(|| {
+            let moved_from = before.keys().find(|old| old.has_name_of(object) && !after.contains_key(old))?.clone();
+            before.remove(&moved_from)
+        });
+        if old.as_ref() != Some(new) {
+            pairs.push(ObjectPair { object: object.clone(), before: old.unwrap_or_default(), after: new.clone() });
         }
     }
-    before.retain(|_, old| has_pods(old));
-    changes.extend(before.into_keys().map(|object| (object, ObjectChange::Removed)));
-    changes
+    pairs.extend(before.into_iter().map(|(object, before)| ObjectPair { object, before, after: Value::Null }));
+    pairs
+}
+
+/// The changes of pods and of resources, except for those in the values of owners.
+pub(crate) fn changes(pairs: &[ObjectPair]) -> BTreeMap<RenderedObject, ObjectChange> {
+    pairs.iter().filter_map(|pair| Some((pair.object.clone(), pair.change()?))).collect()
+}
+
+impl ObjectPair {
+    fn change(&self) -> Option<ObjectChange> {
+        let Self { before, after, .. } = self;
+        if [before, after].into_iter().any(|object| OwnerKind::of(object).is_some() || is_application_set(object)) {
+            return None;
+        }
+        if before.is_null() {
+            return has_pods(after).then_some(ObjectChange::Added);
+        }
+        if after.is_null() {
+            return has_pods(before).then_some(ObjectChange::Removed);
+        }
+        let resources = resource_changes::between(&before["spec"], &after["spec"], "spec");
+        let is_of_pods = |path: &JsonPath| path.contains(&json::key("template")) || is_in_container(path);
+        let changes_pods = has_pods(after) && json::differences(before, after).iter().any(is_of_pods);
+        (changes_pods || !resources.is_empty()).then_some(ObjectChange::Changed(resources))
+    }
+}
+
+fn by_identity(objects: &[Value], build: &Build) -> Objects {
+    let identity = |object: &Value| RenderedObject {
+        kind: string(&object["kind"]).to_owned(),
+        namespace: json::namespace(object).map(str::to_owned),
+        name: json::name(object).to_owned(),
+        source: build.label(),
+    };
+    objects.iter().map(|object| (identity(object), object.clone())).collect()
+}
+
+impl Rendition {
+    /// The changes of all objects that are rendered together with the workload.
+    pub(crate) fn object_changes(&self, later: &Self) -> BTreeMap<RenderedObject, ObjectChange> {
+        changes(&pairs(by_identity(&self.output.objects, &self.leaf), &by_identity(&later.output.objects, &later.leaf)))
+    }
 }
 
 fn is_in_container(path: &JsonPath) -> bool {
@@ -84,34 +128,50 @@ impl Committed {
         self.catalog.inputs(whole.as_ref().unwrap_or(&rendition.leaf)).files.clone()
     }
 
-    pub(crate) fn documents(&self, files: &BTreeSet<String>) -> Documents {
-        let read = |file: &String| if is_yaml(file) { self.snapshot().documents(file) } else { Vec::new() };
-        files.iter().map(|file| (file.clone(), read(file))).collect()
+    /// The files of which the render of a workload has shown the effect: those of its build, and those of its owners.
+    pub(crate) fn rendered_files(&self, rendition: &Rendition, changed: &BTreeSet<String>) -> BTreeSet<String> {
+        if rendition.unverified.is_some() {
+            return BTreeSet::new();
+        }
+        let mut files = &self.catalog.inputs(&rendition.leaf).files & changed;
+        let is_own =
+            |one: &Value| json::name(one).is_empty() || rendition.pipeline.hops.iter().any(|hop| hop.owner.is(one));
+        for stage in rendition.pipeline.resolve(&self.catalog, self.snapshot()).iter().flat_map(|all| &all.parents) {
+            let inputs = &self.catalog.inputs(&stage.build).files & changed;
+            files.extend(inputs.into_iter().filter(|file| self.documents_of(file).iter().any(is_own)));
+        }
+        files
     }
 
-    /// What the manifests, kustomizations and local charts render that read one of the files, except for owners.
+    pub(crate) fn documents(&self, files: &BTreeSet<String>) -> Documents {
+        files.iter().map(|file| (file.clone(), self.documents_of(file))).collect()
+    }
+
+    pub(super) fn documents_of(&self, file: &str) -> Vec<Value> {
+        if is_yaml(file) { self.snapshot().cached_documents(file).to_vec() } else { Vec::new() }
+    }
+
+    /// What the manifests, kustomizations and local charts render that read one of the files.
     pub(crate) fn objects_reading(&self, files: &BTreeSet<String>) -> Objects {
         let mut builds = Vec::new();
         for file in files.iter().filter(|file| self.snapshot().has(file)) {
-            if is_yaml(file) && !self.catalog.files.is_chart_template(file) {
-                builds.extend(self.catalog.roots(file).iter().map(|root| Build::of_file(root)));
+            if !self.catalog.files.is_chart_template(file) {
+                builds.extend(
+                    self.catalog.roots(file).iter().filter(|root| is_yaml(root)).map(|root| Build::of_file(root)),
+                );
             }
             builds.extend(self.local_charts_reading(file));
+            builds.extend(
+                self.catalog
+                    .app_of_apps_builds
+                    .iter()
+                    .filter(|build| self.catalog.inputs(build).files.contains(file))
+                    .cloned(),
+            );
         }
         let mut objects = Objects::new();
         for build in builds {
-            for object in &self.catalog.renderer.render(self.snapshot(), &build, None).objects {
-                if OwnerKind::of(object).is_some() || is_application_set(object) {
-                    continue;
-                }
-                let key = RenderedObject {
-                    kind: string(&object["kind"]).to_owned(),
-                    namespace: json::namespace(object).map(str::to_owned),
-                    name: json::name(object).to_owned(),
-                    source: build.label(),
-                };
-                objects.insert(key, object.clone());
-            }
+            objects.extend(by_identity(&self.catalog.renderer.render(self.snapshot(), &build, None).objects, &build));
         }
         objects
     }

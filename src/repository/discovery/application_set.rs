@@ -19,6 +19,24 @@ pub(crate) fn is_application_set(object: &Value) -> bool {
     object["kind"] == "ApplicationSet" && string(&object["apiVersion"]).starts_with("argoproj.io/")
 }
 
+/// Whether some values of its `{{ … }}` fields turn a template into the text.
+pub(crate) fn may_expand_to(template: &str, text: &str) -> bool {
+    let Some((prefix, _)) = template.split_once("{{") else { return template == text };
+    let suffix = template.rsplit("}}").next().unwrap_or_default();
+    text.strip_prefix(prefix).is_some_and(|rest| rest.ends_with(suffix))
+}
+
+/// Whether a git generator of a set reads the file.
+pub(crate) fn reads_parameters_from(set: &Value, file: &str) -> bool {
+    let mut is_read = false;
+    json::walk(&set["spec"]["generators"], &mut Vec::new(), &mut |_, generator| {
+        let mut entries = generator["git"]["files"].clone();
+        json::substitute(&mut entries, ["{{", "}}"], &|_| Some("**".to_owned()));
+        is_read |= !matching_paths(&entries, std::iter::once(file)).is_empty();
+    });
+    is_read
+}
+
 /// The Applications of a set. Those that need cluster labels or a template function are omitted.
 pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
     let template = &set["spec"]["template"];
@@ -127,6 +145,6 @@ fn path_parameters(path: &str) -> Parameters {
 
 fn substitute(value: &Value, parameters: &Parameters) -> Value {
     let mut value = value.clone();
-    json::substitute(&mut value, ["{{", "}}"], &|name| parameters.get(name.trim().trim_start_matches('.')));
+    json::substitute(&mut value, ["{{", "}}"], &|name| parameters.get(name.trim().trim_start_matches('.')).cloned());
     value
 }

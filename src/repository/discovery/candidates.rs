@@ -29,7 +29,7 @@ impl RenderFailure {
 
 impl Lookup<'_> {
     /// The one pipeline that produces the workload.
-    pub(super) fn select_among(&self, pipelines: Vec<Pipeline>) -> Result<CandidateSource, PlacementError> {
+    pub(crate) fn select_among(&self, pipelines: Vec<Pipeline>) -> Result<CandidateSource, PlacementError> {
         let (mut sources, mut failures) = self.render_candidates(pipelines);
         let workload = self.workload.clone();
         let unrenderable = |failures: &[RenderFailure]| {

@@ -58,6 +58,8 @@ pub(crate) struct Catalog {
     bases: BTreeSet<String>,
     pub owners: Vec<DeclaredOwner>,
     pub helmfiles: Helmfiles,
+    /// The builds of the app-of-apps charts that no declared owner deploys.
+    pub app_of_apps_builds: Vec<Build>,
     /// The environments of app-of-apps charts that fail to render, each with its `Chart.yaml`.
     unrendered: Vec<(Pipeline, String)>,
 }
@@ -67,8 +69,18 @@ impl Catalog {
         let source_resolver = SourceResolver::new(&files, remotes);
         let (definitions, readers, bases, owners, unrendered) = Default::default();
         let helmfiles = Helmfiles::read(Snapshot { files: &files, edits: &Edits::new() });
-        let mut catalog =
-            Self { files, renderer, source_resolver, definitions, readers, bases, owners, helmfiles, unrendered };
+        let mut catalog = Self {
+            files,
+            renderer,
+            source_resolver,
+            definitions,
+            readers,
+            bases,
+            owners,
+            helmfiles,
+            unrendered,
+            app_of_apps_builds: Vec::new(),
+        };
         let (mut owner_manifests, mut app_of_apps_charts) = (Vec::new(), BTreeSet::new());
         for (file, text) in catalog.files.texts().chain(catalog.files.linked_kustomizations()) {
             let declares_owner = declares_owner(text);
@@ -108,6 +120,7 @@ impl Catalog {
             let label = build.label();
             if !self.owners.iter().any(|owner| owner.pipeline.hops.len() == 1 && owner.leaf_reads(&label)) {
                 self.expand(&Pipeline::of(build.clone()), &build, &[], &BTreeSet::new());
+                self.app_of_apps_builds.push(build);
             }
         }
     }

@@ -38,7 +38,7 @@ impl Footprint {
 }
 
 impl Lookup<'_> {
-    fn owned_pipelines(&self) -> Vec<Pipeline> {
+    pub(crate) fn owned_pipelines(&self) -> Vec<Pipeline> {
         self.live.owner().map(|owner| self.owned_by(&owner)).unwrap_or_default()
     }
 

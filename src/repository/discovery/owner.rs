@@ -25,6 +25,8 @@ pub(crate) struct SourceResolver {
     /// Whether a manifest refers to one of the remotes. If so, any other URL is another repository, not a fork or
     /// mirror.
     references_own_remote: bool,
+    /// Whether a Flux Kustomization patches the variables of others.
+    patches_variables: bool,
 }
 
 /// `shop` for `git@example.com:team/shop.git`. The rest of a URL varies by protocol and may contain credentials.
@@ -45,7 +47,10 @@ impl SourceResolver {
         };
         let references_own_remote = !remotes.is_empty() && texts().flat_map(str::lines).any(is_own_url);
         let flux_sources = objects(texts().filter(has_source).flat_map(json_documents));
-        Self { flux_sources, remotes, references_own_remote }
+        let with_both = texts().filter(|text| text.contains("postBuild") && text.contains("patches"));
+        let patches_variables =
+            with_both.flat_map(json_documents).any(|owner| owner["spec"]["patches"].to_string().contains("postBuild"));
+        Self { flux_sources, remotes, references_own_remote, patches_variables }
     }
 
     /// Whether `url` matches none of the remotes. `false` if the work tree has no remotes.
@@ -54,7 +59,7 @@ impl SourceResolver {
     }
 
     /// Like `is_other_repository`, but only if `url` cannot be a fork or mirror of this repository.
-    fn is_unrelated_repository(&self, url: &Value) -> bool {
+    pub(crate) fn is_unrelated_repository(&self, url: &Value) -> bool {
         self.references_own_remote && self.is_other_repository(string(url))
     }
 
@@ -205,6 +210,10 @@ impl SourceResolver {
         manifests.namespace = spec["targetNamespace"].as_str().map(str::to_owned);
         let variables = spec["postBuild"]["substitute"].as_object().into_iter().flatten();
         manifests.variables = variables.map(|(name, value)| (name.clone(), string(value).to_owned())).collect();
+        // Without any variable, Flux substitutes nothing.
+        manifests.uses_defaults = !manifests.variables.is_empty()
+            && items(&spec["postBuild"]["substituteFrom"]).is_empty()
+            && !self.patches_variables;
         (!manifests.entries.is_empty()).then_some(Build::Manifests(manifests))
     }
 

@@ -16,6 +16,7 @@ use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::{Edits, Snapshot, base_name, child, default_values, folder, is_kustomization, join};
 use crate::repository::json;
+use crate::repository::json::JsonPath;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::render::helm::{effective_values, user_values};
@@ -241,16 +242,23 @@ impl Verifier<'_> {
         others
     }
 
-    /// Whether an Application of a cluster generator has the sources and destination of the live one. If those do not depend
-    /// on the cluster, further clusters are no further environments.
+    /// Whether a generated Application has the sources and destination of the live one, which supplies the fields that
+    /// were not expanded. If none depends on the cluster,
+    /// further clusters are no further environments.
     fn stands_for_live(&self, owner: &DeclaredOwner) -> bool {
         let Some(live) = self.lookup.live.owners.first() else { return false };
-        if !owner.pipeline.hops.last().is_some_and(|hop| hop.owner.name.contains(OTHER_CLUSTER)) {
+        let Some(hop) = owner.pipeline.hops.last() else { return false };
+        let is_own = hop.owner.is(live) && self.selected.pipeline.hops.is_empty();
+        if !is_own && !hop.owner.name.contains(OTHER_CLUSTER) {
             return false;
         }
         let Ok(resolved) = owner.pipeline.resolve(self.lookup.catalog, self.lookup.snapshot) else { return false };
         let is_same = |declared: &Value| {
-            ["source", "sources", "destination"].iter().all(|field| declared["spec"][field] == live["spec"][field])
+            ["source", "sources", "destination"].iter().all(|field| {
+                let [declared, live] = [declared, live].map(|owner| &owner["spec"][field]);
+                let is_unexpanded = |path: &JsonPath| is_own && json::string(json::get(declared, path)).contains("{{");
+                json::differences(declared, live).iter().all(is_unexpanded)
+            })
         };
         resolved.parents.last().is_some_and(|stage| is_same(&stage.owner))
     }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use crate::manifest::kustomization;
 use crate::manifest::path::{json_documents, segments};
-use crate::repository::files::{Files, base_name, child, folder, is_kustomization, is_yaml, join};
+use crate::manifest::references::{self, Reference, Role};
+use crate::repository::files::{Edits, Files, Snapshot, base_name, child, folder, is_kustomization, is_yaml, join};
 use crate::repository::json::{self, items, string};
 
 #[derive(Clone, PartialEq, Debug)]
@@ -33,6 +33,8 @@ pub struct Manifests {
     pub namespace: Option<String>,
     /// Flux's post-build substitutions.
     pub variables: BTreeMap<String, String>,
+    /// Nothing else can define a variable, so its default applies.
+    pub uses_defaults: bool,
     /// An Argo CD plugin renders the directory. It is never run, so the output is an approximation.
     pub has_plugin: bool,
 }
@@ -214,37 +216,35 @@ impl Inputs {
             self.add(files, target);
         }
         let text = files.text(file).unwrap_or_default();
-        let parsed = kustomization::read(text).unwrap_or_default();
         self.has_transformers |= ["patches", "replacements", "transformers", "namePrefix", "nameSuffix"]
             .iter()
             .any(|field| text.contains(field));
-        let resources = parsed.resources.iter().chain(&parsed.components).map(|entry| (entry, true));
-        // Any other string may name a file too, such as a patch.
-        let other_strings = parsed.possible_file_references.iter().map(|entry| (entry, false));
-        for (entry, is_resource) in resources.chain(other_strings) {
-            // A generator names its files as KEY=PATH.
-            let reference = entry.split_once('=').map_or(entry.as_str(), |(_, path)| path);
-            let path = join(folder(file), reference);
-            match path.as_deref().map(|path| (path, files.kustomization(path))) {
-                Some((path, Some(base))) if is_resource => {
-                    self.add_entry(files, &base);
-                    self.add(files, path);
-                    // `add` includes the whole directory if `path` is a link. Do the same if a parent directory is one.
-                    let is_below_link = files.link_target(path).is_none() && files.canonical(path) != path;
-                    if is_below_link {
-                        files.under(path).for_each(|file| self.add(files, file));
-                    }
-                }
-                Some((path, None)) if files.has(path) => self.add(files, path),
-                _ => {
-                    let is_remote_resource = is_resource && is_remote(entry);
-                    // Kustomize also downloads patches and the files of generators.
-                    let is_file_url = reference.starts_with("http") && is_remote(reference);
-                    self.has_remote |= is_remote_resource || is_file_url;
-                }
-            }
+        for reference in json_documents(text).iter().flat_map(references::of_kustomization) {
+            self.add_reference(files, folder(file), &reference);
         }
         self.ordered.extend(is_new.then(|| file.to_owned()));
+    }
+
+    /// Adds what a kustomization in `directory` refers to.
+    fn add_reference(&mut self, files: &Files, directory: &str, reference: &Reference) {
+        self.has_remote |= reference.is_url();
+        let Some(path) = &join(directory, &reference.target) else { return };
+        if let Some(base) = files.kustomization(path)
+            && reference.may_be_directory()
+        {
+            self.add_entry(files, &base);
+            // `add` includes the whole directory if `path` is a link. Do the same if a parent directory is one.
+            let is_below_link = files.link_target(path).is_none() && files.canonical(path) != *path;
+            if is_below_link {
+                files.under(path).for_each(|file| self.add(files, file));
+            }
+        }
+        self.add(files, path);
+        if reference.role == Role::Plugin {
+            for inner in plugin_references(files, path, &mut BTreeSet::new()) {
+                self.add_reference(files, directory, &inner);
+            }
+        }
     }
 
     fn add_chart(&mut self, files: &Files, directory: &str) {
@@ -265,11 +265,21 @@ impl Inputs {
     }
 }
 
-fn is_remote(resource: &str) -> bool {
-    resource.contains("://")
-        || resource.contains("?ref=")
-        || resource.starts_with("git@")
-        || resource.starts_with("github.com")
+/// What the plugins refer to that a file or base configures.
+fn plugin_references(files: &Files, path: &str, visited: &mut BTreeSet<String>) -> Vec<Reference> {
+    let snapshot = Snapshot { files, edits: &Edits::new() };
+    let Some(base) = files.kustomization(path) else {
+        return snapshot.documents(path).iter().flat_map(references::of_plugin).collect();
+    };
+    if !visited.insert(base.clone()) {
+        return Vec::new();
+    }
+    let documents = snapshot.documents(&base);
+    let resources = documents.iter().flat_map(references::of_kustomization).filter(|one| one.role == Role::Resource);
+    resources
+        .filter_map(|one| join(folder(&base), &one.target))
+        .flat_map(|path| plugin_references(files, &path, visited))
+        .collect()
 }
 
 /// The values files beside a chart's `values.yaml`, such as `values-prod.yaml`.

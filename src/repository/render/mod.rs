@@ -13,12 +13,14 @@ use tempfile::TempDir;
 
 mod approximate;
 pub(crate) mod build;
+mod confine;
 mod download;
 pub(crate) mod helm;
 pub(crate) mod tool;
 
 use self::approximate::approximate;
 use self::build::{Build, ChartSource, Inputs, Manifests, plugin_reason};
+use self::confine::Obstacle;
 use self::tool::{ToolError, Tools};
 use super::files::{Files, Snapshot, folder, is_kustomization};
 use super::json::{items, string, substitute};
@@ -162,13 +164,13 @@ impl Renderer {
             return Output::complete(objects(documents));
         }
         let files = self.input_files(snapshot, build);
-        let incomplete = if self.tools.is_offline && self.inputs(snapshot.files, build).has_remote {
-            Output::unavailable(format!("{} has a remote base or file, and --offline is set", build.label()))
-        } else {
-            match self.kustomize(snapshot, manifests, &files) {
+        let incomplete = match confine::obstacle(snapshot, manifests, &self.tools) {
+            Some(Obstacle::Unreadable(reason)) => return Output::unavailable(reason),
+            Some(Obstacle::Incomplete(reason)) => Output::unavailable(reason),
+            None => match self.kustomize(snapshot, manifests, &files) {
                 Ok(text) => return Output::complete(objects(json_documents(&text))),
                 Err(error) => Output::failed(&error),
-            }
+            },
         };
         Output { objects: approximate(snapshot, manifests), ..incomplete }
     }
@@ -233,6 +235,15 @@ fn post_build(object: &mut Value, manifests: &Manifests) {
     if let Some(namespace) = &manifests.namespace {
         object["metadata"]["namespace"] = json!(namespace);
     }
-    // `${NAME}` or `${NAME:=default}`. An unknown variable is left as it is, because the cluster may define it.
-    substitute(object, ["${", "}"], &|expression| manifests.variables.get(expression.split([':', '=']).next()?));
+    // `${NAME}` or `${NAME:=default}`. A variable is left as it is if the cluster may define it.
+    substitute(object, ["${", "}"], &|expression| {
+        let value = manifests.variables.get(expression.split([':', '=']).next()?).map(String::as_str);
+        let default = [":=", ":-", "="].iter().find_map(|operator| Some(expression.split_once(operator)?.1));
+        match value {
+            Some("") => default.or(value),
+            None if manifests.uses_defaults => default,
+            _ => value,
+        }
+        .map(str::to_owned)
+    });
 }

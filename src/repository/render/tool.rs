@@ -31,6 +31,8 @@ pub struct Tools {
     pub timeout: Duration,
     /// Do not download charts or remote bases.
     pub is_offline: bool,
+    /// The files may be someone else's, so no other repository on this machine is read, and no plugin with unknown paths runs.
+    pub is_untrusted: bool,
     /// Stops the running renderer and fails all later ones.
     pub cancelled: Arc<AtomicBool>,
     /// The number of renders so far.
@@ -45,6 +47,7 @@ impl Default for Tools {
             helm,
             timeout: Duration::from_mins(1),
             is_offline: false,
+            is_untrusted: false,
             cancelled: Arc::default(),
             runs: Arc::default(),
         }

@@ -1,11 +1,13 @@
 //! Placement in small repositories. The ignored tests run kubectl and helm on the edited tree, and need both installed:
 //! `cargo test --lib repository:: -- --ignored`.
 
+mod confinement;
 mod consumers;
 mod downloads;
 mod helm;
 mod helmfile;
 mod kustomize;
+mod lineage;
 mod own_layer;
 mod owned_scripts;
 mod owners;

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::from_git::{ADOPT, edit, is_merged, rollout, with_branch, words};
 use super::review::Team;
 
-fn push_all(team: &Team) {
+pub(super) fn push_all(team: &Team) {
     team.tree.git(&["add", "--all"]);
     team.tree.git(&["commit", "--quiet", "--message=Change"]);
     team.tree.git(&["push", "--quiet", "origin", "HEAD"]);

@@ -8,6 +8,8 @@ mod autoscalers;
 mod bad_input;
 mod bad_servers;
 #[cfg(unix)]
+mod checkouts;
+#[cfg(unix)]
 mod ci_example;
 mod commit;
 #[cfg(unix)]

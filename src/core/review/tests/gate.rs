@@ -104,6 +104,7 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 #[case(with(|one| one.other_changes = vec!["image".into()], "", &[]), "CannotBeTested OtherFields", "pass pass pass pass pass pass")]
 #[case(in_cron_job("cpu=50m"), "CannotBeTested NotResizable", "pass no pass no pass pass")]
 #[case(in_cron_job("cpu=500m"), "CannotBeTested NotResizable", "pass pass pass pass pass pass")]
+#[case(Review::with_unknown_revision(None, "v2".into()), "CannotBeTested UnknownRevision", "pass no pass no pass pass")]
 #[case(Review::removed(), "CannotBeTested RemovedWorkload", "pass pass pass pass pass pass")]
 #[case(Review::outside_selection(), "OutsideSelection NotSelected", "pass pass pass pass pass pass")]
 #[case(cut(&["denied cpu=50m"]), "Refused Rejected", "no no no no no take-out")]

@@ -1,5 +1,7 @@
 //! Reads what HEAD, its merge base and the deployed branch give a workload. It reads commits, not the work tree.
 
+pub(super) mod owners;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -13,7 +15,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::{BranchValues, UpstreamValues};
 use crate::error::{CommandError, CommandResult};
-use crate::repository::committed::objects::{self, ObjectChange, RenderedObject};
+use crate::repository::committed::objects::{self, ObjectChange, ObjectPair, RenderedObject};
 use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery, Synced};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
@@ -35,6 +37,8 @@ pub(crate) struct BranchReader<'a> {
     commits: Mutex<BTreeMap<String, Arc<Mutex<Committed>>>>,
     /// What each set of synced revisions stands for.
     deployed: Mutex<BTreeMap<Synced, FoundDeployed>>,
+    /// The objects that differ from each merge base.
+    pairs: Mutex<BTreeMap<String, Arc<[ObjectPair]>>>,
 }
 
 type FoundDeployed = Result<Arc<Deployed>, Problem>;
@@ -62,6 +66,10 @@ pub(crate) struct BranchSource {
     pub files: BTreeSet<String>,
     /// The files of the build that renders it at HEAD. Unlike `files`, they are not those of other candidates.
     pub inputs: BTreeSet<String>,
+    /// The changed files whose effect its renders have shown.
+    pub rendered_files: BTreeSet<String>,
+    /// The changes of all objects that it renders.
+    pub objects: BTreeMap<RenderedObject, ObjectChange>,
 }
 
 impl<'a> BranchReader<'a> {
@@ -84,6 +92,7 @@ impl<'a> BranchReader<'a> {
             head,
             commits: Mutex::default(),
             deployed: Mutex::default(),
+            pairs: Mutex::default(),
         })
     }
 
@@ -108,19 +117,32 @@ impl<'a> BranchReader<'a> {
         &self,
         deployed: &Deployed,
     ) -> CommandResult<BTreeMap<RenderedObject, ObjectChange>> {
+        Ok(objects::changes(&self.object_pairs(deployed).await?))
+    }
+
+    async fn object_pairs(&self, deployed: &Deployed) -> CommandResult<Arc<[ObjectPair]>> {
+        let known = self.pairs.lock().unwrap_or_else(PoisonError::into_inner).get(&deployed.base).cloned();
+        if let Some(known) = known {
+            return Ok(known);
+        }
         let objects_at = async |commit: &str| {
             let files = deployed.changed.clone();
             self.with(commit, move |committed| committed.objects_reading(&files)).await
         };
-        Ok(objects::changes(objects_at(&deployed.base).await?, &objects_at(&self.head).await?))
+        let pairs: Arc<[_]> = objects::pairs(objects_at(&deployed.base).await?, &objects_at(&self.head).await?).into();
+        self.pairs.lock().unwrap_or_else(PoisonError::into_inner).insert(deployed.base.clone(), pairs.clone());
+        Ok(pairs)
     }
 
     /// `always` renders the source even if the branch does not touch it.
     pub(crate) async fn read(&self, workload: &WorkloadRef, always: bool) -> CommandResult<Reading> {
-        let query = match self.query(workload).await? {
-            Ok(query) => query,
-            Err(error) => return Ok(Reading::Unreadable(Problem::of_source(&error))),
-        };
+        match self.query(workload).await? {
+            Ok(query) => self.read_source(query, always).await,
+            Err(error) => Ok(Reading::Unreadable(Problem::of_source(&error))),
+        }
+    }
+
+    async fn read_source(&self, query: Arc<SourceQuery>, always: bool) -> CommandResult<Reading> {
         let at_head = self.footprint(&self.head, &query).await?;
         let deployed = match self.deployed(&query).await? {
             Ok(deployed) => deployed,
@@ -192,19 +214,37 @@ impl<'a> BranchReader<'a> {
             Ok(values) => BranchValues { replaced: replaced(&proposals, &head.values), ..values },
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
-        let source = head.clone();
+        let mut source = self.source(values, deployed, base.as_ref(), head).await?;
+        source.files = files;
+        Ok(Reading::Read(source))
+    }
+
+    async fn source(
+        &self,
+        values: BranchValues,
+        deployed: Arc<Deployed>,
+        base: Option<&Rendition>,
+        head: Rendition,
+    ) -> CommandResult<Box<BranchSource>> {
+        let objects = base.map(|base| base.object_changes(&head)).unwrap_or_default();
+        let earlier = base.cloned();
         let changed = deployed.changed.clone();
-        let (shared_with, inputs) = self
-            .with(&self.head, move |committed| (committed.sharing(&source, &changed), committed.inputs_of(&source)))
+        let at_base = self
+            .with(&deployed.base, move |base| earlier.map(|earlier| base.rendered_files(&earlier, &changed)))
             .await?;
-        Ok(Reading::Read(Box::new(BranchSource {
-            shared_with,
-            inputs,
-            values,
-            deployed,
-            unverified: head.unverified,
-            files,
-        })))
+        self.with(&self.head, move |committed| {
+            Box::new(BranchSource {
+                shared_with: committed.sharing(&head, &deployed.changed),
+                files: committed.inputs_of(&head),
+                inputs: committed.inputs_of(&head),
+                rendered_files: &committed.rendered_files(&head, &deployed.changed) | &at_base.unwrap_or_default(),
+                unverified: head.unverified,
+                values,
+                deployed,
+                objects,
+            })
+        })
+        .await
     }
 
     /// For a workload that HEAD does not render.
@@ -226,15 +266,15 @@ impl<'a> BranchReader<'a> {
         Ok(if is_removed { Reading::Removed(deployed) } else { Reading::Unreadable(Problem::at("HEAD", error)) })
     }
 
-    async fn values(
+    fn compare(
         &self,
-        query: &Arc<SourceQuery>,
+        query: &SourceQuery,
         deployed: &Deployed,
         base: Option<&Rendition>,
         head: &Rendition,
-    ) -> CommandResult<Result<BranchValues, Problem>> {
+    ) -> BranchValues {
         let base_values = base.map_or_else(|| query.live_values(), |base| base.values.clone());
-        let mut values = BranchValues {
+        BranchValues {
             deployed: base_values.clone(),
             base: base_values,
             head: head.values.clone(),
@@ -245,7 +285,17 @@ impl<'a> BranchReader<'a> {
             outside_containers: base.map(|base| base.changes_outside_containers(head)).unwrap_or_default(),
             other_changes: base.map_or_else(|| vec!["its whole manifest".to_owned()], |base| base.other_changes(head)),
             ..BranchValues::default()
-        };
+        }
+    }
+
+    async fn values(
+        &self,
+        query: &Arc<SourceQuery>,
+        deployed: &Deployed,
+        base: Option<&Rendition>,
+        head: &Rendition,
+    ) -> CommandResult<Result<BranchValues, Problem>> {
+        let mut values = self.compare(query, deployed, base, head);
         if let Some(base) = base
             && deployed.has_advanced()
             && let Err(problem) = self.read_deployed(query, deployed, base, &mut values).await?
@@ -320,6 +370,15 @@ impl<'a> BranchReader<'a> {
     async fn deployed(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Arc<Deployed>, Problem>> {
         let query = query.clone();
         let synced = self.with(&self.head, move |head| head.synced(&query)).await?;
+        self.deployed_for(synced).await
+    }
+
+    /// The remote's default branch.
+    pub(super) async fn default_deployed(&self) -> CommandResult<Option<Arc<Deployed>>> {
+        Ok(self.deployed_for(Synced::default()).await?.ok())
+    }
+
+    async fn deployed_for(&self, synced: Synced) -> CommandResult<FoundDeployed> {
         let known = self.deployed.lock().unwrap_or_else(PoisonError::into_inner).get(&synced).cloned();
         if let Some(known) = known {
             return Ok(known);
@@ -365,7 +424,7 @@ impl<'a> BranchReader<'a> {
         let root = self.git.root.clone();
         let remotes = self.remotes.clone();
         let renderer = Renderer::new(self.tools.clone())?;
-        let build = move || Files::of_commit(&root, tree).map(|files| Committed::new(files, renderer, &remotes));
+        let build = move || Files::of_tree(&root, tree).map(|files| Committed::new(files, renderer, &remotes));
         let built = blocking(&self.tools, &self.signals, build).await?;
         let committed = Arc::new(Mutex::new(built.map_err(|error| CommandError::refused(error.to_string()))?));
         self.commits.lock().unwrap_or_else(PoisonError::into_inner).insert(commit.to_owned(), committed.clone());

@@ -1,0 +1,55 @@
+//! The check of a source that was guessed, because the workload's owner is neither readable nor declared.
+
+use serde_json::Value;
+
+use super::lineage::Comparison;
+use super::settings::{self, ChangedSetting};
+use crate::repository::discovery::application_set::OTHER_CLUSTER;
+use crate::repository::discovery::catalog::DeclaredOwner;
+use crate::repository::json;
+
+impl Comparison<'_> {
+    /// Set if the guess does not explain the live resources, and the branch changes a file that may.
+    pub(super) fn doubt_about_guess(&self) -> Option<String> {
+        let live = &self.query.live;
+        let is_deployed_by_tool = live.owner().is_some() || live.label("helm.sh/chart").is_some();
+        if !is_deployed_by_tool || !live.owners.is_empty() || live.release.is_some() {
+            return None;
+        }
+        let guessed = self.base.footprint(self.query).files;
+        let file = self.changed_files.difference(&guessed).find(|file| self.may_feed(file, !guessed.is_empty()))?;
+        if self.base.read(self.query, None).is_ok_and(|guess| guess.values == self.query.live_values()) {
+            return None;
+        }
+        Some(format!(
+            "the branch changes resources in {file}, which may be its source: its owner cannot be read, and no other source renders its resources"
+        ))
+    }
+
+    fn may_feed(&self, file: &str, has_guess: bool) -> bool {
+        let [before, after] = [self.base, self.head].map(|commit| {
+            // A manifest or patch says which object it is for.
+            commit.documents_of(file).into_iter().filter(|document| json::name(document).is_empty()).collect::<Value>()
+        });
+        let mut changed = settings::changed(&before, &after);
+        changed.retain(ChangedSetting::may_set_resources);
+        if changed.is_empty() || crate::repository::files::is_kustomization(file) {
+            return false;
+        }
+        let is_other_owner =
+            |owner: &DeclaredOwner| owner.leaf_reads(file) && !owner.pipeline.label().contains(OTHER_CLUSTER);
+        let is_of_other_owner = self.base.catalog.owners.iter().any(is_other_owner);
+        let live = self.query.live_values();
+        let is_live = |text: &String| {
+            live.settings().any(|one| json::quantity(one.slot.key, &text.as_str().into()) == Some(one.amount))
+        };
+        let replaces_live_value = changed.iter().flat_map(|setting| &setting.before).any(is_live);
+        let adds_value = changed.iter().any(|setting| setting.before.is_empty());
+        let is_named = file.split(['/', '.']).any(|part| part.len() > 2 && self.query.workload.name.contains(part));
+        if is_of_other_owner {
+            is_named && replaces_live_value
+        } else {
+            is_named || replaces_live_value || (has_guess && adds_value)
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Tells from the names and values of changed settings whether they may set resources. It is for what cannot be rendered.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::manifest::path::json_documents;
+use crate::repository::json;
+
+const RESOURCE_WORDS: &[&str] = &["cpu", "memory", "resources", "preset"];
+
+/// Settings with such words, or with quantities, that are about something else.
+const UNRELATED_WORDS: &[&str] =
+    &["syncpolicy", "ignoredifferences", "healthcheck", "utilization", "interval", "timeout", "persistence"];
+
+/// The last keys of such settings.
+const UNRELATED_KEYS: &[&str] = &["storage", "image", "tag", "digest"];
+
+/// The fields of an owner that say which files it renders.
+const SOURCE_FIELDS: &[&str] = &[
+    "spec.path",
+    "spec.components",
+    "spec.sourceref.name",
+    "spec.valuesfrom.name",
+    "source.path",
+    "sources.path",
+    "kustomize.components",
+    "helm.valuefiles",
+    "helm.fileparameters.path",
+    "directory.include",
+    "directory.exclude",
+];
+
+/// A setting that differs. All items of a list have the same path.
+pub(super) struct ChangedSetting {
+    /// In lower case.
+    pub path: String,
+    pub before: Vec<String>,
+    pub after: Vec<String>,
+}
+
+impl ChangedSetting {
+    pub(super) fn may_set_resources(&self) -> bool {
+        let mentions = |words: &[&str]| words.iter().any(|word| self.path.contains(word));
+        let is_unrelated = mentions(UNRELATED_WORDS) || UNRELATED_KEYS.iter().any(|key| self.path.ends_with(key));
+        let has_quantity = self.before.iter().chain(&self.after).any(|value| is_quantity(value));
+        (mentions(RESOURCE_WORDS) || has_quantity) && !is_unrelated
+    }
+
+    pub(super) fn selects_files(&self) -> bool {
+        SOURCE_FIELDS.iter().any(|field| self.path.ends_with(field))
+    }
+}
+
+pub(super) fn changed(before: &Value, after: &Value) -> Vec<ChangedSetting> {
+    let [mut before, mut after] = [before, after].map(|value| {
+        let mut settings = BTreeMap::new();
+        flatten(value, "", &mut settings);
+        settings
+    });
+    let paths = before.keys().chain(after.keys()).cloned().collect::<BTreeSet<_>>();
+    let settings = paths.into_iter().map(|path| ChangedSetting {
+        before: before.remove(&path).unwrap_or_default(),
+        after: after.remove(&path).unwrap_or_default(),
+        path,
+    });
+    settings.filter(|setting| setting.before != setting.after).collect()
+}
+
+pub(super) fn may_set_resources(before: &Value, after: &Value) -> bool {
+    changed(before, after).iter().any(ChangedSetting::may_set_resources)
+}
+
+pub(super) fn mentions_resources(line: &str) -> bool {
+    RESOURCE_WORDS.iter().any(|word| line.to_lowercase().contains(word))
+}
+
+/// Also looks into YAML that is embedded in a string, into Helm parameters, and into JSON patches.
+fn flatten(value: &Value, path: &str, settings: &mut BTreeMap<String, Vec<String>>) {
+    let below = |key: &str| format!("{path}.{}", key.to_lowercase().replace('/', "."));
+    match value {
+        Value::Null => {}
+        Value::Array(items) => items.iter().for_each(|item| flatten(item, path, settings)),
+        Value::Object(fields) => {
+            match (value["name"].as_str().or(value["path"].as_str()), fields.get("value").or(fields.get("op"))) {
+                (Some(name), Some(inner)) => flatten(inner, &below(name), settings),
+                _ => fields.iter().for_each(|(key, inner)| flatten(inner, &below(key), settings)),
+            }
+        }
+        Value::String(text) if text.contains('\n') || text.contains(": ") || text.contains("\":") => {
+            let documents = json_documents(text);
+            if !text.contains("{{") && documents.iter().any(|document| document.is_object() || document.is_array()) {
+                return flatten(&Value::Array(documents), path, settings);
+            }
+            for line in text.lines() {
+                let (key, rest) = line.rsplit_once(':').unwrap_or((line, ""));
+                settings.entry(below(key.trim())).or_default().push(rest.trim().to_owned());
+            }
+        }
+        scalar => settings.entry(path.to_owned()).or_default().push(json::scalar_text(scalar)),
+    }
+}
+
+fn is_quantity(text: &str) -> bool {
+    ["Mi", "Gi", "m"].iter().filter_map(|unit| text.strip_suffix(unit)).any(|number| number.parse::<f64>().is_ok())
+}

@@ -1,0 +1,67 @@
+//! The repository as git and the owner see it: unusual work trees, and pinned revisions.
+
+use rstest::rstest;
+
+use super::from_git::{ADOPT, words};
+use super::gate::push_all;
+use super::review::Team;
+
+/// `web` is linked into `prod/`, which its Application syncs at this revision.
+async fn with_application(revision: &str) -> Team {
+    let team = Team::start().await;
+    let tracked = "namespace: shop, annotations: {argocd.argoproj.io/tracking-id: 'web:apps/Deployment:shop/web'}";
+    let web = team.tree.text("web.yaml").replace("namespace: shop", tracked);
+    team.cluster.sandbox.apply_yaml(&web).await.unwrap();
+    team.tree.git(&["rm", "--quiet", "web.yaml"]);
+    team.tree.put("base/web.yaml", &web);
+    team.tree.put("prod/README.md", "Production\n");
+    std::os::unix::fs::symlink("../base/web.yaml", team.tree.root.join("prod/web.yaml")).unwrap();
+    let header = "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: web}\n";
+    team.tree.put("owner.yaml", &format!("{header}spec: {{source: {{path: prod, targetRevision: {revision}}}}}\n"));
+    push_all(&team);
+    team
+}
+
+#[rstest]
+#[case("--sparse")]
+#[case("--config=core.symlinks=false")]
+#[case("--config=core.autocrlf=true")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_kind_of_checkout_changes_no_result(#[case] option: &str) {
+    let mut team = with_application("main").await;
+    team.tree.git(&["clone", "--quiet", option, ".", "../second"]);
+    team.tree.root.set_file_name("second");
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.recommend(&[("web", "50m")]);
+    assert!(!team.kapr("commit -f ../shop.yaml --strict --yes", 0).contains("hook"));
+    assert_eq!(team.tree.git(&["diff", "--numstat", "main", "HEAD"]), "1\t1\tbase/web.yaml\n");
+    assert_eq!(team.tree.status(), "");
+    team.kapr("plan -n shop --from git --exit-code", 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn line_ends_that_git_converts_are_no_change_by_a_hook() {
+    let team = with_application("main").await;
+    team.tree.git(&["config", "core.autocrlf", "true"]);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.recommend(&[("web", "50m")]);
+    assert!(!team.kapr("commit -f ../shop.yaml --yes", 0).contains("hook"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_is_read_at_its_tag() {
+    let team = with_application("v1.0").await;
+    team.tree.git(&["tag", "v1.0"]);
+    team.tree.put("base/web.yaml", &team.tree.text("base/web.yaml").replace("100m", "50m"));
+    push_all(&team);
+    team.tree.git(&["switch", "--quiet", "--create", "promote"]);
+    team.tree.put("owner.yaml", &team.tree.text("owner.yaml").replace("v1.0", "v2.0"));
+    team.tree.put("notes.md", "Promoted\n");
+    push_all(&team);
+    assert!(words(&team.kapr(ADOPT, 0)).contains("revision v2.0 is not checked"));
+    team.kapr("plan -n shop --from git --require-canary", 7);
+    team.tree.git(&["tag", "v2.0", "main"]);
+    let plan = team.kapr("plan -n shop --from git --exit-code", 10);
+    assert!(plan.contains("not checked: the branch changes notes.md\n"), "{plan}");
+    assert!(words(&team.kapr(ADOPT, 7)).contains("no run has validated app: requests.cpu 50m"));
+}
