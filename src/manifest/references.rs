@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use super::path::json_documents;
+use super::path::{is_unambiguous, is_well_formed, json_documents};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
@@ -25,6 +25,9 @@ pub(crate) struct Reference {
     /// A path or URL.
     pub target: String,
 }
+
+/// Stands in for the merge key `<<`.
+const MERGED: &str = "kapr-merged";
 
 const OF_KUSTOMIZATION: &[(&str, Role)] = &[
     ("resources", Role::Resource),
@@ -73,8 +76,18 @@ const WITHOUT_REFERENCES: &[&str] = &[
 ];
 
 /// The fields with which a kustomization cannot change a path in its objects.
-const ONLY_COLLECTING: &[&str] =
-    &["apiVersion", "kind", "metadata", "resources", "bases", "namespace", "namePrefix", "nameSuffix"];
+const ONLY_COLLECTING: &[&str] = &[
+    "apiVersion",
+    "kind",
+    "metadata",
+    "resources",
+    "bases",
+    "commonAnnotations",
+    "commonLabels",
+    "namespace",
+    "namePrefix",
+    "nameSuffix",
+];
 
 const OF_PLUGIN: &[(&str, Role)] = &[
     ("path", Role::Patch),
@@ -105,6 +118,15 @@ impl Reference {
     pub(crate) fn is_local_repository(&self) -> bool {
         self.target.to_lowercase().trim_start_matches("git::").starts_with("file://")
     }
+}
+
+/// Parsers disagree on whether a merge key overrides an earlier key, so both values are kept. `None` if the text does not
+/// parse, or merges in another way.
+pub(crate) fn documents(text: &str) -> Option<Vec<Value>> {
+    let text = text.replace("<<", MERGED);
+    let has_merge_tag = ["!!merge", "!<", "%TAG"].iter().any(|tag| text.contains(tag));
+    let parses = if text.contains(MERGED) { is_unambiguous(&text) } else { is_well_formed(&text) };
+    (parses && !has_merge_tag).then(|| json_documents(&text))
 }
 
 pub(crate) fn of_kustomization(document: &Value) -> Vec<Reference> {
@@ -144,7 +166,11 @@ fn collect(document: &Value, fields: &[(&str, Role)]) -> Vec<Reference> {
                 _ => text,
             };
             let mut reference = Reference { role, target: target.to_owned() };
-            let inline = if role == Role::Plugin && !reference.is_url() { json_documents(text) } else { Vec::new() };
+            let inline = if role == Role::Plugin && !reference.is_url() {
+                documents(text).unwrap_or_default()
+            } else {
+                Vec::new()
+            };
             if inline.iter().any(|document| document["kind"].is_string()) {
                 references.extend(inline.iter().flat_map(of_plugin));
                 // kustomize takes it for a path if it is no valid object.
@@ -158,8 +184,16 @@ fn collect(document: &Value, fields: &[(&str, Role)]) -> Vec<Reference> {
 
 /// The value of a field, or its items if it is a list.
 fn field<'a>(node: &'a Value, name: &str) -> Vec<&'a Value> {
-    let values = node.as_object().into_iter().flatten().filter(|(key, _)| is_field(key, name));
-    values.flat_map(|(_, value)| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)).collect()
+    let mut found = Vec::new();
+    for (key, value) in node.as_object().into_iter().flatten() {
+        let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        if key == MERGED || key == "<<" {
+            found.extend(items.iter().flat_map(|merged| field(merged, name)));
+        } else if is_field(key, name) {
+            found.extend(items);
+        }
+    }
+    found
 }
 
 /// Go matches the names of fields under Unicode case folding.

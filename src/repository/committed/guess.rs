@@ -6,6 +6,7 @@ use super::lineage::Comparison;
 use super::settings::{self, ChangedSetting};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
+use crate::repository::files::is_kustomization;
 use crate::repository::json;
 
 impl Comparison<'_> {
@@ -17,13 +18,27 @@ impl Comparison<'_> {
             return None;
         }
         let guessed = self.base.footprint(self.query).files;
-        let file = self.changed_files.difference(&guessed).find(|file| self.may_feed(file, !guessed.is_empty()))?;
+        let mut feeding =
+            self.changed_files.difference(&guessed).filter(|file| self.may_feed(file, !guessed.is_empty()));
+        let mut file = feeding.clone().next()?;
         if self.base.read(self.query, None).is_ok_and(|guess| guess.values == self.query.live_values()) {
-            return None;
+            // A file without resources is no part of the guess, and may now get its first override.
+            file = feeding.find(|file| {
+                self.is_named_in(file)
+                    && !settings::may_set_resources(&Value::Null, &self.base.documents_of(file).into())
+                    && !self.is_of_other_owner(file)
+            })?;
         }
-        Some(format!(
-            "the branch changes resources in {file}, which may be its source: its owner cannot be read, and no other source renders its resources"
-        ))
+        Some(format!("the branch changes resources in {file}, which may be its source, and its owner cannot be read"))
+    }
+
+    fn is_named_in(&self, file: &str) -> bool {
+        file.split(['/', '.']).any(|part| part.len() > 2 && self.query.workload.name.contains(part))
+    }
+
+    fn is_of_other_owner(&self, file: &str) -> bool {
+        let reads = |owner: &DeclaredOwner| owner.leaf_reads(file) && !owner.pipeline.label().contains(OTHER_CLUSTER);
+        self.base.catalog.owners.iter().any(reads)
     }
 
     fn may_feed(&self, file: &str, has_guess: bool) -> bool {
@@ -33,20 +48,17 @@ impl Comparison<'_> {
         });
         let mut changed = settings::changed(&before, &after);
         changed.retain(ChangedSetting::may_set_resources);
-        if changed.is_empty() || crate::repository::files::is_kustomization(file) {
+        if changed.is_empty() || is_kustomization(file) {
             return false;
         }
-        let is_other_owner =
-            |owner: &DeclaredOwner| owner.leaf_reads(file) && !owner.pipeline.label().contains(OTHER_CLUSTER);
-        let is_of_other_owner = self.base.catalog.owners.iter().any(is_other_owner);
         let live = self.query.live_values();
         let is_live = |text: &String| {
             live.settings().any(|one| json::quantity(one.slot.key, &text.as_str().into()) == Some(one.amount))
         };
         let replaces_live_value = changed.iter().flat_map(|setting| &setting.before).any(is_live);
         let adds_value = changed.iter().any(|setting| setting.before.is_empty());
-        let is_named = file.split(['/', '.']).any(|part| part.len() > 2 && self.query.workload.name.contains(part));
-        if is_of_other_owner {
+        let is_named = self.is_named_in(file);
+        if self.is_of_other_owner(file) {
             is_named && replaces_live_value
         } else {
             is_named || replaces_live_value || (has_guess && adds_value)

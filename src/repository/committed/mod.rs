@@ -6,7 +6,7 @@ pub(crate) mod lineage;
 pub(crate) mod objects;
 mod removal;
 mod resource_changes;
-mod settings;
+pub(crate) mod settings;
 mod template;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,8 +10,17 @@ use crate::repository::json;
 const RESOURCE_WORDS: &[&str] = &["cpu", "memory", "resources", "preset"];
 
 /// Settings with such words, or with quantities, that are about something else.
-const UNRELATED_WORDS: &[&str] =
-    &["syncpolicy", "ignoredifferences", "healthcheck", "utilization", "interval", "timeout", "persistence"];
+const UNRELATED_WORDS: &[&str] = &[
+    "syncpolicy",
+    "ignoredifferences",
+    "healthcheck",
+    "utilization",
+    "interval",
+    "timeout",
+    "persistence",
+    "ingress",
+    "body-size",
+];
 
 /// The last keys of such settings.
 const UNRELATED_KEYS: &[&str] = &["storage", "image", "tag", "digest"];
@@ -67,8 +76,22 @@ pub(super) fn changed(before: &Value, after: &Value) -> Vec<ChangedSetting> {
     settings.filter(|setting| setting.before != setting.after).collect()
 }
 
-pub(super) fn may_set_resources(before: &Value, after: &Value) -> bool {
+pub(crate) fn may_set_resources(before: &Value, after: &Value) -> bool {
     changed(before, after).iter().any(ChangedSetting::may_set_resources)
+}
+
+/// Whether all that differs is images and environment variables.
+pub(crate) fn are_plainly_unrelated(before: &Value, after: &Value) -> bool {
+    let is_plain = |setting: &ChangedSetting| {
+        let has_plain_key = setting.path.split('.').any(|key| ["env", "extraenv", "image", "images"].contains(&key));
+        // `env: prod` may select a size.
+        has_plain_key
+            && setting.path.rsplit('.').next() != Some("env")
+            && !setting.path.contains(".plugin.")
+            && !setting.may_set_resources()
+    };
+    let changed = changed(before, after);
+    !changed.is_empty() && changed.iter().all(is_plain)
 }
 
 pub(super) fn mentions_resources(line: &str) -> bool {
@@ -102,5 +125,9 @@ fn flatten(value: &Value, path: &str, settings: &mut BTreeMap<String, Vec<String
 }
 
 fn is_quantity(text: &str) -> bool {
-    ["Mi", "Gi", "m"].iter().filter_map(|unit| text.strip_suffix(unit)).any(|number| number.parse::<f64>().is_ok())
+    let text = text.trim_matches(['"', '\'']);
+    ["Ki", "Mi", "Gi", "M", "G", "m"]
+        .iter()
+        .filter_map(|unit| text.strip_suffix(unit))
+        .any(|number| number.parse::<f64>().is_ok())
 }

@@ -9,7 +9,6 @@ use serde_json::Value;
 use super::build::Manifests;
 use super::tool::Tools;
 use crate::manifest::kustomization::NAMES;
-use crate::manifest::path::{is_well_formed, json_documents};
 use crate::manifest::references::{self, Reference, Role};
 use crate::repository::files::{Snapshot, child, folder, is_kustomization, join};
 
@@ -119,7 +118,7 @@ impl Walk<'_> {
         if self.tools.is_offline {
             let reason = format!("{file} has a remote base or file, and --offline is set");
             let only_adds_objects = !is_plugin && matches!(role, Role::Resource | Role::Data);
-            if !only_adds_objects {
+            if !only_adds_objects && self.tools.is_untrusted {
                 return Err(reason);
             }
             self.incomplete(reason);
@@ -134,13 +133,12 @@ impl Walk<'_> {
     }
 
     fn documents(&mut self, file: &str) -> Vec<Value> {
-        match self.snapshot.text(&self.snapshot.files.canonical(file)) {
-            Some(text) if is_well_formed(&text) => json_documents(&text),
-            _ => {
-                self.incomplete(format!("{file} has invalid YAML"));
-                Vec::new()
-            }
+        let text = self.snapshot.text(&self.snapshot.files.canonical(file));
+        let documents = text.and_then(|text| references::documents(&text));
+        if documents.is_none() {
+            self.incomplete(format!("{file} has invalid YAML"));
         }
+        documents.unwrap_or_default()
     }
 
     fn incomplete(&mut self, reason: String) {

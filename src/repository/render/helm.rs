@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::build::{Build, ChartSource, HelmBuild, dependencies};
-use super::tool::ToolError;
+use super::tool::{TOO_OLD, ToolError};
 use super::{Output, Renderer, copy, objects, write};
 use crate::manifest::export::merge;
 use crate::manifest::path::{json_documents, segments};
@@ -98,7 +98,7 @@ impl Renderer {
             args.push(format!("--values=values-{index}.yaml"));
         }
         args.extend(["--".to_owned(), helm.release_name.clone(), chart.to_string_lossy().into_owned()]);
-        let result = self.tools.helm(directory.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
+        let result = self.run_template(directory.path(), &args);
         let transient_failure = result.as_ref().err().and_then(ToolError::transient_reason);
         // A missing dependency or an unevaluated template explains a failure better than Helm's error does.
         let text = if incomplete_reasons.is_empty() { result? } else { result.unwrap_or_default() };
@@ -106,6 +106,18 @@ impl Renderer {
         let mut objects = objects(json_documents(&text));
         objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
         Ok(Output { objects, incomplete_reason: incomplete_reasons.into_iter().next(), transient_failure })
+    }
+
+    /// Helm follows the references of a schema, also in a packaged dependency. Only Helm 3.16 and later can skip that.
+    fn run_template(&self, directory: &Path, args: &[String]) -> Result<String, ToolError> {
+        let args = args.iter().map(String::as_str).collect::<Vec<_>>();
+        if self.tools.is_offline || self.tools.is_untrusted {
+            let result = self.tools.helm(directory, &[&args[..1], &["--skip-schema-validation"], &args[1..]].concat());
+            if !matches!(result, Err(ToolError::InvalidInput(_, TOO_OLD))) {
+                return result;
+            }
+        }
+        self.tools.helm(directory, &args)
     }
 
     /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart, and the reason is

@@ -10,9 +10,12 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+pub(super) const TOO_OLD: &str = "the program is too old";
+
 /// Phrases in a renderer's error, and the cause that is reported for each. The error itself is never shown: it can quote
 /// secret literals, values and URLs with credentials.
-const CAUSES: [(&str, &str); 8] = [
+const CAUSES: [(&str, &str); 9] = [
+    ("unknown flag", TOO_OLD),
     ("loading KV pairs", "a ConfigMap or Secret generator has an invalid or missing source"),
     ("no such file or directory", "a file is missing or not tracked"),
     ("--enable-helm", "helmCharts is not supported"),

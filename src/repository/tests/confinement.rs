@@ -67,6 +67,7 @@ fn every_kind_of_reference_is_resolved(
 #[case("bases: [TARGET]", "file:///other.git//base", OUTSIDE)]
 #[case("bases: [TARGET]", "deploy@localhost:team/base", OFFLINE)]
 #[case("patches: [{path: !!binary TARGET}]", "L291dHNpZGU=", OUTSIDE)]
+#[case("patches: [{path: size.yaml, <<: {path: TARGET}}]", "/outside", OUTSIDE)]
 #[case("includes: [TARGET]", "size.yaml", "a field that kustomize 5 does not have")]
 fn kustomize_does_not_run_on_what_is_not_resolved(#[case] field: &str, #[case] target: &str, #[case] reason: &str) {
     assert_stopped(field, target, reason);

@@ -71,6 +71,22 @@ fn a_change_of_an_application_set(
     assert_eq!(finding(tree("api-prod"), "set.yaml", from, to), "nothing");
 }
 
+#[rstest]
+#[case("release: v1", "release: v2", "compare revisions")]
+#[case("size: small", "size: tiny", "unreadable")]
+#[case("size: large", "size: tiny", "nothing")]
+fn a_parameter_is_followed_into_the_template(#[case] from: &str, #[case] to: &str, #[case] want: &str) {
+    let generators = "{release: v0, size: large}}}, {clusters: {values: {release: v1, size: small}";
+    let set = SET
+        .replace("{size: 2Gi}", generators)
+        .replace("Revision: v1", "Revision: '{{values.release}}'")
+        .replace("1Gi", "'{{values.size}}'");
+    let mut tree = WorkTree::new(&[("web/web.yaml", WEB), ("set.yaml", &set)]).without_tools().argo("web-prod");
+    let source = SET.rsplit("source: ").next().unwrap().replace("1Gi", "small");
+    tree.live.owners = json_documents(&application("web-prod", &source));
+    assert_eq!(finding(tree, "set.yaml", from, to), want);
+}
+
 fn with_variable(post_build: &str) -> WorkTree {
     let own = flux_kustomization("web", "./web")
         + "  sourceRef: {kind: GitRepository, name: fleet}\n  postBuild: "

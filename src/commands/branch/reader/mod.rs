@@ -5,6 +5,8 @@ pub(super) mod owners;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use serde_json::Value;
+
 use super::deployed::{Deployed, Problem};
 use crate::cluster::gitops;
 use crate::commands::commit::planner::{blocking, live_source};
@@ -16,7 +18,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::review::{BranchValues, UpstreamValues};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::committed::objects::{self, ObjectChange, ObjectPair, RenderedObject};
-use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery, Synced};
+use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery, Synced, settings};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
@@ -198,6 +200,9 @@ impl<'a> BranchReader<'a> {
             Ok(base) => Some(base),
             // The branch may be adding the manifest of a running workload.
             Err(PlacementError::Absent { .. }) => None,
+            Err(PlacementError::Unrenderable { .. }) if self.plainly_sets_no_resources(&deployed, &files).await? => {
+                return Ok(Reading::Untouched(deployed));
+            }
             Err(error) => return Ok(Reading::Unreadable(Problem::of_source(&error))),
         };
         let head = match self.render(&self.head, &query, base.as_ref()).await? {
@@ -245,6 +250,21 @@ impl<'a> BranchReader<'a> {
             })
         })
         .await
+    }
+
+    async fn plainly_sets_no_resources(&self, deployed: &Deployed, files: &BTreeSet<String>) -> CommandResult<bool> {
+        let versions = self.documents([&deployed.base, &self.head], &(files & &deployed.changed)).await?;
+        let are_plain = versions.iter().all(|[before, after]| settings::are_plainly_unrelated(before, after));
+        Ok(are_plain && !versions.is_empty() && deployed.submodules.is_empty() && deployed.with_resources.is_empty())
+    }
+
+    /// The documents of each file at two commits.
+    async fn documents(&self, [from, to]: [&str; 2], files: &BTreeSet<String>) -> CommandResult<Vec<[Value; 2]>> {
+        let at = async |commit: &str| {
+            let files = files.clone();
+            self.with(commit, move |committed| committed.documents(&files).into_values()).await
+        };
+        Ok(at(from).await?.zip(at(to).await?).map(|(before, after)| [before.into(), after.into()]).collect())
     }
 
     /// For a workload that HEAD does not render.

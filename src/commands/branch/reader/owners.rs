@@ -10,7 +10,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::review::BranchValues;
 use crate::error::CommandResult;
 use crate::repository::committed::lineage::{Comparison, LineageChanges, OwnerChange, RevisionChange};
-use crate::repository::committed::{Rendition, SourceQuery};
+use crate::repository::committed::{Rendition, SourceQuery, settings};
 use crate::repository::deploy::HEAD;
 use crate::repository::error::PlacementError;
 
@@ -173,7 +173,7 @@ impl BranchReader<'_> {
         Ok(self.git.revision(&deployed.branch.remote, name).await?)
     }
 
-    /// Whether a line about CPU or memory differs in the workload's files. `None` if the clone cannot tell.
+    /// Whether a line about CPU or memory, or a quantity, differs in the workload's files. `None` if the clone cannot tell.
     async fn changes_resources(
         &self,
         query: &Arc<SourceQuery>,
@@ -187,10 +187,13 @@ impl BranchReader<'_> {
         let old = self.footprint(&from, query).await?;
         let new = self.footprint(&to, query).await?;
         if new.is_empty() {
-            return Ok(changed.is_empty().then_some(false));
+            return Ok(None);
         }
+        let files = [old.files, old.owner_files, new.files, new.owner_files].into_iter().flatten().collect();
+        let differing = &self.git.changed_files(&from, &to).await? & &files;
+        let versions = self.documents([&from, &to], &differing).await?;
         Ok(Some(
-            [old.files, old.owner_files, new.files, new.owner_files].iter().any(|files| !files.is_disjoint(&changed)),
+            !changed.is_disjoint(&files) || versions.iter().any(|[old, new]| settings::may_set_resources(old, new)),
         ))
     }
 

@@ -1,6 +1,8 @@
 //! What a branch changes of the things that kapr takes from the cluster, or leaves out, when it renders a workload: its
 //! owner, the parents of that, their values and their revisions.
 
+mod sets;
+
 use std::collections::BTreeSet;
 
 use base64::Engine as _;
@@ -10,10 +12,9 @@ use serde_json::{Value, json};
 
 use super::objects::ObjectPair;
 use super::{Committed, SourceQuery, settings, template};
-use crate::repository::discovery::application_set::{is_application_set, reads_parameters_from};
+use crate::repository::discovery::application_set::is_application_set;
 use crate::repository::discovery::owner::{application_sources, refers_to};
 use crate::repository::discovery::pipeline::Pipeline;
-use crate::repository::files::{base_name, folder};
 use crate::repository::json::{self, items, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::render::build::Build;
@@ -94,7 +95,7 @@ impl Comparison<'_> {
                 changes.unreadable = Some(unrendered(&format!("{} {} ({})", object.kind, object.name, object.source)));
             }
         }
-        changes.unreadable = changes.unreadable.or_else(|| self.changed_parameters(&lineage));
+        self.compare_parameter_files(&lineage, &mut changes);
         if lineage.pipelines.is_empty() {
             changes.unreadable = changes.unreadable.or_else(|| self.doubt_about_guess());
         }
@@ -172,48 +173,12 @@ impl Comparison<'_> {
         let live = self.query.live.object(&ancestor.identity);
         let is_namesake = live.is_some_and(|live| !template::has_same_target(&pair.before, live));
         let [before, after] = [&pair.before, &pair.after].map(|owner| self.without_foreign_patches(owner, lineage));
-        is_namesake
-            || pair.after.is_null()
-            || self.compare_declared(live, [&before, &after], &pair.object.source, changes)
-    }
-
-    /// The same for an `ApplicationSet`.
-    fn compare_set(&self, pair: &ObjectPair, lineage: &Lineage, changes: &mut LineageChanges) -> bool {
-        let Some(owner) = self.query.live.owner().filter(|owner| owner.kind == OwnerKind::Application) else {
-            return true;
-        };
-        let live = self.query.live.object(&owner);
-        if pair.after.is_null() || !template::may_generate(&pair.before, &owner.name, live) {
+        if is_namesake || pair.after.is_null() {
             return true;
         }
-        let [before, after] = [&pair.before["spec"], &pair.after["spec"]];
-        let [old, new] = [before, after].map(|spec| own_generators(&spec["generators"], &owner.name));
-        let mut parameters = settings::changed(&old, &new);
-        let is_expanded = !lineage.unrendered.iter().any(|ancestor| ancestor.identity == owner);
-        // An expansion ignores the template of a generator, and `templatePatch`.
-        parameters.retain(|setting| !is_expanded || setting.path.contains(".template."));
-        parameters.extend(settings::changed(&before["templatePatch"], &after["templatePatch"]));
-        let sources = application_sources(&before["template"]);
-        let mut selects_files = false;
-        for setting in &parameters {
-            let name = setting.path.rsplit('.').next().unwrap_or_default();
-            let uses =
-                |field: &Value| field.to_string().split("{{").skip(1).any(|part| part.to_lowercase().contains(name));
-            let ([from], [to]) = (&setting.before[..], &setting.after[..]) else { continue };
-            if let Some(source) = sources.iter().find(|source| uses(&source["targetRevision"])) {
-                changes.revisions.push(RevisionChange {
-                    from: from.clone(),
-                    to: to.clone(),
-                    is_own: self.is_own(source),
-                });
-            }
-            selects_files |= sources.iter().any(|source| uses(&source["path"]) || uses(&source["helm"]["valueFiles"]));
-        }
-        if selects_files || parameters.iter().any(settings::ChangedSetting::may_set_resources) {
-            return false;
-        }
-        is_expanded
-            || self.compare_declared(live, [&before["template"], &after["template"]], &pair.object.source, changes)
+        let [old, new] = [&before, &after].map(|owner| &owner["spec"]["postBuild"]["substitute"]);
+        !self.variable_selects_source(old, new, lineage)
+            && self.compare_declared(live, [&before, &after], &pair.object.source, changes)
     }
 
     /// Makes a declaration's change in the live owner, if that is possible. Otherwise it must plainly set no resources.
@@ -256,6 +221,9 @@ impl Comparison<'_> {
             }
         }
         match &mut changes.owner {
+            Some(known) if known.after != change.after && change.may_set_resources && !change.is_rendered => {
+                changes.unreadable = Some(format!("both {} and {} may declare its owner", known.source, change.source));
+            }
             Some(known) => known.revision = known.revision.take().or(change.revision),
             None => changes.owner = Some(change),
         }
@@ -322,6 +290,9 @@ impl Comparison<'_> {
         if !is_named_by("/spec/postBuild/substituteFrom") {
             return false;
         }
+        if self.variable_selects_source(&data(&pair.before), &data(&pair.after), lineage) {
+            return true;
+        }
         let footprint = self.head.footprint(self.query);
         let of_files = footprint.files.iter().flat_map(|file| self.head.documents_of(file));
         let users = of_files.chain(lineage.objects.iter().cloned()).collect();
@@ -333,24 +304,24 @@ impl Comparison<'_> {
         })
     }
 
-    /// Names a changed file of a git generator, if the Application cannot be expanded from it.
-    fn changed_parameters(&self, lineage: &Lineage) -> Option<String> {
-        let owner = self.query.live.owner()?;
-        lineage.unrendered.iter().find(|ancestor| ancestor.identity == owner)?;
-        let snapshot = self.base.snapshot();
-        let with_sets = snapshot.files.texts().filter(|(_, text)| text.contains("ApplicationSet"));
-        let mut sets = with_sets.flat_map(|(file, _)| snapshot.cached_documents(file).to_vec()).collect::<Vec<_>>();
-        sets.retain(|set| {
-            is_application_set(set) && template::may_generate(set, &owner.name, self.query.live.object(&owner))
-        });
-        let mut files =
-            self.changed_files.iter().filter(|file| sets.iter().any(|set| reads_parameters_from(set, file)));
-        let file = files.find(|file| {
-            let [before, after] = [self.base, self.head].map(|commit| Value::Array(commit.documents_of(file)));
-            let names = json!([before, base_name(folder(file)), base_name(file).split('.').next()]);
-            snapshot.has(file) && gives_part_of(&names, &owner.name) && settings::may_set_resources(&before, &after)
-        })?;
-        Some(unrendered(file))
+    /// Whether a changed variable of Flux is in the path, the revision or the resources of one of the workload's owners.
+    fn variable_selects_source(&self, before: &Value, after: &Value, lineage: &Lineage) -> bool {
+        let is_in_lineage = |object: &Value| {
+            lineage.objects.iter().any(|owner| {
+                GitOpsOwner::from_object(owner).is_some_and(|owner| owner.is(object))
+                    || refers_to(&owner["spec"]["sourceRef"], object)
+            })
+        };
+        json::differences(before, after).iter().any(|path| {
+            let variable = format!("${{{}", json::last_key(path));
+            let files = self.head.catalog.files.texts().filter(|(_, text)| text.contains(&variable));
+            let users = files.flat_map(|(file, _)| self.head.documents_of(file)).filter(is_in_lineage).collect();
+            let mut fields = settings::changed(&Value::Null, &users);
+            fields.retain(|field| field.after.iter().any(|value| value.contains(&variable)));
+            fields
+                .iter()
+                .any(|field| field.selects_files() || field.may_set_resources() || field.path.contains(".spec.ref."))
+        })
     }
 
     /// An owner without the patches whose target is named, and is neither the workload nor one of its owners.
@@ -390,24 +361,6 @@ fn unrendered(what: &str) -> String {
 fn has_values_among(release: &Value, siblings: &[Value]) -> bool {
     let mut maps = items(&release["spec"]["valuesFrom"]).iter().filter(|reference| reference["kind"] == "ConfigMap");
     maps.all(|reference| siblings.iter().any(|object| refers_to(reference, object)))
-}
-
-/// The generators without the list elements of other Applications.
-fn own_generators(node: &Value, name: &str) -> Value {
-    match node {
-        Value::Array(list) => list.iter().map(|item| own_generators(item, name)).collect(),
-        Value::Object(_) if items(&node["elements"]).iter().any(|element| gives_part_of(element, name)) => {
-            let own = items(&node["elements"]).iter().filter(|element| gives_part_of(element, name));
-            json!({"elements": own.collect::<Vec<_>>(), "template": node["template"]})
-        }
-        Value::Object(fields) => fields.iter().map(|(key, inner)| (key.clone(), own_generators(inner, name))).collect(),
-        scalar => scalar.clone(),
-    }
-}
-
-/// Whether one of the parameters occurs in the name of an Application.
-fn gives_part_of(parameters: &Value, name: &str) -> bool {
-    json::leaves(parameters).into_values().map(string).any(|value| !value.is_empty() && name.contains(value))
 }
 
 /// The entries of a ConfigMap or Secret, as text.
