@@ -132,7 +132,7 @@ pub(crate) fn diff(items: &[CommitItem]) -> String {
     }
     // A piped diff must stay exact, or it would not apply.
     if environment::is_terminal(Stream::Stdout) {
-        return out.split('\n').map(sanitize).collect::<Vec<_>>().join("\n");
+        return out.replace("\r\n", "\n").split('\n').map(sanitize).collect::<Vec<_>>().join("\n");
     }
     out
 }

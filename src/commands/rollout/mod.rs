@@ -100,7 +100,7 @@ impl RolloutArgs {
         if coverage.is_partial {
             return Err(CommandError::refused("no context that could be read has anything to roll out"));
         }
-        let message = "nothing to roll out: the branch changes no value that can be resized";
+        let message = "nothing to roll out: kapr found no changed value that can be resized";
         if coverage.reviews.is_empty() {
             clusters.sessions[0].print_notice(message)?;
         }

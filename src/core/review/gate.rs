@@ -97,7 +97,7 @@ impl Gate {
         // The preflight of a run names a pin itself.
         if !matches!(self, Self::Rollout { .. }) {
             warnings.extend(review.pin_violations.iter().cloned());
-            if !review.other_changes.is_empty() {
+            if !review.other_changes.is_empty() && review.pinned.is_none() {
                 let fields = name_list(&review.other_changes, MAX_FIELDS);
                 warnings.push(format!("the branch also changes {fields}, so the merge replaces its pods"));
             }
@@ -113,6 +113,8 @@ impl Review {
             Some(objection.clone())
         } else if !self.pin_violations.is_empty() {
             Some(Objection::BelowPin(self.pin_violations.clone()))
+        } else if let Some(Untested::UnknownRevision(revision)) = &self.untested_cut {
+            Some(Objection::UnknownRevision(revision.clone()))
         } else {
             self.untested_cut.as_ref().map(|cut| Objection::UntestedCut(cut.to_string()))
         }

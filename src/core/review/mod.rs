@@ -141,7 +141,12 @@ impl Review {
         let review = Self::not_resizable(&branch.outside_containers)
             .unwrap_or_else(|| Self::new(Decision::CannotBeTested(Untested::OtherFields)));
         let other_changes = branch.other_changes.clone();
-        (!other_changes.is_empty()).then_some(Self { other_changes, checkout: branch.checkout, ..review })
+        (!other_changes.is_empty()).then_some(Self {
+            other_changes,
+            checkout: branch.checkout,
+            pinned: branch.pinned.clone(),
+            ..review
+        })
     }
 
     /// `None` if the merge does not concern the workload. `pods` may include pods of other workloads.

@@ -55,6 +55,8 @@ pub enum Objection {
     BelowPin(Vec<String>),
     /// Only with `--require-canary`.
     UntestedCut(String),
+    /// Only with `--require-canary`.
+    UnknownRevision(String),
 }
 
 /// One request or limit, wherever it is set.
@@ -110,6 +112,7 @@ impl Objection {
             Self::Unvalidated(_) => "Unvalidated",
             Self::BelowPin(_) => "BelowPin",
             Self::UntestedCut(_) => "UntestedCut",
+            Self::UnknownRevision(_) => "UnknownRevision",
         }
     }
 }
@@ -144,6 +147,7 @@ impl fmt::Display for Objection {
             Self::Unreadable(reason) => write!(f, "its source cannot be read: {reason}"),
             Self::Unvalidated(unvalidated) => unvalidated.fmt(f),
             Self::BelowPin(violations) => f.write_str(&violations.join("; ")),
+            Self::UnknownRevision(name) => write!(f, "revision {name} may have a cut, and this clone lacks it"),
             Self::UntestedCut(cut) => write!(f, "a cut cannot be tested: {cut}"),
             Self::NotOnBranch { run, values } => {
                 write!(f, "the branch lacks validated values of run {run} ({})", format_values(values))

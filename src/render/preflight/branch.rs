@@ -45,6 +45,7 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             let rollout = Suggestion::kapr("rollout").in_namespace(&workload.namespace);
             vec![hint!["to validate them: ", rollout.with_flags(" --from git --verify")]]
         }
+        Objection::UnknownRevision(_) => vec!["if it is one of this repository: git fetch --tags".into()],
         Objection::BelowPin(_) => vec!["raise the value on the branch, or change the annotation first".into()],
         Objection::UntestedCut(_) => vec!["take the cut out of the branch, or omit --require-canary".into()],
         // Their errors have hints of their own.
