@@ -1,24 +1,26 @@
 //! `kubectl kapr resume`, `rollback` and `abort`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
 use super::args::fleet::FleetArgs;
 use super::args::formats;
-use super::args::global::{KubeFlags, OutputFlags};
+use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use super::args::prometheus::PrometheusFlags;
 use super::args::recommendation::{Fitting, SourceArgs, fit_to_workload};
 use super::args::workload::{parse, parse_all};
+use super::branch::runs::unmerged_cuts;
+use super::branch::{FROM_GIT, GitArgs};
 use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
-use crate::core::control::{
-    ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, with_edits_undone,
-};
+use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
 use crate::core::early_deploy::EarlyDeploy;
+use crate::core::exit::Exit;
 use crate::core::final_check::rollback;
 use crate::core::intent::{Declined, RunIntent};
 use crate::core::journal::{Record, Run};
@@ -43,7 +45,7 @@ pub struct ResumeArgs {
     #[command(flatten)]
     pub common: ControlArgs,
     /// Treat the step under analysis as passed and continue with the next one
-    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING)]
+    #[arg(long, help_heading = DEFAULT_HEADING)]
     pub skip_analysis: bool,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
@@ -53,13 +55,24 @@ pub struct ResumeArgs {
 ///
 /// Also works after a validated run, and on pods that were created since. Completes when the status of every pod shows its previous values.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::help::examples::ROLLBACK)]
+#[command(after_help = super::help::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
 pub struct RollbackArgs {
     #[command(flatten)]
     pub common: ControlArgs,
     /// Restore requests even if the scheduler preempts lower-priority pods for them (Kubernetes 1.38)
     #[arg(long)]
     pub allow_preemption: bool,
+    /// With git: the cuts of the checked-out branch that are not merged
+    ///
+    /// They can be tried again without `allow`. A run that only raised values stays.
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SOURCE", value_parser = [FROM_GIT], conflicts_with_all = ["workload", "filename"])]
+    pub from: Option<String>,
+    /// With --from git: a directory in the git work tree
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DIR", requires = "from", value_hint = clap::ValueHint::DirPath, hide_short_help = true)]
+    pub repo: Option<PathBuf>,
+    /// With --from git: do not download charts or remote kustomize bases
+    #[arg(long, help_heading = DEFAULT_HEADING, requires = "from", hide_short_help = true)]
+    pub offline: bool,
 }
 
 /// End a run and leave its pods as they are
@@ -164,6 +177,8 @@ pub struct ControlRequest<'a> {
     pub args: &'a ControlArgs,
     pub allow_preemption: bool,
     pub prometheus: Option<&'a PrometheusFlags>,
+    /// Set for `rollback --from git`.
+    pub branch: Option<&'a GitArgs>,
     pub skip_analysis: bool,
 }
 
@@ -177,22 +192,33 @@ pub struct SelectedRun {
 
 impl<'a> ControlRequest<'a> {
     pub const fn new(action: ControlAction, args: &'a ControlArgs) -> Self {
-        Self { action, args, allow_preemption: false, prometheus: None, skip_analysis: false }
+        Self { action, args, allow_preemption: false, prometheus: None, branch: None, skip_analysis: false }
     }
 
     pub async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
         let (args, verb) = (self.args, self.action.subcommand());
         formats::validate(&output.output, verb)?;
-        let fleet = args.is_fleet().then_some(&args.fleet);
+        let fleet = (args.is_fleet() || self.branch.is_some()).then_some(&args.fleet);
         let clusters = Clusters::connect(fleet, kube, output, verb).await?;
+        let mut coverage = clusters.coverage();
         let mut targets = Vec::new();
         for session in &clusters.sessions {
-            let workloads = args.resolve(session).await?.into_iter();
-            targets.extend(workloads.map(|workload| Target::new(session, Operation::Control(self, workload))));
+            let workloads = if let Some(branch) = self.branch {
+                let cuts = Box::pin(unmerged_cuts(branch, session)).await?;
+                coverage.is_partial |= cuts.is_partial;
+                cuts.to_roll_back.into_iter().map(ControlTarget::from).collect()
+            } else {
+                args.resolve(session).await?
+            };
+            targets
+                .extend(workloads.into_iter().map(|workload| Target::new(session, Operation::Control(self, workload))));
+        }
+        if targets.is_empty() && self.branch.is_some() {
+            clusters.sessions[0].print_notice("nothing to roll back")?;
+            return Ok(if coverage.is_partial { Exit::PartiallyDone } else { Exit::Done });
         }
         match fleet {
             Some(fleet) => {
-                let coverage = clusters.coverage();
                 Box::pin(fleet::run(targets, &clusters, fleet::Options::control(fleet, self, &coverage))).await
             }
             None => super::pipeline::run_in_sequence(&targets).await,
@@ -247,7 +273,10 @@ impl<'a> ControlRequest<'a> {
         if self.action == ControlAction::RollBack {
             let timelines = Standing::of(record, Some(workload), pods.iter()).timelines;
             intent = intent.undoing_edits(&run, &timelines);
-            run = rollback::with_current_pods(&with_edits_undone(&run, &timelines), workload, &pods);
+            if self.branch.is_some() {
+                intent = intent.for_unmerged_branch();
+            }
+            run = rollback::with_current_pods(&intent.applied_to(&run), workload, &pods);
             warnings.extend(control::rollback_warnings(&run));
             let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
             check_preemption(&capacity, &run, self.allow_preemption).map_err(refuse)?;

@@ -223,8 +223,8 @@ fn print_usage(error: &clap::Error) -> u8 {
 async fn dispatch(cli: Cli) -> CommandResult {
     let Cli { command, mut kube, output } = cli;
     kube.is_read_only = command.is_read_only();
-    // `report` has its own output formats.
-    if !matches!(command, Command::Report(_)) {
+    // These have their own output formats.
+    if !matches!(command, Command::Report(_) | Command::Plan(_) | Command::Recommend(_)) {
         output.output.expect_common().map_err(CommandError::usage)?;
     }
     let open = |verb| Session::open(&kube, &output, verb);
@@ -243,9 +243,10 @@ async fn dispatch(cli: Cli) -> CommandResult {
             let request = ControlRequest::new(ControlAction::Resume, &common);
             ControlRequest { prometheus: Some(&prometheus), skip_analysis, ..request }.run(&kube, &output).await
         }
-        Command::Rollback(RollbackArgs { common, allow_preemption }) => {
+        Command::Rollback(RollbackArgs { common, allow_preemption, from, repo, offline }) => {
+            let branch = from.map(|_| branch::GitArgs { repo, offline, require_canary: false });
             let request = ControlRequest::new(ControlAction::RollBack, &common);
-            ControlRequest { allow_preemption, ..request }.run(&kube, &output).await
+            ControlRequest { allow_preemption, branch: branch.as_ref(), ..request }.run(&kube, &output).await
         }
         Command::Abort(args) => ControlRequest::new(ControlAction::Abort, &args.common).run(&kube, &output).await,
         Command::Adopt(args) => Box::pin(adopt::run(&args, &kube, &output)).await,

@@ -7,6 +7,7 @@ use clap::Args;
 use super::args::fleet::FleetArgs;
 use super::args::formats;
 use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFormat};
+use super::args::prices::PriceFlags;
 use super::args::recommendation::RecommendationArgs;
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::branch::GitArgs;
@@ -18,11 +19,12 @@ use super::ui::progress;
 use crate::core::exit::Exit;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::usage::UsageHistory;
+use crate::core::usage::{UsageHistory, UsageQuery};
 use crate::engine::preflight::{PreflightDepth, PreflightFailure};
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::metrics::validate_address;
 use crate::render::plan;
+use crate::render::pull_request::plan::{PlannedRun, markdown};
 use crate::render::review::{self, BranchReview};
 
 /// Show what a rollout would do, without changing anything
@@ -46,6 +48,8 @@ pub struct PlanArgs {
     pub history: Option<Duration>,
     #[command(flatten)]
     pub fleet: FleetArgs,
+    #[command(flatten)]
+    pub prices: PriceFlags,
 }
 
 /// What `--exit-code` reports.
@@ -68,12 +72,20 @@ impl PlanSummary {
 }
 
 pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let PlanArgs { recommendation, git, exit_code, history, fleet } = args;
+    let PlanArgs { recommendation, git, exit_code, history, fleet, prices } = args;
+    let is_markdown = output.output == OutputFormat::Markdown;
+    if prices.prices().is_some() && !is_markdown {
+        return Err(CommandError::usage("plan shows the cost only with -o markdown"));
+    }
     // A fleet's plan is a stream of events, like a rollout.
-    formats::validate(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
+    formats::validate(&output.output, if fleet.is_set() && !is_markdown { "rollout" } else { "plan" })?;
     let args = RolloutArgs { recommendation, git, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     let (targets, coverage) = args.resolve(&clusters).await?;
+    if is_markdown {
+        let summary = Box::pin(print_markdown(&targets, &clusters, &coverage, &prices)).await?;
+        return Ok(summary.exit(exit_code, args.has_unread_values(&coverage)));
+    }
     if args.report_unchanged_branch(&targets, &clusters, &coverage)? {
         return Ok(Exit::Done);
     }
@@ -143,7 +155,9 @@ pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult>
         });
         let (indices, specs): (Vec<_>, Vec<_>) = group.into_iter().map(|(index, _, spec, _)| (index, spec)).unzip();
         let preflight = session.preflight();
-        let read = preflight.usage_histories(&specs, span, &mut notices, &progress::update);
+        let shows_p95 = session.output.output == OutputFormat::Markdown;
+        let more_queries = if shows_p95 { &[UsageQuery::CpuPercentile, UsageQuery::MemoryPercentile][..] } else { &[] };
+        let read = preflight.usage_histories(&specs, span, more_queries, &mut notices, &progress::update);
         let mut result = progress::during(session.mode(), "querying usage history", Some(0), read).await;
         for (in_group, in_targets) in indices.into_iter().enumerate() {
             histories[in_targets] =
@@ -170,7 +184,18 @@ pub(crate) async fn read_only_preflight(
     depth: PreflightDepth,
 ) -> Result<PreflightReport, PreflightFailure> {
     let (preflight, mode) = (session.preflight(), session.mode());
-    let mut report = progress::during(mode, "planning", None, preflight.check(spec, depth)).await?;
+    let check = |depth| Box::pin(progress::during(mode, "planning", None, preflight.check(spec, depth)));
+    let is_for_review = session.output.output == OutputFormat::Markdown;
+    let mut report = match check(depth).await {
+        Err(PreflightFailure::Refused(PreflightError::ResizeForbidden(_))) if is_for_review => {
+            let mut report = check(PreflightDepth::Review).await?;
+            report
+                .input_warnings
+                .push("not checked with read-only access: whether the server accepts the resize".to_owned());
+            report
+        }
+        checked => checked?,
+    };
     if spec.policy.queries_prometheus()
         && let Err(error) = validate_address(&spec.policy.analysis.prometheus)
     {
@@ -187,6 +212,34 @@ pub(crate) async fn read_only_preflight(
         Err(error) => report.input_warnings.push(format!("usage history is unavailable: {error}")),
     }
     Ok(report)
+}
+
+async fn print_markdown(
+    targets: &[Target<'_>],
+    clusters: &Clusters,
+    coverage: &Coverage,
+    prices: &PriceFlags,
+) -> CommandResult<PlanSummary> {
+    let mut summary = PlanSummary::default();
+    let mut plans = Vec::new();
+    let mut problems = Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload or a context".to_owned()));
+    for (Target { session, operation, .. }, history) in targets.iter().zip(read_histories(targets).await) {
+        let Operation::Rollout(args, spec) = operation else { continue };
+        let report = match read_only_preflight(session, args, spec, history, args.survey_depth()).await {
+            Err(PreflightFailure::NotFound(error)) if targets.len() > 1 => {
+                problems.push(error.to_string());
+                summary.is_refused = true;
+                continue;
+            }
+            report => report?,
+        };
+        summary.is_refused |= !report.errors(spec).is_empty();
+        summary.has_changes |= report.plan.has_changes();
+        let context = if clusters.sessions.len() > 1 { session.connection.context.as_deref() } else { None };
+        plans.push(PlannedRun { context, spec, report });
+    }
+    print(&markdown(&coverage.reviews, &plans, &problems, prices.prices().as_ref()))?;
+    Ok(summary)
 }
 
 /// Prints the full plan of each rollout.

@@ -33,6 +33,8 @@ pub struct ControlIntent {
     has_pods_to_restore: bool,
     /// What a rollback undoes besides the run.
     replaced_edits: Option<ReplacedEdits>,
+    /// The values may be tried again without `allow`.
+    withdraws_nothing: bool,
 }
 
 /// Why an action does not apply.
@@ -129,6 +131,7 @@ impl ControlAction {
                 approved_step,
                 has_pods_to_restore,
                 replaced_edits: None,
+                withdraws_nothing: false,
             },
         ))
     }
@@ -172,6 +175,20 @@ impl ControlIntent {
         Self { replaced_edits: edits_to_undo(run, timelines), ..self }
     }
 
+    /// For `rollback --from git`, which withdraws nothing, and leaves the raises of earlier runs.
+    pub(crate) fn for_unmerged_branch(self) -> Self {
+        let only_cuts = |ReplacedEdits { edits, before }| {
+            let edits = lowered(&edits, [&before]);
+            (!edits.is_empty()).then(|| ReplacedEdits { before: restrict_to_keys(&before, &edits), edits })
+        };
+        Self { withdraws_nothing: true, replaced_edits: self.replaced_edits.and_then(only_cuts), ..self }
+    }
+
+    /// The run with the baselines that this rollback restores.
+    pub(crate) fn applied_to(&self, run: &Run) -> Run {
+        undoing(run, self.replaced_edits.clone())
+    }
+
     /// The entries to record before the first reconcile. Repeats the checks of `select`, now that the lease is held.
     pub fn first_entries(&self, record: &Record, by: &str) -> Result<Vec<Entry>, ControlError> {
         if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
@@ -191,7 +208,14 @@ impl ControlIntent {
             Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
             None => {
                 let Some(request) = self.action.request_entry(run, by) else { return Ok(Vec::new()) };
-                Ok([request].into_iter().chain(self.replaced_edits.clone().map(Entry::EditsUndone)).collect())
+                let mut entries = vec![request];
+                entries.extend(self.replaced_edits.clone().map(Entry::EditsUndone));
+                let revision = run.started.revision.clone();
+                let was_rolled_back = run.outcome().is_some_and(|outcome| outcome.cause().is_some());
+                if self.withdraws_nothing && !was_rolled_back && record.denial(&revision).is_none() {
+                    entries.push(Entry::Allowed { revision, amounts: Some(run.started.template.clone()) });
+                }
+                Ok(entries)
             }
         }
     }
@@ -213,11 +237,20 @@ fn edits_to_undo(run: &Run, timelines: &ValueTimelines) -> Option<ReplacedEdits>
 
 /// The run with the baselines that `rollback` would restore.
 pub(crate) fn with_edits_undone(run: &Run, timelines: &ValueTimelines) -> Run {
+    undoing(run, edits_to_undo(run, timelines))
+}
+
+fn undoing(run: &Run, edits: Option<ReplacedEdits>) -> Run {
     let mut undone = run.clone();
-    if let Some(replaced) = edits_to_undo(run, timelines) {
+    if let Some(replaced) = edits {
         undone.undo_edits(replaced);
     }
     undone
+}
+
+/// The values of the run that are below those that a rollback restores.
+pub(crate) fn lowered_by_run(run: &Run) -> ContainerResources {
+    lowered(&run.started.target, &run.distinct_baselines())
 }
 
 /// The restored values that are below those of the run.
@@ -316,6 +349,7 @@ pub(crate) mod tests {
         let at_target = Entry::AtTarget { step: 0, pods: 2, generations: Generations::default() };
         let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
         let intent = ControlIntent {
+            withdraws_nothing: false,
             action: ControlAction::Resume,
             run,
             skipped_step,
@@ -356,6 +390,7 @@ pub(crate) mod tests {
     ) {
         let record = record(vec![Entry::Stopped(StopReason::AwaitingApproval { step: 1 })]);
         let intent = ControlIntent {
+            withdraws_nothing: false,
             action: ControlAction::Resume,
             run: 1,
             skipped_step: None,

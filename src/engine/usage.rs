@@ -17,6 +17,7 @@ use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
+use crate::core::usage::UsageQuery;
 use crate::core::usage::{Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus};
 
@@ -40,6 +41,7 @@ impl PreflightRunner<'_> {
         &self,
         specs: &[&RunSpec],
         span: Duration,
+        more_queries: &[UsageQuery],
         notices: &mut Vec<String>,
         progress: QueryProgress<'_>,
     ) -> Result<Vec<Vec<UsageHistory>>, PreflightError> {
@@ -47,6 +49,9 @@ impl PreflightRunner<'_> {
         let mut targets = Vec::new();
         for chunk in specs.chunks(CONCURRENT_READS) {
             targets.extend(join_all(chunk.iter().map(|spec| self.history_target(&spec.recommendation.workload))).await);
+        }
+        for target in &mut targets {
+            target.queries.extend_from_slice(more_queries);
         }
         let only = if let [spec] = specs { Some(&spec.recommendation.workload) } else { None };
         let usage = self.usage(source, &targets, only, span, notices, progress).await?;

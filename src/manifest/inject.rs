@@ -57,6 +57,9 @@ pub struct InjectedChange {
 impl InjectedChange {
     /// `requests.cpu 100m -> 250m, limits.memory 256Mi`.
     pub fn describe(&self) -> String {
+        if self.changed.is_empty() {
+            return "the added values are removed".to_owned();
+        }
         let values = self.changed.present().map(|(key, new)| match self.before.get(key) {
             Some(old) => format!("{key} {} -> {}", key.exact(old), key.exact(new)),
             None => format!("{key} {}", key.exact(new)),

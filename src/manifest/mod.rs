@@ -13,5 +13,6 @@ pub(crate) mod kustomization;
 pub(crate) mod layout;
 pub(crate) mod path;
 pub(crate) mod references;
+pub(crate) mod removal;
 pub(crate) mod tree;
 pub(crate) mod workloads;

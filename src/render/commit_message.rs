@@ -17,6 +17,15 @@ const COLUMNS: usize = 72;
 /// The most comment lines of a recommendation that a message repeats.
 const MAX_REASONS: usize = 24;
 
+/// The line after the reasons of a proposal.
+const NOT_VALIDATED: &str = "No canary has validated these values yet.";
+
+/// The reasons in the message of a proposal, each as one line again.
+pub(crate) fn reasons_in(message: &str) -> Vec<String> {
+    let Some((body, _)) = message.split_once(NOT_VALIDATED) else { return Vec::new() };
+    body.split("\n- ").skip(1).map(|reason| reason.trim_end().replace('\n', " ")).collect()
+}
+
 /// Names a run in a commit message. `commit` searches the history for it, so it is a stored format.
 pub(crate) fn run_marker(run: &RunStarted) -> String {
     format!("run {} ({})", run.run, run.revision)
@@ -118,7 +127,7 @@ impl Review {
             let (change, pods) = (requests_delta_text(self.saving.0), text::plural(self.saving.1, "pod"));
             lines.push(format!("In total: {pods}{change}."));
             lines.extend(self.reasons.iter().take(MAX_REASONS).map(|reason| format!("- {reason}")));
-            lines.push("No canary has validated these values yet.".to_owned());
+            lines.push(NOT_VALIDATED.to_owned());
         }
         lines.iter().map(|line| text::sanitize(line).into_owned()).collect()
     }

@@ -16,6 +16,7 @@ pub(crate) mod persist;
 pub(crate) mod plan;
 pub(crate) mod preflight;
 pub(crate) mod prompt;
+pub(crate) mod pull_request;
 pub(crate) mod recommend;
 pub(crate) mod report;
 pub(crate) mod respond;

@@ -1,12 +1,13 @@
 //! The gate's decisions on a branch, for `plan --from git`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde_json::{Value, json};
 
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
+use crate::core::journal::RunSummary;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
 use crate::core::review::{Checkout, Decision, MAX_FIELDS, Review};
@@ -15,7 +16,7 @@ const COLUMNS: &[Column] =
     &[Column::non_empty("CONTEXT"), Column::new("OBJECT"), Column::new("DECISION"), Column::new("MERGE RESTARTS IT")];
 
 /// An object that a merge changes.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ChangedObject {
     pub kind: String,
     pub namespace: Option<String>,
@@ -24,6 +25,7 @@ pub(crate) struct ChangedObject {
     pub source: Option<String>,
 }
 
+#[derive(Default)]
 pub(crate) struct BranchReview {
     /// Set if the command has several.
     pub context: Option<String>,
@@ -31,6 +33,17 @@ pub(crate) struct BranchReview {
     pub checkout: Option<Checkout>,
     pub objects: Vec<(ChangedObject, Review)>,
     pub not_checked: BTreeSet<UncheckedFile>,
+    /// Those that are about no single object. Like the following fields, they are only read for Markdown.
+    pub warnings: Vec<String>,
+    /// By `TYPE/NAME`, what the commits of `commit -f` say about the values.
+    pub reasons: BTreeMap<String, Vec<String>>,
+    pub runs: Vec<BranchRun>,
+}
+
+pub(crate) struct BranchRun {
+    pub workload: WorkloadRef,
+    pub summary: RunSummary,
+    pub is_finished: bool,
 }
 
 /// A changed file that is no input of a rendered source.

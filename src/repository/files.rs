@@ -13,7 +13,7 @@ use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
 use crate::manifest::path::json_documents;
 
-/// New file contents, by path.
+/// New file contents, by path. A file that becomes empty is deleted.
 pub type Edits = BTreeMap<String, String>;
 
 /// The longest chain of symbolic links that is followed, as on Linux.

@@ -79,7 +79,7 @@ impl Git {
     }
 
     /// The contents of files in a commit, as a checkout would have them. A missing file is empty.
-    async fn contents_at(&self, commit: &str, files: &BTreeSet<String>) -> Edits {
+    pub(crate) async fn contents_at(&self, commit: &str, files: &BTreeSet<String>) -> Edits {
         let mut contents = Edits::new();
         for file in files {
             let text = self.query("cat-file", &["--filters", &format!("{commit}:{file}")]).await;
@@ -96,6 +96,11 @@ impl PendingChange<'_> {
             let original = self.originals.get(file);
             if original.is_some() && self.git.read(file).as_ref() != original {
                 return Err(GitError::Changed { file: file.clone() });
+            }
+            if text.is_empty() {
+                std::fs::remove_file(self.git.root.join(file)).map_err(failed)?;
+                self.written.insert(file.clone());
+                continue;
             }
             let mut options = std::fs::OpenOptions::new();
             // Never overwrite an untracked file.

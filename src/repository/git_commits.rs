@@ -52,6 +52,17 @@ impl Git {
         Ok(self.query_optional("merge-base", &[one, other]).await?.map(|id| id.trim().to_owned()))
     }
 
+    /// The IDs of the commits that `base` lacks, and that `head` has or the current branch had before it was rewritten.
+    pub(crate) async fn commits_after(&self, base: &str, head: &str) -> Result<Vec<String>, GitError> {
+        let earlier = match self.branch().await {
+            Some(branch) => self.query("rev-list", &["--walk-reflogs", &format!("refs/heads/{branch}"), "--"]).await?,
+            None => String::new(),
+        };
+        let listed =
+            self.run("rev-list", &["--stdin"], std::iter::empty(), &format!("{earlier}{head}\n^{base}\n")).await?;
+        Ok(listed.lines().map(str::to_owned).collect())
+    }
+
     /// The tree that a merge would have. `None` if there is a conflict, or git is older than 2.38.
     pub(crate) async fn merged_tree(&self, one: &str, other: &str) -> Option<String> {
         let tree = self.query("merge-tree", &["--write-tree", "--no-messages", one, other]).await.ok()?;

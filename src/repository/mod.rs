@@ -15,6 +15,7 @@ mod discovery;
 mod edit;
 pub(crate) mod error;
 pub mod files;
+pub(crate) mod forge;
 pub(crate) mod git;
 pub(crate) mod git_change;
 pub(crate) mod git_commits;
@@ -32,6 +33,7 @@ use self::discovery::select::Lookup;
 use self::edit::generated::ScriptOutputs;
 pub(crate) use self::edit::search::Placement;
 use self::edit::search::place;
+pub use self::edit::take_out::TakeOut;
 use self::error::PlacementError;
 use self::files::{Edits, Files, Snapshot};
 use self::live::LiveSource;
@@ -63,6 +65,8 @@ pub struct PlacementOptions {
     pub strict: bool,
     /// Only find out what the source has.
     pub only_reads: bool,
+    /// First remove what a branch has added for rejected values.
+    pub take_out: Option<TakeOut>,
 }
 
 impl Placement {
@@ -165,7 +169,12 @@ impl Repository {
         options: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
         let search = |options: &PlacementOptions| {
-            place(self.lookup(workload, live, desired, options), &self.script_outputs, &self.consumers)
+            let lookup = self.lookup(workload, live, desired, options);
+            let place = |lookup: Lookup<'_>| place(lookup, &self.script_outputs, &self.consumers);
+            match &options.take_out {
+                Some(take_out) => edit::take_out::then_place(lookup, take_out, place),
+                None => place(lookup),
+            }
         };
         search(&PlacementOptions { allow_shared: false, ..options.clone() })
             .or_else(|error| if options.allow_shared { search(options) } else { Err(error) })

@@ -146,7 +146,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     }
     if args.from.is_some() && !args.waits_for_manifest() {
         return Err(CommandError::usage("--from git requires the command that merges the branch, or --hold")
-            .hint("for example: kubectl kapr adopt --from git -- gh pr merge --squash"));
+            .hint("add `-- COMMAND`, or add --hold and merge in the browser once the workloads are held"));
     }
     let Clusters { sessions, is_partial } = if args.contexts_arg.is_set() {
         Clusters::connect_contexts(

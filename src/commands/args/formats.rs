@@ -8,6 +8,9 @@ const STREAMING: &[&str] = &["table", "wide", "json"];
 /// Formats of commands that print one document.
 const DOCUMENT: &[&str] = &["table", "wide", "json", "yaml", JSONPATH];
 
+/// The same, and the text of a pull request.
+const FOR_REVIEW: &[&str] = &["table", "wide", "json", "yaml", "markdown", JSONPATH];
+
 /// Formats by command path. Commands that are not listed ignore `-o`.
 const FORMATS: &[(&str, &[&str])] = &[
     ("rollout", STREAMING),
@@ -18,8 +21,8 @@ const FORMATS: &[(&str, &[&str])] = &[
     ("respond", STREAMING),
     ("demo", STREAMING),
     ("adopt", &["table", "json"]),
-    ("plan", DOCUMENT),
-    ("recommend", DOCUMENT),
+    ("plan", FOR_REVIEW),
+    ("recommend", FOR_REVIEW),
     ("status", &["table", "wide", "json", "yaml", "name", JSONPATH]),
     ("history", DOCUMENT),
     ("report", &["html", "markdown", "json", "yaml", JSONPATH]),

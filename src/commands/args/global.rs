@@ -233,12 +233,12 @@ pub enum OutputFormat {
     Name,
     /// The template after `jsonpath=`.
     JsonPath(String),
-    /// Only `report` supports `Html` and `Markdown`.
+    /// Only `report` supports it.
     Html,
     Markdown,
 }
 
-/// The formats supported by more than one command.
+/// kubectl's own formats.
 const COMMON_FORMATS: [&str; 6] = ["table", "wide", "json", "yaml", "name", JSONPATH];
 
 impl OutputFormat {
@@ -256,7 +256,7 @@ impl OutputFormat {
         }
     }
 
-    /// Rejects the formats that only `report` supports.
+    /// Rejects the formats that only `report`, `plan` or `recommend` support.
     pub(crate) fn expect_common(&self) -> Result<(), String> {
         self.expect_one_of(&COMMON_FORMATS)
     }

@@ -10,6 +10,7 @@ use super::global::choice;
 use crate::commands::environment;
 use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::text::shell_quote;
 
 /// Prometheus connection flags.
 #[derive(Args, Clone, Debug, Default)]
@@ -115,6 +116,14 @@ fn parse_pair(text: &str) -> Result<(String, String), String> {
 }
 
 impl PrometheusFlags {
+    /// The flag for a suggested command. `None` unless it is only a URL without credentials.
+    pub(crate) fn repeated(&self) -> Option<String> {
+        let url = self.prometheus_url.as_ref()?;
+        let is_only_flag = self.source()? == PrometheusSource { url: Some(url.clone()), ..PrometheusSource::default() };
+        let has_only_host = !url.contains(['@', '?', '#']) && url.trim_end_matches('/').matches('/').count() == 2;
+        (is_only_flag && has_only_host).then(|| format!(" --prometheus-url {}", shell_quote(url)))
+    }
+
     /// `None` if no flag was given.
     pub fn source(&self) -> Option<PrometheusSource> {
         let source = PrometheusSource {

@@ -60,5 +60,5 @@ async fn not_pushed(git: &Git, deployed: &Deployed) -> CommandError {
     };
     CommandError::refused(format!("{problem}, so a merge could deploy other values than those that were read"))
         .hint(remedy)
-        .hint(r#"kapr does not fetch; to merge only this commit: gh pr merge --match-head-commit "$(git rev-parse HEAD)""#)
+        .hint("kapr does not fetch, so let the merge command check the commit")
 }

@@ -5,6 +5,7 @@ mod deployed;
 pub(crate) mod merge;
 pub(crate) mod reader;
 pub(crate) mod rollout;
+pub(crate) mod runs;
 mod survey;
 mod warnings;
 

@@ -6,11 +6,12 @@ use std::time::Duration;
 use super::survey::{Touched, combined};
 use super::{Survey, workloads_in};
 use crate::commands::adopt::fail_if_locked;
+use crate::commands::args::global::OutputFormat;
 use crate::commands::args::rollout::{DryRun, RolloutArgs};
 use crate::commands::args::workload::parse_all;
 use crate::commands::pipeline::Target;
 use crate::commands::plan;
-use crate::commands::session::Session;
+use crate::commands::session::{Session, print};
 use crate::commands::validated_values::recommendation_of;
 use crate::core::journal::GIT_ORIGIN;
 use crate::core::preflight::RunSpec;
@@ -19,6 +20,7 @@ use crate::core::review::{Action, Gate};
 use crate::core::run::policy::PolicyPatch;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
+use crate::render::pull_request::plan::markdown;
 use crate::render::review::BranchReview;
 
 /// The digits of a commit's ID in a run's origin.
@@ -61,11 +63,23 @@ pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandRes
     survey.require_a_source(namespace, &git)?;
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     let origin = format!("{GIT_ORIGIN}{}", &reader.head[..SHORT_ID]);
-    let loaded = Box::pin(runs(rollout, session, &survey, &origin)).await;
-    if loaded.is_err() && rollout.dry_run != DryRun::None {
-        plan::print_review(session, &survey.decisions(), None)?;
+    let is_markdown = session.output.output == OutputFormat::Markdown;
+    let review = if is_markdown {
+        Box::pin(survey.for_reviewer(session, &git, &reader.head)).await?
+    } else {
+        survey.decisions()
+    };
+    match Box::pin(runs(rollout, session, &survey, &origin)).await {
+        Ok(loaded) => Ok(Loaded { review: Some(review), ..loaded }),
+        Err(error) => {
+            if is_markdown {
+                print(&markdown(&[review], &[], &[format!("{:#}", error.error)], None))?;
+            } else if rollout.dry_run != DryRun::None {
+                plan::print_review(session, &review, None)?;
+            }
+            Err(error)
+        }
     }
-    loaded
 }
 
 async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin: &str) -> CommandResult<Loaded> {
@@ -103,7 +117,7 @@ async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin:
     if require_canary {
         require_preflights(rollout, session, &specs).await?;
     }
-    Ok(Loaded { specs, is_partial, review: Some(survey.decisions()) })
+    Ok(Loaded { specs, is_partial, review: None })
 }
 
 /// Refuses the branch if the preflight of any of its runs would refuse.

@@ -232,10 +232,10 @@ impl Survey {
         }
         objects.extend(self.other_objects());
         BranchReview {
-            context: None,
             checkout: self.deployed.first().map(|deployed| deployed.checkout),
             objects,
             not_checked: self.not_checked(),
+            ..BranchReview::default()
         }
     }
 

@@ -44,6 +44,21 @@ impl Survey {
 
     pub(super) async fn warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
         let mut warnings = self.object_warnings();
+        let (with_resources, others) =
+            self.not_checked().into_iter().partition::<Vec<_>, _>(|one| one.mentions_resources);
+        for (what, files) in [("CPU or memory in ", with_resources), ("", others)] {
+            if !files.is_empty() {
+                let files = name_list(files.into_iter().map(|one| one.file), MAX_UNCHECKED);
+                warnings.push(format!("not checked: the branch changes {what}{files}"));
+            }
+        }
+        warnings.extend(self.branch_warnings(session, git, head).await?);
+        Ok(warnings)
+    }
+
+    /// Those that the decisions do not have.
+    pub(super) async fn branch_warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
+        let mut warnings = Vec::new();
         for Touched { workload, source, .. } in &self.touched {
             let unverified = source.unverified.iter();
             warnings.extend(
@@ -64,14 +79,6 @@ impl Survey {
             }
         }
         let changed = self.touched.iter().filter(|touched| touched.source.values.has_changes()).collect::<Vec<_>>();
-        let (with_resources, others) =
-            self.not_checked().into_iter().partition::<Vec<_>, _>(|one| one.mentions_resources);
-        for (what, files) in [("CPU or memory in ", with_resources), ("", others)] {
-            if !files.is_empty() {
-                let files = name_list(files.into_iter().map(|one| one.file), MAX_UNCHECKED);
-                warnings.push(format!("not checked: the branch changes {what}{files}"));
-            }
-        }
         let shared = changed.iter().flat_map(|touched| &touched.source.shared_with).collect::<BTreeSet<_>>();
         if !shared.is_empty() {
             let others = name_list(shared, MAX_NAMES);

@@ -36,7 +36,9 @@ use super::status::none_recorded;
 use super::ui::confirm::confirm_interruptibly;
 use super::ui::progress;
 use super::ui::signals;
+use crate::clock::Clock as _;
 use crate::core::exit::Exit;
+use crate::core::suggestion::{hint, new_branch};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
 use crate::repository::git::Git;
@@ -59,6 +61,9 @@ pub struct CommitArgs {
     /// May be repeated. Refused on the deployed branch until they are validated. A rerun takes out values that have failed.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
     pub filename: Vec<String>,
+    /// With git: only take the rejected values out of the checked-out branch
+    #[arg(long, value_name = "SOURCE", value_parser = [super::branch::FROM_GIT], conflicts_with = "filename")]
+    pub from: Option<String>,
     /// Process the directory given with -f recursively
     #[arg(short = 'R', long, requires = "filename")]
     pub recursive: bool,
@@ -147,7 +152,9 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let (mut items, some_not_planned) =
         progress::during(session.mode(), "rendering", total, plan_edits(&chooser, &selected, proposed.as_ref()))
             .await?;
-    if selected.is_empty() {
+    if args.from.is_some() && items.is_empty() && !some_not_planned {
+        write_stderr("nothing to commit: the branch has no rejected values\n");
+    } else if selected.is_empty() {
         write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
     }
     warn_if_shallow(&chooser, &items).await;
@@ -197,9 +204,8 @@ async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> 
     let mut unvalidated = changed.iter().filter(|item| item.evidence.is_proposal());
     if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {
         let message = format!("no canary has validated these values, and branch {branch} is deployed");
-        return Err(
-            CommandError::refused(message).hint("commit them on a branch for a pull request: git switch -c resize")
-        );
+        return Err(CommandError::refused(message)
+            .hint(hint!["commit them on a branch for a pull request: ", new_branch(session.clock.now())]));
     }
     if !args.yes {
         super::session::write_stderr_verbatim(&output::preview(items));
@@ -250,6 +256,7 @@ fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOpt
         allow_shared: args.allow_shared,
         strict: args.strict,
         only_reads: false,
+        take_out: None,
     })
 }
 

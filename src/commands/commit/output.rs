@@ -127,8 +127,9 @@ pub(crate) fn diff(items: &[CommitItem]) -> String {
         let before = first.and_then(|placement| placement.original_files.get(file)).cloned();
         let old_path = before.as_ref().map_or_else(|| "/dev/null".to_owned(), |_| format!("a/{file}"));
         let before = before.unwrap_or_default();
+        let new_path = if after.is_empty() { "/dev/null".to_owned() } else { format!("b/{file}") };
         let diff = TextDiff::from_lines(&before, after);
-        let _ = write!(out, "{}", diff.unified_diff().header(&old_path, &format!("b/{file}")));
+        let _ = write!(out, "{}", diff.unified_diff().header(&old_path, &new_path));
     }
     // A piped diff must stay exact, or it would not apply.
     if environment::is_terminal(Stream::Stdout) {

@@ -21,7 +21,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
-use crate::repository::{Advice, Placement, PlacementOptions, Renderer, Repository, Tools};
+use crate::repository::{Advice, Placement, PlacementOptions, Renderer, Repository, TakeOut, Tools};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -92,6 +92,10 @@ impl Planner {
     pub(super) fn with_file(&self, file: Option<String>) -> Self {
         let file = file.filter(|_| self.options.values_file.is_none());
         Self { options: PlacementOptions { file, ..self.options.clone() }, ..self.clone() }
+    }
+
+    pub(super) fn with_take_out(&self, take_out: Option<TakeOut>) -> Self {
+        Self { options: PlacementOptions { take_out, ..self.options.clone() }, ..self.clone() }
     }
 
     /// Those of a proposal's `values` that the workload's source in the last commit still has. `None` if the source cannot

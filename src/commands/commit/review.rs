@@ -7,6 +7,7 @@ use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
 use super::proposal::{Proposal, file_name};
 use crate::commands::args::recommendation::SourceArgs;
+use crate::commands::branch::Reading;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::fleet::RequestsDelta;
@@ -88,7 +89,12 @@ impl Chooser<'_> {
         let file = self.planner.options().file.clone().or(file);
         review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
         present.warn(review.taken_out.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
-        let planner = self.planner.with_file(file.clone());
+        let mut planner = self.planner.with_file(file.clone());
+        if !old.is_empty()
+            && let Reading::Read(source) = Box::pin(self.reader.read(&present.reference, false)).await?
+        {
+            planner = planner.with_take_out(Some(self.additions(&source, &old).await));
+        }
         let mut choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence).await?;
         if let Choice::Placed(item) | Choice::Refused(item, _) = &mut choice {
             review.saving = (saving(&item.placement.changes, present.pods.len()), present.pods.len());

@@ -24,7 +24,8 @@ use crate::repository::git::Git;
 /// line, a failure ends the command.
 pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Present>, bool)> {
     let read = async |workload: &WorkloadRef, record| {
-        let mut present = Present::read(session, workload, record, !args.workloads.is_empty()).await?;
+        let mut present =
+            Present::read(session, workload, record, !args.workloads.is_empty() && args.from.is_none()).await?;
         match present.pods_error.take().filter(|_| !args.allow_unhealthy && !present.standing.validated.is_empty()) {
             Some(error) => Err(CommandError::from(error).hint("--allow-unhealthy commits without the health recheck")),
             None => Ok(present),
@@ -33,6 +34,10 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
     let (mut selected, mut some_not_loaded) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let present = read(&workload, read_workload_record(session, &workload).await?.record).await?;
+        if args.from.is_some() {
+            selected.push(present);
+            continue;
+        }
         if present.standing.values_with_all_restored().is_empty() {
             return Err(present.standing.refusal(&workload).into());
         }
@@ -114,7 +119,7 @@ pub(super) async fn plan_edits(
                 let health = if is_unchecked && writes_validated { reject_unhealthy(args, present) } else { Ok(()) };
                 health.and(reject_dirty(git, &planner.dirty, &item.placement)).map(|()| *item)
             }
-            Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || proposed.is_some() => {
+            Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || args.from.is_some() || proposed.is_some() => {
                 write_stderr(
                     &reason.map_or_else(String::new, |reason| format!("{name} is left out: {}\n", sanitize(&reason))),
                 );
@@ -123,7 +128,9 @@ pub(super) async fn plan_edits(
             Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
             // A repository need not contain everything that runs in a cluster.
             Ok(Choice::Refused(item, refusal))
-                if args.workloads.is_empty() && matches!(refusal.error, PlacementError::Absent { .. }) =>
+                if args.workloads.is_empty()
+                    && args.from.is_none()
+                    && matches!(refusal.error, PlacementError::Absent { .. }) =>
             {
                 not_in_repository
                     .push(item.owner.map_or(name.clone(), |owner| format!("{name} (set its values in {owner})")));
@@ -176,7 +183,7 @@ async fn choose(chooser: &Chooser<'_>, present: &Present, proposed: Option<&Prop
         Some(proposed) => Box::pin(chooser.propose(present, proposed)).await?,
         None => Box::pin(chooser.choose_on_branch(present)).await?,
     };
-    if choice.writes_nothing() {
+    if choice.writes_nothing() && chooser.args.from.is_none() {
         Box::pin(chooser.require_current_clone(present)).await?;
     }
     Ok(choice)

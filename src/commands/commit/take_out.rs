@@ -5,6 +5,7 @@ use super::choice::{Choice, Chooser, evidence};
 use super::history::History;
 use super::proposal::Proposal;
 use crate::commands::branch::Reading;
+use crate::commands::branch::reader::BranchSource;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
@@ -12,34 +13,44 @@ use crate::core::review::{Action, Gate, Review};
 use crate::core::standing::Standing;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
+use crate::repository::TakeOut;
+use crate::repository::files::is_yaml;
 
 /// What a branch may not keep.
 struct Rejected {
     values: ContainerResources,
-    /// The values of the merge base.
-    base: ContainerResources,
+    source: Box<BranchSource>,
     reasons: Vec<String>,
 }
 
 impl Chooser<'_> {
     /// Like [`Self::choose`], and also takes rejected values out of a review branch.
     pub(super) async fn choose_on_branch(&self, present: &Present) -> CommandResult<Choice> {
-        let Some(live) = &present.workload else { return self.choose(present).await };
-        let Some(rejected) = self.rejected_on_branch(present, live).await? else { return self.choose(present).await };
-        let standing = self.standing_on_branch(present, &rejected.values).await?;
-        let kept = standing.values();
-        let kept = kept.settings().filter(|setting| live.template.contains_key(&setting.slot.container));
-        let old = restrict_to_keys(&rejected.base, &rejected.values);
-        let values: ContainerResources = old.settings().chain(kept).collect();
-        let is_added = |setting: &Setting| values.amount(&setting.slot).is_none();
-        let added: ContainerResources = rejected.values.settings().filter(is_added).collect();
-        if !added.is_empty() {
-            let reasons = rejected.reasons.join("; ");
-            let message = format!("{reasons}, and kapr cannot remove a key from a manifest: {}", format_values(&added));
-            return Err(
-                CommandError::refused(message).hint("remove it by hand, or `git revert` the commit that adds it")
-            );
+        let is_only_task = self.args.from.is_some();
+        let rejected = match &present.workload {
+            Some(live) => self.rejected_on_branch(present, live).await?.map(|rejected| (live, rejected)),
+            None => None,
+        };
+        let Some((live, rejected)) = rejected else {
+            return if is_only_task { Ok(Choice::Nothing(None)) } else { self.choose(present).await };
+        };
+        let mut standing = present.standing.clone();
+        if is_only_task {
+            standing.validated.clear();
+            standing.restored = None;
+        } else {
+            standing = self.standing_on_branch(present, &rejected.values).await?;
         }
+        let kept = standing.values();
+        let is_running = |setting: &Setting| live.template.contains_key(&setting.slot.container);
+        let branch = &rejected.source.values;
+        let old = restrict_to_keys(&branch.base, &rejected.values);
+        let mut values: ContainerResources = old.settings().chain(kept.settings().filter(is_running)).collect();
+        // If the branch has added all of them, its other values are the goal.
+        if values.is_empty() {
+            values = branch.head.settings().filter(|one| is_running(one) && !rejected.values.has(one)).collect();
+        }
+        let planner = self.planner.with_take_out(Some(self.additions(&rejected.source, &rejected.values).await));
         present.warn(rejected.reasons.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
         let proposal = Proposal {
             commit: String::new(),
@@ -56,7 +67,23 @@ impl Chooser<'_> {
             trailers: proposal.trailers(),
             ..commit_message::Review::default()
         });
-        self.place(present, values, evidence).await
+        let choice = Chooser { planner: &planner, ..*self }.place(present, values, evidence).await?;
+        if is_only_task && choice.writes_nothing() {
+            let message = format!("kapr cannot take {} out of the branch", format_values(&rejected.values));
+            return Err(CommandError::refused(message).hint("`git revert` the commit that changes its owner"));
+        }
+        Ok(choice)
+    }
+
+    /// What is needed to remove the lines with which a branch has set the keys of `values`.
+    pub(super) async fn additions(&self, source: &BranchSource, values: &ContainerResources) -> TakeOut {
+        let mut files = &source.files & &source.deployed.changed;
+        files.retain(|file| is_yaml(file));
+        TakeOut {
+            rejected: restrict_to_keys(&source.values.head, values),
+            base: source.values.base.clone(),
+            base_files: self.git.contents_at(&source.deployed.base, &files).await,
+        }
     }
 
     /// The values that stand, without those of runs that git has replaced with other than the `rejected` values.
@@ -80,10 +107,17 @@ impl Chooser<'_> {
         if present.standing.timelines.rejections().is_empty() && present.standing.restored.is_none() {
             return Ok(None);
         }
-        let Reading::Read(source) =
+        let reading = if self.args.from.is_some() && present.standing.restored.is_none() {
+            Box::pin(self.reader.read_with_owners(&present.reference)).await?.reading
+        } else {
             Box::pin(self.reader.read(&present.reference, present.standing.restored.is_some())).await?
-        else {
-            return Ok(None);
+        };
+        let source = match reading {
+            Reading::Read(source) => source,
+            Reading::Unreadable(problem) if self.args.from.is_some() => {
+                return Err(CommandError::refused(problem.message).hint(problem.hint));
+            }
+            Reading::Absent | Reading::Untouched(_) | Reading::Unreadable(_) | Reading::Removed(_) => return Ok(None),
         };
         let review = Review::of(&source.values, live, &present.pods, record);
         let (values, reasons) = match review.map(|review| Gate::Commit.action(&review)) {
@@ -97,6 +131,6 @@ impl Chooser<'_> {
         if values.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Rejected { values, base: source.values.base, reasons }))
+        Ok(Some(Rejected { values, source, reasons }))
     }
 }

@@ -26,6 +26,9 @@ use crate::engine::preflight::PreflightFailure;
 use crate::error::CommandResult;
 use crate::manifest::export::{Export, yaml};
 use crate::render::recommend::{self, RecommendView};
+use crate::render::term::text::shell_quote;
+
+const DEFAULT_HISTORY: &str = "14d";
 
 /// Recommend requests and limits from usage history
 ///
@@ -45,7 +48,7 @@ pub struct RecommendArgs {
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     /// The period to read, at least 1d
-    #[arg(long, value_name = "DURATION", default_value = "14d", value_parser = parse_history)]
+    #[arg(long, value_name = "DURATION", default_value = DEFAULT_HISTORY, value_parser = parse_history)]
     pub history: Duration,
     /// Headroom above steady usage
     #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().request, value_parser = parse_percent)]
@@ -60,6 +63,27 @@ pub struct RecommendArgs {
     pub prices: PriceFlags,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
+}
+
+impl RecommendArgs {
+    /// The arguments that decide the values, where they differ from the defaults.
+    fn repeated(&self) -> String {
+        let Margins { request, limit } = Margins::default();
+        let flags = [
+            self.selector.as_ref().map(|selector| format!("--selector={selector}")),
+            self.all_namespaces.then(|| "-A".to_owned()),
+            (parse_history(DEFAULT_HISTORY) != Ok(self.history))
+                .then(|| format!("--history={}h", self.history.as_secs() / 3600)),
+            (self.request_margin != request).then(|| format!("--request-margin={}", self.request_margin)),
+            (self.limit_margin != limit).then(|| format!("--limit-margin={}", self.limit_margin)),
+            self.lower_limits.then(|| "--lower-limits".to_owned()),
+        ];
+        self.workloads
+            .iter()
+            .chain(flags.iter().flatten())
+            .flat_map(|word| [" ".to_owned(), shell_quote(word)])
+            .collect()
+    }
 }
 
 fn parse_history(text: &str) -> Result<Duration, String> {
@@ -82,6 +106,10 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
         // The YAML has only the recommendations, so the other findings go to stderr.
         write_findings();
         print(&documents(view))?;
+        return Ok(Exit::Done);
+    }
+    if session.output.output == OutputFormat::Markdown {
+        print(&recommend::markdown(view))?;
         return Ok(Exit::Done);
     }
     let text = |wide, columns| {
@@ -142,6 +170,8 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         usage_histories,
         all_namespaces: args.all_namespaces,
         flags: session.connection_flags.clone(),
+        arguments: args.repeated(),
+        prometheus_flags: args.prometheus.repeated().unwrap_or_default(),
         has_prometheus_flags: source.is_configured() && !source.is_from_environment,
     })
 }

@@ -248,6 +248,16 @@ impl Record {
         let retained = self.all_runs().into_iter().filter(|run| run.started.revision == *revision);
         let retained = retained.filter(|run| run.may_be_withdrawn() || run.leaves_values());
         let mut runs = retained.map(|run| run.started.run).collect::<Vec<_>>();
+        // `rollback --from git` allows the values as it begins.
+        let is_being_undone =
+            |run: &&Run| matches!(run.stage, Stage::RollingBack { cause: Cause::Requested { .. }, .. });
+        runs.extend(
+            self.run
+                .iter()
+                .filter(is_being_undone)
+                .filter(|run| run.started.revision == *revision)
+                .map(|run| run.started.run),
+        );
         runs.extend(self.compacted.timelines.runs().filter(|run| run.revision == *revision).map(|run| run.number));
         for run in runs {
             self.compacted.allowed_runs.insert(run);

@@ -243,7 +243,10 @@ impl PreflightReport {
 
     /// The errors of `--require-history`.
     fn history_errors(&self, spec: &RunSpec) -> impl Iterator<Item = PreflightError> {
-        let histories = self.usage_history.iter().filter(|_| spec.policy.require_history.is_some());
+        let histories = self
+            .usage_history
+            .iter()
+            .filter(|history| spec.policy.require_history.is_some_and(|span| !history.suffices_for(span)));
         histories.filter(|history| history.risk() >= UsageRisk::Unknown).filter_map(|history| {
             Some(PreflightError::HistoryRisk {
                 workload: self.workload.reference.clone(),

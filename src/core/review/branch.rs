@@ -31,6 +31,8 @@ pub struct BranchValues {
     pub outside_containers: Vec<ResourceChange>,
     /// HEAD is not part of the deployed branch.
     pub has_own_commits: bool,
+    /// Set if the branch changes the number of replicas.
+    pub new_replicas: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

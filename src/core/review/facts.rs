@@ -6,9 +6,10 @@ use super::{BranchValues, Checkout, Objection, Rejection, StaleValue, Untested};
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
-use crate::core::model::resources::{ContainerResources, Setting, Slot, restrict_to_keys};
+use crate::core::model::resources::{Amounts, ContainerResources, Setting, Slot, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::in_place::InPlace;
+use crate::core::report::RequestsChange;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::timeline::RejectionKind;
 use crate::core::standing::{Direction, Standing, lowered};
@@ -98,6 +99,19 @@ impl Facts<'_> {
         leftovers
     }
 
+    pub(super) fn requests_change(&self) -> RequestsChange {
+        let BranchValues { base, head, .. } = self.branch;
+        let pods = usize::try_from(self.workload.replicas).unwrap_or_default();
+        let new_pods = self.branch.new_replicas.map_or(pods, |new| u16::try_from(new).unwrap_or(u16::MAX).into());
+        let is_init_container = |name: &String| base.contains_key(name) && !self.workload.template.contains_key(name);
+        let [before, after] = [(base, pods), (head, new_pods)].map(|(values, pods)| {
+            let running = values.iter().filter(|(name, _)| !is_init_container(name));
+            let of_all_pods = running.flat_map(|(_, container)| std::iter::repeat_n(container.requests, pods));
+            of_all_pods.fold(Amounts::default(), |sum, requests| sum.combine(requests, u64::saturating_add))
+        });
+        RequestsChange { pods, added_pods: 0, before, after }
+    }
+
     pub(super) fn removals(&self, changed: &BTreeSet<Slot>) -> Vec<Untested> {
         changed
             .iter()
@@ -140,7 +154,12 @@ impl Facts<'_> {
             return None;
         }
         let needs_new_branch = values.settings().any(|one| !base.has(&one));
-        Some(Objection::EmptyUndo { deployed_branch: self.branch.deployed_branch.clone(), values, needs_new_branch })
+        Some(Objection::EmptyUndo {
+            deployed_branch: self.branch.deployed_branch.clone(),
+            values,
+            needs_new_branch,
+            run: self.record.run.as_ref()?.started.run,
+        })
     }
 
     /// The branch's rolled-back values that the deployed branch has. Without a GitOps owner, the rollback has taken them out

@@ -107,6 +107,13 @@ impl Gate {
 }
 
 impl Review {
+    /// What a reviewer must know besides the decision.
+    pub(crate) fn caveats(&self) -> Vec<String> {
+        let mut caveats = Gate::Rollout { require_canary: false }.warnings(self);
+        caveats.extend(self.pin_violations.iter().cloned());
+        caveats
+    }
+
     /// What `--require-canary` refuses.
     fn strict_objection(&self) -> Option<Objection> {
         if let Decision::Refused(objection) = &self.decision {

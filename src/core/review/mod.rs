@@ -21,6 +21,7 @@ mod decision;
 mod facts;
 mod gate;
 mod objection;
+mod own_runs;
 mod resource_change;
 
 use self::branch::defaulted;
@@ -32,6 +33,7 @@ pub(crate) use self::decision::{Decision, Untested};
 use self::facts::{Facts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub use self::objection::{Objection, Rejection, StaleValue};
+pub(crate) use self::own_runs::{OwnRuns, Undo};
 pub use self::resource_change::ResourceChange;
 use super::evidence::recheck::UnhealthyPod;
 use super::journal::Record;
@@ -41,11 +43,17 @@ use super::model::workload::WorkloadView;
 use super::preflight::next_pod;
 use super::standing::{Standing, lowered};
 use crate::core::model::resources::Slot;
+use crate::core::report::RequestsChange;
 
 /// The decision on one object, with its evidence. Commands ask the [`Gate`] what follows from it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Review {
     pub decision: Decision,
+    /// All values at the merge base, and at HEAD.
+    pub before: ContainerResources,
+    pub after: ContainerResources,
+    /// What that means for the running containers of all replicas.
+    pub requests: RequestsChange,
     /// The values that the branch changes.
     pub changes: ContainerResources,
     /// The values for the canary: those of `changes` that a resize can apply, and HEAD's where the pods have an earlier edit.
@@ -84,6 +92,9 @@ impl Review {
     fn new(decision: Decision) -> Self {
         Self {
             decision,
+            before: ContainerResources::new(),
+            after: ContainerResources::new(),
+            requests: RequestsChange::default(),
             changes: ContainerResources::new(),
             target: ContainerResources::new(),
             is_cut: false,
@@ -199,6 +210,9 @@ impl Review {
         let is_merged_early = |one: &Setting| workload.template.has(one) && !kept.has(one) && !branch.base.has(one);
         Some(Self {
             decision: decide(objections.into_iter().flatten().next(), unvalidated.as_ref(), &untested, is_deployed),
+            before: branch.base.clone(),
+            after: branch.head.clone(),
+            requests: facts.requests_change(),
             is_cut: !lowered(&target, [&branch.base]).is_empty(),
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),

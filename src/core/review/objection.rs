@@ -36,6 +36,8 @@ pub enum Objection {
         values: ContainerResources,
         /// The merge base is from before they were deployed, so no commit on this branch can take them out.
         needs_new_branch: bool,
+        /// The last run, which makes the name of that branch a new one.
+        run: u32,
     },
     /// The workload is scaled to zero, and these values need a canary.
     NoPods(ContainerResources),

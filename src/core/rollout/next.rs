@@ -9,7 +9,7 @@ use crate::core::run::observation::Observation;
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::standing::Todo;
 use crate::core::status;
-use crate::core::suggestion::{Suggestion, command, merge_branch};
+use crate::core::suggestion::{Suggestion, command, from_git, merge_branch};
 
 pub(super) fn next_commands(
     rollout: &Rollout,
@@ -18,11 +18,11 @@ pub(super) fn next_commands(
     observation: &Observation<'_>,
 ) -> Vec<Suggestion> {
     let managed_by = observation.workload.managed_by();
-    let todo = if let Conclusion::Ended(outcome) = conclusion {
-        rollout.standing(outcome, observation).todo
-    } else {
-        Todo::Nothing
-    };
+    let standing =
+        if let Conclusion::Ended(outcome) = conclusion { Some(rollout.standing(outcome, observation)) } else { None };
+    let mut rejections = standing.iter().flat_map(|standing| standing.timelines.rejections());
+    let is_withdrawn = rejections.any(|one| one.is_withdrawal() && one.run.number == rollout.run.started.run);
+    let todo = standing.map(|standing| standing.todo).unwrap_or_default();
     let command = |subcommand: &str| command(subcommand, &rollout.workload);
     match conclusion {
         // The record was deleted with the workload.
@@ -58,7 +58,7 @@ pub(super) fn next_commands(
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
         Conclusion::Ended(RunOutcome::RolledBack { cause }) => {
             let others = after_rollback(rollout, cause, &todo, new_pod_values, observation.workload.deployer());
-            take_out_command(rollout, cause, &todo).into_iter().chain(others).collect()
+            take_out_command(rollout, cause, &todo, is_withdrawn).into_iter().chain(others).collect()
         }
         Conclusion::Ended(RunOutcome::Superseded { .. }) => vec![history(rollout)],
         Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
@@ -99,12 +99,11 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
 }
 
 /// The command that takes rejected values out of the branch that the run has read, unless that has been merged.
-fn take_out_command(rollout: &Rollout, cause: &Cause, todo: &Todo) -> Option<Suggestion> {
-    let is_withdrawn = matches!(cause, Cause::Requested { .. }) && rollout.run.started.can_be_kept();
+fn take_out_command(rollout: &Rollout, cause: &Cause, todo: &Todo, is_withdrawn: bool) -> Option<Suggestion> {
     let is_rejected = cause.denies_revision() || is_withdrawn;
     let is_merged = *todo == Todo::Restore || rollout.run.is_adopted_from_manifest();
     (rollout.run.started.is_from_git() && is_rejected && !is_merged)
-        .then(|| Suggestion::kapr("commit").in_namespace(&rollout.workload.namespace))
+        .then(|| from_git("commit", &rollout.workload.namespace))
 }
 
 fn history(rollout: &Rollout) -> Suggestion {

@@ -20,7 +20,6 @@ pub enum Program {
     ArgoRollouts,
     ArgoCd,
     Flux,
-    Gh,
     Git,
     Helm,
 }
@@ -145,7 +144,6 @@ impl Suggestion {
             Program::Kubectl => format!("kubectl {verb}{flags}"),
             Program::ArgoCd => format!("argocd {verb}{flags}"),
             Program::Flux => format!("flux {verb}{flags}"),
-            Program::Gh => format!("gh {verb}"),
             Program::Git => format!("git {verb}"),
             Program::Helm => format!("helm {verb}{flags}"),
         };
@@ -185,10 +183,14 @@ pub(crate) fn from_git(verb: &str, namespace: &str) -> Suggestion {
     Suggestion::kapr(verb).in_namespace(namespace).with_flags(FROM_GIT)
 }
 
-/// Merges the current branch's pull request without replacing the pods of a namespace.
+/// Holds the workloads of a namespace while the user merges the current branch. A record does not know the forge.
 pub(crate) fn merge_branch(namespace: &str) -> Suggestion {
-    let merge = Suggestion::of(Program::Gh, "pr merge").with_flags(" --squash").with_flags(MATCH_HEAD);
-    from_git("adopt", namespace).running(merge)
+    from_git("adopt", namespace).with_flags(" --hold")
+}
+
+/// Starts a branch whose name no earlier pull request has used.
+pub(crate) fn new_branch(now: jiff::Timestamp) -> Suggestion {
+    Suggestion::of(Program::Git, "switch").with_flags(&format!(" -c resize-{}", now.strftime("%Y%m%d%H%M")))
 }
 
 /// The command that makes the tool apply its manifests now.

@@ -72,6 +72,11 @@ pub struct UsageHistory {
     pub above_request: Option<u64>,
     /// Number of those samples above the new CPU limit.
     pub above_limit: Option<u64>,
+    /// Both are only read for the text of a pull request.
+    #[serde(skip)]
+    pub cpu_p95: Option<u64>,
+    #[serde(skip)]
+    pub memory_p95: Option<u64>,
     pub cpu: Option<Peak>,
     /// The CPU chart.
     pub cpu_line: PeakSeries,
@@ -95,6 +100,11 @@ impl UsageHistory {
             _ if self.above_limit.is_some_and(|above| above > 0) => UsageRisk::Cpu,
             _ => UsageRisk::None,
         }
+    }
+
+    /// Whether this longer history has data for the `required` period, and nothing else against the values.
+    pub(crate) fn suffices_for(&self, required: Duration) -> bool {
+        required < self.span && Self { span: required, ..self.clone() }.risk() < UsageRisk::Unknown
     }
 
     fn has_low_coverage(&self) -> bool {
@@ -203,6 +213,8 @@ mod tests {
     /// A quiet week for a container whose new limits are 128Mi and 250m.
     fn week() -> UsageHistory {
         UsageHistory {
+            cpu_p95: None,
+            memory_p95: None,
             container: "app".to_owned(),
             span: Duration::from_hours(168),
             covered: Duration::from_hours(168),

@@ -383,6 +383,8 @@ impl WorkloadUsage {
             samples: samples_at_least(0),
             above_request: above(ResourceKey::RequestsCpu),
             above_limit: above(ResourceKey::LimitsCpu),
+            cpu_p95: summary.cpu_p95,
+            memory_p95: summary.memory_steady,
             cpu: usage.cpu.peak().cloned(),
             cpu_line: usage.cpu.chart(&self.period),
             memory: usage.memory.peak().cloned(),

@@ -77,6 +77,8 @@ pub enum PreflightDepth {
     Recommendation,
     /// For a plan, which also works without permission to read the record.
     Plan,
+    /// For the text of a pull request, whose author may have only read access: like `Plan`, without the dry run.
+    Review,
     /// For a run: also checks permissions and the analysis.
     Run,
 }
@@ -208,12 +210,12 @@ impl PreflightRunner<'_> {
         }
         let needs_history = depth == PreflightDepth::Run && preflight.starts_new_run(spec);
         if let Some(span) = spec.policy.require_history.filter(|_| needs_history) {
-            let histories = self.usage_histories(&[spec], span, &mut preflight.notices, &|_, _| {}).await;
+            let histories = self.usage_histories(&[spec], span, &[], &mut preflight.notices, &|_, _| {}).await;
             preflight.usage_history = histories.map_err(PreflightFailure::Refused)?.concat();
         }
         let may_start =
             || preflight.has_work(spec) && preflight.errors(spec).iter().all(PreflightError::is_lack_of_room);
-        if matches!(depth, PreflightDepth::Plan | PreflightDepth::Run) && may_start() {
+        if matches!(depth, PreflightDepth::Plan | PreflightDepth::Review | PreflightDepth::Run) && may_start() {
             self.final_checks(preflight, spec, pods, depth).await?;
         }
         Ok(())
@@ -308,7 +310,7 @@ impl PreflightRunner<'_> {
                 Ok((stored, Vec::new()))
             }
             Err(error @ StoreError::Forbidden { .. })
-                if matches!(depth, PreflightDepth::Plan | PreflightDepth::Recommendation) =>
+                if matches!(depth, PreflightDepth::Plan | PreflightDepth::Review | PreflightDepth::Recommendation) =>
             {
                 let empty = StoredRecord { record: Record::default(), version: Version::Absent };
                 Ok((empty, vec![format!("cannot check whether the revision is denied: {error}")]))

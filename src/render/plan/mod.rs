@@ -171,7 +171,7 @@ fn pod_level_changes(plan: &Plan) -> BTreeSet<String> {
 }
 
 /// The current values of the pods that change, or of all pods if none changes.
-fn current_values(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Option<u64>> {
+pub(crate) fn current_values(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Option<u64>> {
     let value_of = |pod: &PodPlan| Some(pod.before.get(container)?.get(key));
     let changing = plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| value_of(pod));
     let changing = changing.collect::<BTreeSet<_>>();
@@ -281,6 +281,10 @@ fn pod_notes(pod: &PodPlan) -> Vec<(NoteKind, String)> {
         .chain(eligible.restart_warning().map(|message| (NoteKind::Restarts, message)))
         .chain(eligible.warnings.iter().map(|warning| (NoteKind::Warning(warning.code()), warning.to_string())))
         .collect()
+}
+
+pub(crate) fn pod_messages(plan: &Plan) -> BTreeSet<String> {
+    plan.pods.iter().flat_map(pod_notes).map(|(_, message)| message).collect()
 }
 
 /// Each distinct note about pods, with the pods that it applies to.

@@ -3,7 +3,7 @@
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::Objection;
-use crate::core::suggestion::{Hint, Suggestion, command, hint};
+use crate::core::suggestion::{Hint, Suggestion, command, from_git, hint};
 use crate::render::term::text::shell_quote;
 
 pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> {
@@ -21,17 +21,20 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
                 let revision = rejection.revision.chars().take(SHORT_LENGTH).collect::<String>();
                 hint!["to try them again: ", command("allow", workload).operand(revision)]
             });
-            [hint!["to take them out of the branch: ", commit]].into_iter().chain(allow).collect()
+            [hint!["to take them out of the branch: ", from_git("commit", &workload.namespace)]]
+                .into_iter()
+                .chain(allow)
+                .collect()
         }
         Objection::ReplacedUpstream { upstream, .. } => {
             let remote_and_branch = upstream.splitn(2, '/').map(shell_quote).collect::<Vec<_>>().join(" ");
             vec![hint![format!("to get its values: git pull --rebase {remote_and_branch}")]]
         }
-        Objection::EmptyUndo { deployed_branch, needs_new_branch: true, .. } => {
+        Objection::EmptyUndo { deployed_branch, needs_new_branch: true, run, .. } => {
             let start = shell_quote(deployed_branch);
             vec![
                 hint![format!(
-                    "start a new branch: git fetch --all && git switch --no-track -c undo-{} {start}",
+                    "start a new branch: git fetch --all && git switch --no-track -c undo-{}-{run} {start}",
                     workload.name
                 )],
                 hint!["then commit the undo: ", commit],

@@ -1,15 +1,16 @@
 //! The output of `recommend`: a table for many workloads, reasons and charts for a single one, JSON, and the comments
 //! in `-o yaml`.
 
+mod markdown;
 mod table;
 mod totals;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+pub(crate) use self::markdown::markdown;
 pub(crate) use self::table::table;
 use super::term::page::Page;
 use super::term::text::{self, plural, sanitize};
@@ -18,7 +19,7 @@ use crate::core::fleet::RequestsDelta;
 use crate::core::model::resources::{Amounts, ResourceKey};
 use crate::core::recommend::{ContainerRecommendation, SkipReason, Totals, WorkloadRecommendation};
 use crate::core::report::Prices;
-use crate::core::suggestion::{Hint, Suggestion, from_git, hint};
+use crate::core::suggestion::{Hint, Suggestion, hint, new_branch};
 use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
 use crate::render::connection_flags::ConnectionFlags;
 
@@ -39,6 +40,10 @@ pub(crate) struct RecommendView {
     pub all_namespaces: bool,
     /// Prometheus was given by flags, which a rollout may need too.
     pub has_prometheus_flags: bool,
+    /// The arguments that give the same values again, each with a leading space.
+    pub arguments: String,
+    /// The Prometheus flags, if they can be repeated.
+    pub prometheus_flags: String,
     pub flags: ConnectionFlags,
 }
 
@@ -134,21 +139,27 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
         let advice = "wait for a day of data, or choose values with `rollout --requests` and `--limits`";
         return view.workloads.iter().any(lacks_history).then(|| advice.into()).into_iter().collect();
     }
-    let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
-    let synced = changed().filter(|workload| workload.is_synced_from_git);
-    let namespaces = synced.map(|workload| &workload.workload.namespace).collect::<BTreeSet<_>>();
+    let lacks_flags = view.has_prometheus_flags && view.prometheus_flags.is_empty();
+    let flags = if lacks_flags { ", with the same Prometheus flags" } else { "" };
+    let again =
+        Suggestion::kapr("recommend").with_flags(&format!("{}{} -o yaml", view.arguments, view.prometheus_flags));
     let mut steps = Vec::<Hint>::new();
-    if !namespaces.is_empty() {
-        let commit = Suggestion::kapr("commit").with_flags(" -f - --yes");
-        steps.push("on a new branch of the manifests' repository, repeat this command with:".into());
-        steps.push(hint!["-o yaml | ", commit]);
-        steps.push(format!("once its pull request is approved, run on that branch{flags}:").into());
-        steps.extend(namespaces.iter().map(|name| from_git("rollout", name).with_flags(" --verify").into()));
+    let has_synced = changed().any(|workload| workload.is_synced_from_git);
+    if has_synced {
+        steps.push(format!("in the repository of the manifests{flags}:").into());
+        steps.push(new_branch(view.until).into());
+        steps.push(hint![again.clone(), " | ", Suggestion::kapr("commit").with_flags(" -f - --yes")]);
     }
     if changed().any(|workload| !workload.is_synced_from_git) {
-        let scope = if namespaces.is_empty() { "" } else { "for workloads without Argo CD or Flux, " };
-        steps.push(format!("{scope}add `-o yaml > FILE` to save the values, then run{flags}:").into());
-        steps.push(Suggestion::kapr("rollout").with_flags(" -f FILE --verify").into());
+        let scope = if has_synced { "for workloads without Argo CD or Flux, " } else { "" };
+        steps.push(format!("{scope}save the values, and roll them out{flags}:").into());
+        steps.push(hint![again, " > recommended.yaml"]);
+        steps.push(
+            Suggestion::kapr("rollout")
+                .with_flags(" -f recommended.yaml --verify")
+                .with_flags(&view.prometheus_flags)
+                .into(),
+        );
     }
     steps
 }
@@ -201,6 +212,20 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
     }
 }
 
+/// How to set the values that have a marker.
+fn manual_steps(workload: &WorkloadRecommendation) -> Vec<String> {
+    let others = workload.containers.iter().filter_map(|container| container.not_resizable.as_ref());
+    let mut steps = others
+        .map(|other| format!("not resizable in place, because {}: {}", other.reason, other.set_with))
+        .collect::<Vec<_>>();
+    if let Some(owner) = &workload.owner
+        && workload.recommendation().is_some()
+    {
+        steps.push(format!("a rollout can try the values, but only {owner} keeps them"));
+    }
+    steps
+}
+
 fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
     totals::add(view, page);
     let (mut risks, mut skipped, mut notes, mut manual) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -212,14 +237,7 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
             );
         }
         risks.extend(workload.next_steps().map(|step| (name.clone(), step.clone())));
-        for other in workload.containers.iter().filter_map(|container| container.not_resizable.as_ref()) {
-            manual
-                .push((name.clone(), format!("not resizable in place, because {}: {}", other.reason, other.set_with)));
-        }
-        let owner = workload.owner.as_ref().filter(|_| workload.recommendation().is_some());
-        manual.extend(
-            owner.map(|owner| (name.clone(), format!("a rollout can try the values, but only {owner} keeps them"))),
-        );
+        manual.extend(manual_steps(workload).into_iter().map(|step| (name.clone(), step)));
         skipped.extend(workload.skipped.iter().map(|reason| (name.clone(), reason.to_string())));
         notes.extend(view.notes(workload).into_iter().map(|note| (name.clone(), note)));
     }

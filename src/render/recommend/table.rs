@@ -131,6 +131,8 @@ mod tests {
         "payments-reconciliation-worker".clone_into(&mut workload.workload.name);
         workload.containers = vec![container("app"), container("cloud-sql-auth-proxy")];
         let view = RecommendView {
+            arguments: String::new(),
+            prometheus_flags: String::new(),
             flags: ConnectionFlags::default(),
             span: Duration::ZERO,
             until: jiff::Timestamp::UNIX_EPOCH,

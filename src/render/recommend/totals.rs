@@ -12,11 +12,9 @@ const RESOURCES: [(ResourceKey, &str); 2] =
     [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")];
 
 pub(super) fn add(view: &RecommendView, page: &mut Page) {
-    let Totals { change, not_examined, not_resizable, lower_limits } = view.totals;
-    let count = |test: fn(&&WorkloadRecommendation) -> bool| view.workloads.iter().filter(test).count();
-    let changed = count(|workload| workload.recommendation().is_some());
+    let change = view.totals.change;
+    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
     let mut lines = vec![format!("{changed} of {} to change", plural(view.workloads.len(), "workload"))];
-    let mut unexamined = Vec::new();
     for (key, name) in RESOURCES {
         let Some(before) = change.before.get(key).filter(|before| *before > 0) else { continue };
         let after = change.after.get(key).unwrap_or(0);
@@ -24,10 +22,23 @@ pub(super) fn add(view: &RecommendView, page: &mut Page) {
             let ((from, to), sign) = (key.display_pair(before, after), if after < before { '-' } else { '+' });
             lines.push(format!("{name} requests {from} → {to} ({sign}{})", percent(before.abs_diff(after), before)));
         }
-        let amount = not_examined.get(key).filter(|amount| *amount > 0);
-        unexamined.extend(amount.map(|amount| format!("{} {name} ({})", key.display(amount), percent(amount, before))));
     }
     lines.extend(cost_change(view.prices.as_ref(), &change).map(|cost| format!("cost each month: {cost}")));
+    lines.extend(remainder(view));
+    page.fields("total", &lines);
+}
+
+/// What the total leaves out.
+pub(super) fn remainder(view: &RecommendView) -> Vec<String> {
+    let Totals { change, not_examined, not_resizable, lower_limits } = view.totals;
+    let count = |test: fn(&&WorkloadRecommendation) -> bool| view.workloads.iter().filter(test).count();
+    let mut lines = Vec::new();
+    let mut unexamined = Vec::new();
+    for (key, name) in RESOURCES {
+        if let (Some(amount @ 1..), Some(before @ 1..)) = (not_examined.get(key), change.before.get(key)) {
+            unexamined.push(format!("{} {name} ({})", key.display(amount), percent(amount, before)));
+        }
+    }
     let manual = count(|workload| workload.containers.iter().any(|container| container.not_resizable.is_some()));
     if manual > 0 {
         lines.push(format!("not in place (*): {}{}", plural(manual, "workload"), requests_delta_text(not_resizable)));
@@ -42,7 +53,7 @@ pub(super) fn add(view: &RecommendView, page: &mut Page) {
     if !unexamined.is_empty() {
         lines.push(format!("not examined: {}", unexamined.join(", ")));
     }
-    page.fields("total", &lines);
+    lines
 }
 
 fn percent(part: u64, whole: u64) -> String {

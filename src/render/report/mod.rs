@@ -24,6 +24,7 @@ pub(crate) use markdown::markdown;
 use self::figures::Figure;
 pub(crate) use self::figures::cost_change;
 use self::section::Section;
+pub(crate) use self::wording::code_span;
 use self::wording::{Format, count_with_verb, format_minute, no_change_reason, prices_note, sanitized};
 use crate::core::report::{Report, ReportScope, RunEffect, Totals};
 use crate::render::term::text::plural;

@@ -390,7 +390,7 @@ pub(crate) fn sanitized(text: &str) -> String {
 }
 
 /// A Markdown code span whose fence is longer than any run of backticks in the text.
-fn code_span(text: &str) -> String {
+pub(crate) fn code_span(text: &str) -> String {
     let longest_run = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest_run + 1);
     let padding = if text.starts_with('`') || text.ends_with('`') || text.is_empty() { " " } else { "" };

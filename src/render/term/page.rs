@@ -91,7 +91,7 @@ impl Page {
 
 /// Word-wraps a value. A command is not broken, so that it can be pasted.
 fn wrap(value: &str, line_width: usize) -> Vec<String> {
-    if value.contains("kubectl ") {
+    if value.contains("kubectl ") || text::starts_command(value) {
         return text::wrap_hanging(value, line_width).split('\n').take(MAX_LINES).map(str::to_owned).collect();
     }
     text::wrap(value, line_width, MAX_LINES).into_iter().map(Cow::into_owned).collect()

@@ -171,7 +171,7 @@ fn words(line: &str) -> Vec<&str> {
     for (at, c) in line.char_indices() {
         let before = line[..at].strip_suffix(RESET_COLOR).unwrap_or(&line[..at]);
         let can_start_command = before.is_empty() || before.ends_with(": ") || before.ends_with("  ");
-        if !is_quoted && can_start_command && line[at..].starts_with("kubectl ") {
+        if !is_quoted && can_start_command && starts_command(&line[at..]) {
             break;
         }
         is_quoted ^= c == '`';
@@ -293,6 +293,14 @@ pub(crate) fn shell_quote(word: &str) -> String {
     // shlex would quote every `--flag=value`.
     let is_safe = !word.is_empty() && word.split('=').all(|part| part.is_empty() || quote(part) == part);
     if is_safe { word.to_owned() } else { quote(word).into_owned() }
+}
+
+/// A sentence may start with "git" too.
+pub(crate) fn starts_command(text: &str) -> bool {
+    const GIT: [&str; 9] = ["-C", "branch", "fetch", "merge", "pull", "push", "remote", "revert", "switch"];
+    let is_git =
+        text.strip_prefix("git ").and_then(|rest| rest.split(' ').next()).is_some_and(|word| GIT.contains(&word));
+    is_git || ["kubectl ", "helm upgrade "].iter().any(|start| text.starts_with(start))
 }
 
 #[cfg(test)]

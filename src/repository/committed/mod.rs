@@ -336,6 +336,12 @@ fn invalid_quantity(workload: &Value) -> Option<String> {
 }
 
 impl Rendition {
+    /// `None` if the manifest leaves them to an autoscaler, or is not rendered.
+    pub(crate) fn replicas(&self) -> Option<u64> {
+        let Content::Rendered(workload) = &self.content else { return None };
+        workload["spec"]["replicas"].as_u64()
+    }
+
     /// The changes of resources that `values` does not show.
     pub(crate) fn changes_outside_containers(&self, later: &Self) -> Vec<ResourceChange> {
         let (Content::Rendered(before), Content::Rendered(after)) = (&self.content, &later.content) else {

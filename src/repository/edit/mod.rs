@@ -11,6 +11,7 @@ mod patches;
 mod probe;
 mod risks;
 pub(crate) mod search;
+pub(crate) mod take_out;
 pub(crate) mod target;
 mod templates;
 mod verify;

@@ -299,7 +299,7 @@ async fn an_unverified_commit_on_a_topic_branch_suggests_a_merge_through_adopt()
     patch(json!([{"op": "add", "path": "/metadata/labels", "value": {"kustomize.toolkit.fluxcd.io/name": "apps"}}]))
         .await;
     let tree = Tree::new(&workdir, "topic", &[("web.yaml", &manifest("web"))]);
-    tree.git(&ADD_REMOTE);
+    tree.git(&["remote", "add", "origin", "git@github.example:acme/shop.git"]);
     tree.git(&["switch", "--quiet", "--create", "resize"]);
 
     // Neither the cluster nor the repository has the Kustomization.

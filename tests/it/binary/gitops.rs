@@ -122,17 +122,20 @@ async fn hints_lead_from_a_recommendation_to_the_merge() {
     let has_values = async || Some(shop.kapr(&recommend, 0)).filter(|text| text.contains("-o yaml"));
     let text = eventually("the first scrape of the pods", has_values).await;
     assert_has(&text, "-o yaml | kubectl kapr commit -n shop -f - --yes");
-    assert_has(&text, "kubectl kapr rollout -n shop --from git --verify");
+    assert_has(&text, "git switch -c resize-2");
 
     shop.recommend("50m");
     shop.git("switch --quiet --create resize");
     let text = shop.kapr("commit -f - --yes --offline", 0);
     assert_has(&text, "kubectl kapr rollout -n shop --from git --offline --verify");
+    assert!(text.contains("--offline --hold") && !text.contains("gh pr"), "{text}");
+    shop.git("remote set-url origin git@github.example:acme/remote.git");
+    let text = shop.kapr("commit -f - --yes --offline", 0);
     assert_has(&text, &format!("kubectl kapr adopt -n shop --from git --offline -- gh pr merge resize {MERGE}"));
 
-    let adopt = format!("kubectl kapr adopt -n shop --from git -- gh pr merge {MERGE}");
-    assert_has(&shop.kapr(&format!("rollout --from git {PACE}"), 0), &adopt);
-    assert_has(&shop.kapr("status deployment/web", 0), &adopt);
+    let adopt = "kubectl kapr adopt -n shop --from git --hold";
+    assert_has(&shop.kapr(&format!("rollout --from git {PACE}"), 0), adopt);
+    assert_has(&shop.kapr("status deployment/web", 0), adopt);
     assert_has(&shop.kapr("rollback deployment/web --yes", 0), "kubectl kapr commit -n shop");
 }
 
@@ -248,7 +251,7 @@ async fn the_rollback_of_an_edit_goes_back_to_the_value_before_the_branch() {
     for cpu in ["50m", "40m"] {
         shop.edit(cpu, "Save some CPU");
         let fleet = shop.kapr(&format!("rollout --from git --parallel=2 {PACE}"), 0);
-        assert_has(&fleet, "to keep the values kubectl kapr adopt -n shop --from git -- gh pr merge");
+        assert_has(&fleet, "to keep the values kubectl kapr adopt -n shop --from git --hold");
     }
     assert_has(&shop.kapr("rollback deployment/web --yes", 0), "also undoes the branch's earlier runs");
     shop.kapr("commit --yes", 0);

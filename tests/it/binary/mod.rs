@@ -35,6 +35,7 @@ mod pod_level;
 mod preflight;
 mod process;
 mod prometheus;
+mod pull_request;
 mod recommend;
 mod report;
 #[cfg(unix)]

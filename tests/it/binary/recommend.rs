@@ -86,8 +86,9 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     skipped    deployment/new: Prometheus has less than 1d of data
     notes      deployment/web, deployment/api: the data covers 7d of 14d
                deployment/web, deployment/api: without kube-state-metrics, OOM kills of deleted pods are unknown
-    next       add `-o yaml > FILE` to save the values, then run with the same Prometheus flags:
-               kubectl kapr rollout -n shop -f FILE --verify
+    next       save the values, and roll them out, with the same Prometheus flags:
+               kubectl kapr recommend -n shop -o yaml > recommended.yaml
+               kubectl kapr rollout -n shop -f recommended.yaml --verify
     ");
     shop.cluster.assert_untouched();
 

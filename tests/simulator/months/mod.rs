@@ -337,7 +337,7 @@ impl Simulation {
                 return self.violate(Invariant::SuggestionsSettle, workload, &message);
             };
             followed.push(line.to_owned());
-            let line = match line.split_once(" -- ") {
+            let line = match line.split_once(" -- ").or_else(|| line.split_once(" --hold")) {
                 Some((adopt, _)) => format!("{adopt} --yes {HOLD}"),
                 None => format!("{line} --yes {}", if line.starts_with("rollout") { PACE } else { "" }),
             };

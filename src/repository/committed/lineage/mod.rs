@@ -86,9 +86,11 @@ impl Comparison<'_> {
                 self.compare_set(pair, &lineage, &mut changes)
             } else if OwnerKind::of(&pair.before).is_some() {
                 self.compare_unrendered(pair, &lineage, &mut changes)
-            } else {
+            } else if pair.object.kind.ends_with("Repository") {
                 self.compare_flux_source(pair, &lineage, &mut changes);
-                !self.changes_values(pair, &lineage)
+                true
+            } else {
+                !["ConfigMap", "Secret"].contains(&pair.object.kind.as_str()) || !self.changes_values(pair, &lineage)
             };
             if !is_known {
                 let object = &pair.object;

@@ -175,7 +175,7 @@ fn sync_replaces_no_pod(version: Version, tool: Tool) {
     // The pull request recipe of docs/guides/manifests.md.
     let clone = repository.clone_on_branch("resize");
     let committed = ns.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).wait().expect(0);
-    assert!(committed.stderr.contains("gh pr merge resize --merge"), "{committed:?}");
+    assert!(committed.stderr.contains("merge the pull request"), "{committed:?}");
     assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "the first commit, and one per workload");
     clone.git(&["push", "-qu", "origin", "resize"]);
     let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";

@@ -13,6 +13,7 @@ use crate::core::suggestion::{MATCH_HEAD, Program, Suggestion, from_git};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
+use crate::repository::forge::can_be_github;
 use crate::repository::git::Git;
 use crate::repository::git_commits::USUAL_DEFAULT_BRANCHES;
 
@@ -27,6 +28,7 @@ pub(super) struct Checkout {
     /// or merge changes.
     pub branches: Vec<String>,
     pub has_remote: bool,
+    pub can_be_github: bool,
     pub remote: String,
     pub flags: ConnectionFlags,
     /// With `-f`, the flags that select the recommendations, unless they cannot be read again.
@@ -42,6 +44,8 @@ pub(super) struct Committed<'a> {
     deploy: &'a DeployMethod,
     /// Deploying the commit would replace the pods.
     needs_adopt: bool,
+    /// It undoes a pull request, so the deployed branch may take no push.
+    was_reviewed: bool,
     /// The values, if they need a canary first.
     proposed: Option<&'a ContainerResources>,
 }
@@ -61,6 +65,7 @@ impl<'a> Committed<'a> {
             commit: item.short_commit().unwrap_or_default(),
             deploy: &item.placement.deploy,
             needs_adopt: !item.is_adopted && item.owner.is_none() && workload.kind.rolls_out_template(),
+            was_reviewed: item.evidence.undone.as_ref().is_some_and(|run| run.started.is_from_git()),
             proposed: item.evidence.is_proposal().then(|| item.recommendation.containers()),
         }
     }
@@ -91,6 +96,7 @@ impl Checkout {
             branches: git.branches(&remote).await,
             remote,
             has_remote: !git.remotes().await.is_empty(),
+            can_be_github: git.remotes().await.iter().any(|url| can_be_github(url)),
             flags,
             files: source.reusable_flags(),
             git_flags: None,
@@ -107,11 +113,18 @@ impl Checkout {
         checkout
     }
 
-    /// The branch that Argo CD or Flux syncs for all of the workloads, unless it is the current one.
+    /// The deployed branch of all of the workloads, unless it is the current one.
     fn base_branch<'a>(&'a self, items: &'a [CommitItem]) -> Option<&'a str> {
         let mut bases = BTreeSet::new();
         for item in items {
-            let DeployMethod::Sync(revisions) = &item.placement.deploy else { return None };
+            let DeployMethod::Sync(revisions) = &item.placement.deploy else {
+                // Without a file, only the branch has a reviewer's edits.
+                if self.files.is_some() || item.evidence.review.is_none() {
+                    return None;
+                }
+                bases.insert(self.default_branch.as_deref()?);
+                continue;
+            };
             for revision in revisions {
                 bases.insert(if revision == HEAD { self.default_branch.as_deref()? } else { revision });
             }
@@ -166,48 +179,82 @@ impl Checkout {
             steps.extend(self.direct_steps(items.iter().filter(|item| item.needs_adopt)));
             return format_steps(&steps);
         }
-        let root_if_elsewhere = (self.current_dir != self.root).then(|| self.shell_path(""));
-        let push =
-            root_if_elsewhere.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
-        let synced = self.synced(items.iter().map(|item| item.deploy));
-        if let Some(branch) = self.deployed_branch(items.iter().map(|item| item.deploy)) {
-            return format_steps(&self.publish_then_direct_steps(items, &push, branch));
+        let git =
+            if self.current_dir == self.root { "git".to_owned() } else { format!("git -C {}", self.shell_path("")) };
+        let Some(branch) = self.deployed_branch(items.iter().map(|item| item.deploy)) else {
+            return format_steps(&self.pull_request_steps(items, &git));
+        };
+        let mut steps = self.publish_then_direct_steps(items, &DeployStep::Command(format!("{git} push")), branch);
+        if items.iter().any(|item| item.was_reviewed) {
+            let reset = format!(
+                "{git} branch -f {} {}",
+                shell_quote(branch),
+                shell_quote(&format!("{}/{branch}", self.remote))
+            );
+            steps.push(format!("If {branch} is protected, move the commits to a branch, and run commit again:"));
+            steps.push(format!("{git} switch -c {} && {reset}", branch_name(items)));
         }
+        format_steps(&steps)
+    }
 
-        // A push alone deploys nothing, so the commits go through a pull request.
-        let new_branch =
-            || format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or("resize"));
-        let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
+    /// A push alone deploys nothing, so the commits go through a pull request.
+    fn pull_request_steps(&self, items: &[Committed<'_>], git: &str) -> Vec<String> {
+        let branch = shell_quote(&self.branch.clone().unwrap_or_else(|| branch_name(items)));
         let remote = shell_quote(&self.remote);
         let push_args =
             if self.branch.is_some() { format!("-u {remote} ") } else { format!("{remote} HEAD:refs/heads/") };
-        let base = synced.iter().copied().find(|revision| *revision != HEAD);
+        let base = self.synced(items.iter().map(|item| item.deploy)).into_iter().find(|revision| *revision != HEAD);
         let against = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
-        let adopt_branch = self.adopt_branch(items);
-        // `adopt -f` also reads the commit messages, which a squash may drop.
-        let method = if adopt_branch.is_some() { "--squash" } else { "--merge" };
-        let mut merge = format!("gh pr merge {branch} {method}{MATCH_HEAD}");
-        if let Some(root) = root_if_elsewhere {
-            // gh has no flag for the directory.
-            merge = format!("sh -c {}", shell_quote(&format!("cd {root} && {merge}")));
-        }
-        let mut steps =
-            vec![format!("{push} {push_args}{branch}"), format!("open a pull request{against}; once it is approved:")];
-        let merged_into = base.or(self.default_branch.as_deref()).unwrap_or(HEAD);
+        let mut steps = vec![
+            format!("{git} push {push_args}{branch}"),
+            format!("open a pull request{against}; once it is approved:"),
+            format!("{git} switch {branch} && {git} pull --ff-only"),
+        ];
+        let merged_into = base.or(self.default_branch.as_deref());
         steps.extend(self.canary(items));
-        if let Some(adopt) = adopt_branch {
-            steps.push(format!("{adopt} -- {merge}"));
+        if let Some(adopt) = self.adopt_branch(items) {
+            // These go first, because a pipeline may deploy the merge too.
+            let is_synced = |item: &&Committed<'_>| matches!(item.deploy, DeployMethod::Sync(_));
+            steps.extend(self.direct_steps(items.iter().filter(|item| item.needs_adopt && !is_synced(item))));
+            steps.extend(match self.merge_step(&branch, "--squash") {
+                DeployStep::Command(merge) | DeployStep::Instruction(merge)
+                    if !items.iter().any(|item| is_synced(&item)) =>
+                {
+                    vec![merge]
+                }
+                DeployStep::Command(merge) => vec![format!("{adopt} -- {merge}")],
+                DeployStep::Instruction(merge) => {
+                    vec![format!("{adopt} --hold"), format!("while that waits, {merge}; then:")]
+                }
+            });
         } else {
-            steps.extend(self.publish_then_direct_steps(items, &merge, merged_into));
+            // `adopt -f` also reads the commit messages, which a squash may drop.
+            steps.extend(self.publish_then_direct_steps(
+                items,
+                &self.merge_step(&branch, "--merge"),
+                merged_into.unwrap_or(HEAD),
+            ));
             if self.files.is_some() && !self.current_dir.starts_with(&self.root) {
                 steps.push(format!("Run adopt in {}, so that it can check these commits.", self.shell_path("")));
             }
         }
-        steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
+        steps.extend(merged_into.map(|base| format!("{git} switch {} && {git} pull --ff-only", shell_quote(base))));
         if items.iter().any(|item| item.needs_adopt) {
             steps.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());
         }
-        format_steps(&steps)
+        steps
+    }
+
+    fn merge_step(&self, branch: &str, method: &str) -> DeployStep {
+        let merge = format!("gh pr merge {branch} {method}{MATCH_HEAD}");
+        if !self.can_be_github {
+            DeployStep::Instruction("merge the pull request".to_owned())
+        } else if self.current_dir == self.root {
+            DeployStep::Command(merge)
+        } else {
+            // gh has no flag for the directory.
+            DeployStep::Command(format!("sh -c {}", shell_quote(&format!("cd {} && {merge}", self.shell_path("")))))
+        }
     }
 
     fn is_default(&self, branch: &str) -> bool {
@@ -219,7 +266,7 @@ impl Checkout {
 
     /// First `publish`, the push or merge that updates `branch`, then the commands for the workloads that do not sync
     /// that branch.
-    fn publish_then_direct_steps(&self, items: &[Committed<'_>], publish: &str, branch: &str) -> Vec<String> {
+    fn publish_then_direct_steps(&self, items: &[Committed<'_>], publish: &DeployStep, branch: &str) -> Vec<String> {
         let is_published = |revision: &String| revision == branch || (revision == HEAD && self.is_default(branch));
         let (mut published, mut others) = (Vec::new(), Vec::new());
         for item in items.iter().filter(|item| item.needs_adopt) {
@@ -228,7 +275,7 @@ impl Checkout {
                 _ => others.push(item),
             }
         }
-        let publish_steps = self.adopt_steps(&published, &DeployStep::Command(publish.to_owned()), others.is_empty());
+        let publish_steps = self.adopt_steps(&published, publish, others.is_empty());
         [publish_steps, self.direct_steps(others.into_iter())].concat()
     }
 
@@ -295,6 +342,11 @@ impl Checkout {
     }
 }
 
+/// A new name for a branch with these commits.
+fn branch_name(items: &[Committed<'_>]) -> String {
+    format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or("resize"))
+}
+
 /// The steps that deploy while these `adopt` commands hold the workloads.
 fn held_steps(adopts: &[String], deploy: &DeployStep) -> Vec<String> {
     let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
@@ -316,166 +368,4 @@ fn format_steps(steps: &[String]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use rstest::rstest;
-
-    use super::*;
-    use crate::core::model::workload::WorkloadKind;
-
-    /// The steps for `deployment/web` in each of the namespaces, in the work tree `/src/shop`.
-    fn steps(current_dir: &str, branch: Option<&str>, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
-        steps_in(&checkout(current_dir, branch), deploy, namespaces)
-    }
-
-    fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
-        Checkout {
-            root: "/src/shop".into(),
-            files: None,
-            git_flags: None,
-            current_dir: current_dir.into(),
-            branch: branch.map(str::to_owned),
-            default_branch: Some("main".to_owned()),
-            branches: vec!["main".to_owned(), "prod".to_owned()],
-            has_remote: true,
-            remote: "origin".to_owned(),
-            flags: ConnectionFlags::default(),
-        }
-    }
-
-    fn steps_in(checkout: &Checkout, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
-        let workload = |namespace: &&str| WorkloadRef {
-            kind: WorkloadKind::Deployment,
-            namespace: (*namespace).into(),
-            name: "web".into(),
-        };
-        let workloads = namespaces.iter().map(workload).collect::<Vec<_>>();
-        let items = workloads.iter().map(|workload| Committed {
-            workload,
-            commit: "0a1b",
-            deploy,
-            needs_adopt: true,
-            proposed: None,
-        });
-        checkout.next_steps(&items.collect::<Vec<_>>()).lines().map(|line| line["next  ".len()..].to_owned()).collect()
-    }
-
-    fn sync(revision: &str) -> DeployMethod {
-        DeployMethod::Sync([revision.to_owned()].into())
-    }
-
-    #[rstest]
-    #[case::default_branch(Some("main"), HEAD, "kubectl kapr adopt deployment/web -n shop -- git push")]
-    #[case::synced_branch(Some("prod"), "prod", "kubectl kapr adopt deployment/web -n shop -- git push")]
-    #[case::default_branch_that_is_not_synced(Some("main"), "prod", "git push -u origin main")]
-    #[case::topic_branch(Some("a;b"), HEAD, "git push -u origin 'a;b'")]
-    #[case::detached(None, HEAD, "git push origin HEAD:refs/heads/kapr-0a1b")]
-    fn only_a_synced_branch_is_deployed_by_a_push(
-        #[case] branch: Option<&str>,
-        #[case] synced: &str,
-        #[case] want: &str,
-    ) {
-        assert_eq!(steps("/src/shop", branch, &sync(synced), &["shop"])[0], want);
-    }
-
-    #[rstest]
-    fn nothing_is_pushed_without_a_remote(#[values(Some("main"), Some("resize"), None)] branch: Option<&str>) {
-        let checkout = Checkout { has_remote: false, ..checkout("/src/shop", branch) };
-        let deploy = DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false };
-        let want = [
-            "the repository has no remote, so the commits are only local",
-            "kubectl kapr adopt deployment/web -n shop -- kubectl apply -k .",
-        ];
-        assert_eq!(steps_in(&checkout, &deploy, &["shop"]), want);
-    }
-
-    #[test]
-    fn a_pull_request_is_merged_in_the_work_tree() {
-        let want = [
-            "git -C ./shop push -u origin resize",
-            "open a pull request against prod, which the cluster syncs; once it is approved:",
-            "kubectl kapr adopt deployment/web -n shop -- sh -c 'cd ./shop && gh pr merge resize --merge \
-             --match-head-commit \"$(git rev-parse HEAD)\"'",
-        ];
-        assert_eq!(steps("/src", Some("resize"), &sync("prod"), &["shop"])[..3], want);
-    }
-
-    #[rstest]
-    #[case::file(
-        DeployMethod::KubectlApply { path: "my apps/web.yaml".into(), is_kustomization: false, needs_namespace: true },
-        "-- kubectl apply -f './my apps/web.yaml' -n shop"
-    )]
-    #[case::kustomization_at_the_root(
-        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
-        "-- kubectl apply -k ."
-    )]
-    #[case::release(
-        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec!["prod.yaml".into()] },
-        "-- helm upgrade web ./chart -n ops --reset-then-reuse-values -f ./prod.yaml"
-    )]
-    fn a_deploy_command_is_complete_and_follows_the_push(#[case] deploy: DeployMethod, #[case] want: &str) {
-        let want = ["git push".to_owned(), format!("kubectl kapr adopt deployment/web -n shop {want}")];
-        assert_eq!(steps("/src/shop", Some("main"), &deploy, &["shop"])[..2], want);
-    }
-
-    #[rstest]
-    #[case::kubectl(
-        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
-        "kubectl apply --context 'a b' -k ."
-    )]
-    #[case::helm(
-        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec![] },
-        "helm upgrade --kube-context 'a b' web ./chart -n ops --reset-then-reuse-values"
-    )]
-    fn a_deploy_command_repeats_an_explicit_context(#[case] deploy: DeployMethod, #[case] want: &str) {
-        let flags = ConnectionFlags::new(Some("a b".to_owned()), Vec::new());
-        let checkout = Checkout { flags, ..checkout("/src/shop", Some("main")) };
-        let want = format!("kubectl kapr --context 'a b' adopt deployment/web -n shop -- {want}");
-        assert_eq!(checkout.flags.add_to(&steps_in(&checkout, &deploy, &["shop"])[1]), want);
-    }
-
-    #[test]
-    fn all_namespaces_are_held_before_a_command_that_deploys_them_together() {
-        let deploy =
-            DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
-        let want = [
-            "git -C /src/shop push",
-            "in a separate terminal for each line:",
-            "  kubectl kapr adopt deployment/web -n a --hold",
-            "  kubectl kapr adopt deployment/web -n b --hold",
-            "while the workloads are held:",
-            "  kubectl apply -f /src/shop/all.yaml",
-        ];
-        assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
-    }
-
-    #[rstest]
-    #[case::unknown(DeployMethod::Unknown, "  deploy the commit with your usual command")]
-    #[case::tag(sync("v1.4.0"), "  make the cluster sync the commit; it syncs v1.4.0")]
-    fn a_workload_that_the_push_does_not_deploy_is_held(#[case] deploy: DeployMethod, #[case] want: &str) {
-        let steps = steps("/src/shop", Some("main"), &deploy, &["shop"]);
-        assert_eq!(
-            [&steps[0], &steps[2], &steps[4]],
-            ["git push", "  kubectl kapr adopt deployment/web -n shop --hold", want]
-        );
-    }
-
-    #[test]
-    fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
-        let workload =
-            |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
-        let (web, api, main, prod) = (workload("web"), workload("api"), sync("main"), sync("prod"));
-        let items = [(&web, &main), (&api, &prod)].map(|(workload, deploy)| Committed {
-            workload,
-            commit: "0a1b",
-            deploy,
-            needs_adopt: true,
-            proposed: None,
-        });
-        let steps = checkout("/src/shop", Some("main")).next_steps(&items);
-        assert!(steps.starts_with("next  kubectl kapr adopt deployment/web -n shop -- git push\n"), "{steps}");
-        assert!(
-            steps.contains("adopt deployment/api -n shop --hold\n") && steps.ends_with("it syncs prod\n"),
-            "{steps}"
-        );
-    }
-}
+mod tests;

@@ -1,0 +1,161 @@
+//! The steps for each kind of checkout and deploy.
+
+use rstest::rstest;
+
+use super::*;
+use crate::core::model::workload::WorkloadKind;
+
+/// The steps for `deployment/web` in each of the namespaces, in the work tree `/src/shop`.
+fn steps(current_dir: &str, branch: Option<&str>, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
+    steps_in(&checkout(current_dir, branch), deploy, namespaces)
+}
+
+fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
+    Checkout {
+        root: "/src/shop".into(),
+        files: None,
+        git_flags: None,
+        current_dir: current_dir.into(),
+        branch: branch.map(str::to_owned),
+        default_branch: Some("main".to_owned()),
+        branches: vec!["main".to_owned(), "prod".to_owned()],
+        has_remote: true,
+        can_be_github: true,
+        remote: "origin".to_owned(),
+        flags: ConnectionFlags::default(),
+    }
+}
+
+fn steps_in(checkout: &Checkout, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
+    let workload = |namespace: &&str| WorkloadRef {
+        kind: WorkloadKind::Deployment,
+        namespace: (*namespace).into(),
+        name: "web".into(),
+    };
+    let workloads = namespaces.iter().map(workload).collect::<Vec<_>>();
+    let items = workloads.iter().map(|workload| Committed {
+        workload,
+        commit: "0a1b",
+        deploy,
+        needs_adopt: true,
+        was_reviewed: false,
+        proposed: None,
+    });
+    checkout.next_steps(&items.collect::<Vec<_>>()).lines().map(|line| line["next  ".len()..].to_owned()).collect()
+}
+
+fn sync(revision: &str) -> DeployMethod {
+    DeployMethod::Sync([revision.to_owned()].into())
+}
+
+#[rstest]
+#[case::default_branch(Some("main"), HEAD, "kubectl kapr adopt deployment/web -n shop -- git push")]
+#[case::synced_branch(Some("prod"), "prod", "kubectl kapr adopt deployment/web -n shop -- git push")]
+#[case::default_branch_that_is_not_synced(Some("main"), "prod", "git push -u origin main")]
+#[case::topic_branch(Some("a;b"), HEAD, "git push -u origin 'a;b'")]
+#[case::detached(None, HEAD, "git push origin HEAD:refs/heads/kapr-0a1b")]
+fn only_a_synced_branch_is_deployed_by_a_push(#[case] branch: Option<&str>, #[case] synced: &str, #[case] want: &str) {
+    assert_eq!(steps("/src/shop", branch, &sync(synced), &["shop"])[0], want);
+}
+
+#[rstest]
+fn nothing_is_pushed_without_a_remote(#[values(Some("main"), Some("resize"), None)] branch: Option<&str>) {
+    let checkout = Checkout { has_remote: false, ..checkout("/src/shop", branch) };
+    let deploy = DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false };
+    let want = [
+        "the repository has no remote, so the commits are only local",
+        "kubectl kapr adopt deployment/web -n shop -- kubectl apply -k .",
+    ];
+    assert_eq!(steps_in(&checkout, &deploy, &["shop"]), want);
+}
+
+#[test]
+fn a_pull_request_is_merged_in_the_work_tree() {
+    let want = [
+        "git -C ./shop push -u origin resize",
+        "open a pull request against prod, which the cluster syncs; once it is approved:",
+        "git -C ./shop switch resize && git -C ./shop pull --ff-only",
+        "kubectl kapr adopt deployment/web -n shop -- sh -c 'cd ./shop && gh pr merge resize --merge \
+             --match-head-commit \"$(git rev-parse HEAD)\"'",
+        "git -C ./shop switch prod && git -C ./shop pull --ff-only",
+    ];
+    assert_eq!(steps("/src", Some("resize"), &sync("prod"), &["shop"])[..5], want);
+}
+
+#[rstest]
+#[case::file(
+        DeployMethod::KubectlApply { path: "my apps/web.yaml".into(), is_kustomization: false, needs_namespace: true },
+        "-- kubectl apply -f './my apps/web.yaml' -n shop"
+    )]
+#[case::kustomization_at_the_root(
+        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
+        "-- kubectl apply -k ."
+    )]
+#[case::release(
+        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec!["prod.yaml".into()] },
+        "-- helm upgrade web ./chart -n ops --reset-then-reuse-values -f ./prod.yaml"
+    )]
+fn a_deploy_command_is_complete_and_follows_the_push(#[case] deploy: DeployMethod, #[case] want: &str) {
+    let want = ["git push".to_owned(), format!("kubectl kapr adopt deployment/web -n shop {want}")];
+    assert_eq!(steps("/src/shop", Some("main"), &deploy, &["shop"])[..2], want);
+}
+
+#[rstest]
+#[case::kubectl(
+        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
+        "kubectl apply --context 'a b' -k ."
+    )]
+#[case::helm(
+        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec![] },
+        "helm upgrade --kube-context 'a b' web ./chart -n ops --reset-then-reuse-values"
+    )]
+fn a_deploy_command_repeats_an_explicit_context(#[case] deploy: DeployMethod, #[case] want: &str) {
+    let flags = ConnectionFlags::new(Some("a b".to_owned()), Vec::new());
+    let checkout = Checkout { flags, ..checkout("/src/shop", Some("main")) };
+    let want = format!("kubectl kapr --context 'a b' adopt deployment/web -n shop -- {want}");
+    assert_eq!(checkout.flags.add_to(&steps_in(&checkout, &deploy, &["shop"])[1]), want);
+}
+
+#[test]
+fn all_namespaces_are_held_before_a_command_that_deploys_them_together() {
+    let deploy =
+        DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
+    let want = [
+        "git -C /src/shop push",
+        "in a separate terminal for each line:",
+        "  kubectl kapr adopt deployment/web -n a --hold",
+        "  kubectl kapr adopt deployment/web -n b --hold",
+        "while the workloads are held:",
+        "  kubectl apply -f /src/shop/all.yaml",
+    ];
+    assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
+}
+
+#[rstest]
+#[case::unknown(DeployMethod::Unknown, "  deploy the commit with your usual command")]
+#[case::tag(sync("v1.4.0"), "  make the cluster sync the commit; it syncs v1.4.0")]
+fn a_workload_that_the_push_does_not_deploy_is_held(#[case] deploy: DeployMethod, #[case] want: &str) {
+    let steps = steps("/src/shop", Some("main"), &deploy, &["shop"]);
+    assert_eq!(
+        [&steps[0], &steps[2], &steps[4]],
+        ["git push", "  kubectl kapr adopt deployment/web -n shop --hold", want]
+    );
+}
+
+#[test]
+fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
+    let workload =
+        |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
+    let (web, api, main, prod) = (workload("web"), workload("api"), sync("main"), sync("prod"));
+    let items = [(&web, &main), (&api, &prod)].map(|(workload, deploy)| Committed {
+        workload,
+        commit: "0a1b",
+        deploy,
+        needs_adopt: true,
+        was_reviewed: false,
+        proposed: None,
+    });
+    let steps = checkout("/src/shop", Some("main")).next_steps(&items);
+    assert!(steps.starts_with("next  kubectl kapr adopt deployment/web -n shop -- git push\n"), "{steps}");
+    assert!(steps.contains("adopt deployment/api -n shop --hold\n") && steps.ends_with("it syncs prod\n"), "{steps}");
+}

@@ -1,0 +1,86 @@
+//! Which runs are those of a branch, and what `rollback --from git` does with them.
+
+use super::branch::{BranchValues, defaulted};
+use crate::core::control::{lowered_by_run, with_edits_undone};
+use crate::core::journal::{GIT_ORIGIN, Record, RunStarted};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, Setting};
+use crate::core::run::outcome::RunOutcome;
+use crate::core::standing::{Standing, is_on_pod, lowered};
+
+/// A branch, as far as it concerns one workload.
+pub(crate) struct OwnRuns<'a> {
+    /// The IDs of the commits that the deployed branch lacks.
+    pub commits: &'a [String],
+    /// `None` if the source cannot be read.
+    pub values: Option<&'a BranchValues>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Undo {
+    RollBack,
+    /// The workload may need the values.
+    OnlyRaised {
+        run: u32,
+    },
+    Merged {
+        run: u32,
+    },
+    /// Pods keep this cut: only the last run can be rolled back, and only if it is certainly the branch's.
+    Stays {
+        run: u32,
+        cut: ContainerResources,
+    },
+}
+
+impl OwnRuns<'_> {
+    /// A rebase changes the commits, so a run also counts if it has tested the change that the branch makes.
+    pub(crate) fn contains(&self, run: &RunStarted) -> bool {
+        let Some(commit) = run.origin.strip_prefix(GIT_ORIGIN) else { return false };
+        let has_its_values = |branch: &BranchValues| {
+            run.target.settings().all(|one| branch.head.gives(&one))
+                && run.target.settings().any(|one| {
+                    !branch.base.gives(&one) && branch.base.given(&one.slot) == run.template.given(&one.slot)
+                })
+        };
+        self.commits.iter().any(|id| id.starts_with(commit)) || self.values.is_some_and(has_its_values)
+    }
+
+    pub(crate) fn undo(
+        &self,
+        record: &Record,
+        standing: &Standing,
+        template: &ContainerResources,
+        pods: &[PodView],
+    ) -> Vec<Undo> {
+        let Some(last) = &record.run else { return Vec::new() };
+        let is_merged =
+            |one: &Setting| template.gives(one) || self.values.is_some_and(|branch| branch.deployed.gives(one));
+        let template = &defaulted(template);
+        let mut steps = Vec::new();
+        if self.contains(&last.started) && !matches!(last.outcome(), Some(RunOutcome::RolledBack { .. })) {
+            let run = last.started.run;
+            let cuts = lowered_by_run(&with_edits_undone(last, &standing.timelines));
+            let cuts = cuts.settings().chain(lowered(&last.started.target, [template]).settings()).collect::<Vec<_>>();
+            steps.push(if last.started.target.settings().all(|one| is_merged(&one)) {
+                Undo::Merged { run }
+            } else if cuts.iter().all(is_merged) {
+                Undo::OnlyRaised { run }
+            } else {
+                Undo::RollBack
+            });
+        }
+        let is_rolled_back = steps == [Undo::RollBack];
+        let is_undone = |one: &Setting| is_rolled_back && last.started.target.amount(&one.slot).is_some();
+        let stays = |one: &Setting| !is_merged(one) && !is_undone(one) && pods.iter().any(|pod| is_on_pod(pod, one));
+        for run in record.all_runs() {
+            let may_be_own = self.contains(&run.started)
+                || (run.started.is_from_git() && self.values.is_some_and(BranchValues::has_changes));
+            let cut: ContainerResources = lowered(&run.started.target, [template]).settings().filter(stays).collect();
+            if may_be_own && !cut.is_empty() && !matches!(run.outcome, RunOutcome::RolledBack { .. }) {
+                steps.push(Undo::Stays { run: run.started.run, cut });
+            }
+        }
+        steps
+    }
+}

@@ -1,0 +1,200 @@
+//! The text of a pull request, for `recommend -o markdown` and `plan -o markdown`.
+
+pub(crate) mod plan;
+
+use std::fmt::Write as _;
+
+use super::report::{code_span, cost_change};
+use super::term::text::{plural, sanitize, truncate_middle};
+use crate::core::model::resources::ResourceKey;
+use crate::core::report::{Prices, RequestsChange};
+
+/// In bytes, for the lines of all sections. GitHub takes 65,536 characters, and a script adds some.
+const BUDGET: usize = 52_000;
+
+/// What a long section leaves to each later one.
+const RESERVE: usize = 5_000;
+
+/// In columns, for one name or message.
+const MAX_TEXT: usize = 500;
+
+/// All strings are Markdown, so text from the cluster or the repository must come through [`code`] or [`prose`].
+pub(crate) struct Section {
+    title: &'static str,
+    /// Empty for a list.
+    columns: &'static [&'static str],
+    lines: Vec<String>,
+    is_folded: bool,
+}
+
+pub(crate) struct ValueRow<'a> {
+    /// As Markdown.
+    pub workload: &'a str,
+    /// Set if the workload has several.
+    pub container: Option<&'a str>,
+    pub key: ResourceKey,
+    pub old: Option<u64>,
+    pub new: Option<u64>,
+    pub p95: Option<u64>,
+    pub peak: Option<u64>,
+    pub reason: &'a str,
+}
+
+impl Section {
+    pub(crate) const fn list(title: &'static str) -> Self {
+        Self::table(title, &[])
+    }
+
+    const fn table(title: &'static str, columns: &'static [&'static str]) -> Self {
+        Self { title, columns, lines: Vec::new(), is_folded: false }
+    }
+
+    pub(crate) const fn values() -> Self {
+        Self::table("Values", &["Workload", "Value", "Old", "New", "p95", "Peak", "Reason"])
+    }
+
+    pub(crate) fn folded(title: &'static str) -> Self {
+        Self { is_folded: true, ..Self::list(title) }
+    }
+
+    /// `subject` is Markdown, and the messages are not.
+    pub(crate) fn add(&mut self, subject: &str, messages: impl IntoIterator<Item = impl ToString>) {
+        for message in messages {
+            let line = format!("- {subject}: {}\n", prose(&message.to_string()));
+            if !self.lines.contains(&line) {
+                self.lines.push(line);
+            }
+        }
+    }
+
+    fn row(&mut self, cells: &[&str]) {
+        self.lines.push(format!("| {} |\n", cells.join(" | ")));
+    }
+
+    pub(crate) fn value(&mut self, row: &ValueRow<'_>) {
+        let key = row.key;
+        let amount = |amount: Option<u64>| amount.map_or_else(|| "none".to_owned(), |amount| key.exact(amount));
+        let step = if key.is_cpu() { 1 } else { 1 << 20 };
+        let usage = |amount: Option<u64>| {
+            amount.map_or_else(|| "-".to_owned(), |one| key.display(one.div_ceil(step).saturating_mul(step)))
+        };
+        let value = row.container.map_or_else(|| key.to_string(), |name| format!("{} {key}", code(name)));
+        self.row(&[
+            row.workload,
+            &value,
+            &amount(row.old),
+            &amount(row.new),
+            &usage(row.p95),
+            &usage(row.peak),
+            &prose(row.reason),
+        ]);
+    }
+
+    fn size(&self) -> usize {
+        self.lines.iter().map(String::len).sum()
+    }
+
+    /// Writes lines until `out` has `limit` bytes.
+    fn write(&self, out: &mut String, limit: usize) {
+        let Self { title, columns, lines, is_folded } = self;
+        let _ = if *is_folded {
+            writeln!(out, "\n<details><summary>{title}</summary>\n")
+        } else {
+            writeln!(out, "\n### {title}\n")
+        };
+        if !columns.is_empty() {
+            let _ = writeln!(out, "| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()));
+        }
+        for (index, line) in lines.iter().enumerate() {
+            if out.len() + line.len() > limit {
+                let left_out = lines.len() - index;
+                let _ = writeln!(
+                    out,
+                    "\n**Left out for length: {left_out} of {}.** `-o json` is not shortened.",
+                    plural(lines.len(), "line")
+                );
+                break;
+            }
+            out.push_str(line);
+        }
+        if *is_folded {
+            out.push_str("\n</details>\n");
+        }
+    }
+}
+
+pub(crate) fn document(headline: String, sections: &[Section]) -> String {
+    /// Room for the heading of a section, and for its note.
+    const FRAME: usize = 300;
+    let mut out = headline;
+    for (index, section) in sections.iter().enumerate().filter(|(_, section)| !section.lines.is_empty()) {
+        let reserved = sections[index + 1..].iter().map(|later| later.size().min(RESERVE) + FRAME).sum::<usize>();
+        section.write(&mut out, BUDGET.saturating_sub(reserved));
+    }
+    out
+}
+
+/// The first paragraph.
+pub(crate) fn total(workloads: usize, change: &RequestsChange, prices: Option<&Prices>) -> String {
+    let mut parts = vec![format!("{} to change", plural(workloads, "workload"))];
+    for (key, name) in [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")] {
+        let [before, after] = [change.before, change.after].map(|amounts| amounts.get(key).unwrap_or(0));
+        if before != after {
+            let (from, to) = key.display_pair(before, after);
+            let sign = if after < before { '-' } else { '+' };
+            parts.push(format!("{name} requests {from} → {to} (**{sign}{}**)", key.display(before.abs_diff(after))));
+        }
+    }
+    let cost = cost_change(prices, change).map(|cost| format!(" Cost each month: {}.", prose(&cost)));
+    format!("**Total:** {}.{}\n", parts.join(", "), cost.unwrap_or_default())
+}
+
+/// A code span, in which no forge reads markup, mentions or links. They disagree on how a table escapes a pipe.
+pub(crate) fn code(text: &str) -> String {
+    code_span(&truncate_middle(&sanitize(text), MAX_TEXT).replace('|', "¦"))
+}
+
+/// One line, in which every word that a forge could interpret is a code span.
+pub(crate) fn prose(text: &str) -> String {
+    let quote = |word: &str| {
+        let bare = word.trim_end_matches(['.', ':', ',', ';']);
+        let is_number = bare.parse::<f64>().is_ok();
+        // GitLab takes `%1` for a milestone, and GitHub `GH-1` for an issue.
+        let stem = bare.trim_end_matches(['%', ')']);
+        let has_plain_characters = stem.chars().all(|c| c.is_ascii_alphanumeric() || "(+'-→".contains(c));
+        let may_be_reference = bare.contains('-') && bare.contains(|c: char| c.is_ascii_digit());
+        if is_number || (has_plain_characters && !may_be_reference) {
+            return word.to_owned();
+        }
+        code(bare.trim_matches('`')) + &word[bare.len()..]
+    };
+    truncate_middle(&sanitize(text), MAX_TEXT).split_whitespace().map(quote).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("p95 usage 20m + 15%: it stays.", "p95 usage 20m + 15%: it stays.")]
+    #[case("@all closes #1, GH-2 %3 :x:", "`@all` closes `#1`, `GH-2` `%3` `:x`:")]
+    #[case("</details> [a](b) www.example.com a|b", "`</details>` `[a](b)` `www.example.com` `a¦b`")]
+    #[case("a`@all`b", "``a`@all`b``")]
+    fn text_stays_text(#[case] text: &str, #[case] want: &str) {
+        assert_eq!(prose(text), want);
+        assert!(!prose(&format!("{text}\n/merge\r/close")).contains(['\n', '\r']));
+    }
+
+    #[test]
+    fn every_section_of_a_long_text_is_shown_and_says_what_it_leaves_out() {
+        let mut sections = ["Risks", "Checks", "Notes"].map(Section::folded);
+        for section in &mut sections {
+            section.add("web", (0..500).map(|number| format!("{number} {}", "word ".repeat(40))));
+        }
+        let text = document(String::new(), &sections);
+        assert!(text.len() < 58_000);
+        assert_eq!(["- web: 0 ", "of 500 lines", "</details>"].map(|part| text.matches(part).count()), [3; 3]);
+    }
+}

@@ -1,0 +1,255 @@
+//! A plan, and the decisions and runs of its branch, as the text of a pull request.
+
+use super::{Section, ValueRow, code, document, prose, total};
+use crate::core::evidence::Checks;
+use crate::core::evidence::scope::CheckScope;
+use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::name_list::name_list;
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::report::{Prices, RequestsChange};
+use crate::core::review::{Decision, MAX_FIELDS, Review};
+use crate::core::run::policy::Pause;
+use crate::core::usage::UsageHistory;
+use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
+use crate::render::review::{BranchReview, BranchRun, ChangedObject};
+use crate::render::rollout::caveats::Detail;
+use crate::render::rollout::checks;
+use crate::render::term::text::plural;
+
+/// The preflight of one run.
+pub(crate) struct PlannedRun<'a> {
+    /// Set if the command has several.
+    pub context: Option<&'a str>,
+    pub spec: &'a RunSpec,
+    pub report: PreflightReport,
+}
+
+struct Text {
+    workloads: usize,
+    change: RequestsChange,
+    /// They head the risks, so that no limit leaves them out.
+    refusals: Section,
+    risks: Section,
+    values: Section,
+    decisions: Section,
+    outcomes: Section,
+    checks: Section,
+    notes: Section,
+}
+
+/// `problems` are why the plan is refused or incomplete.
+pub(crate) fn markdown(
+    branches: &[BranchReview],
+    plans: &[PlannedRun<'_>],
+    problems: &[String],
+    prices: Option<&Prices>,
+) -> String {
+    let mut text = Text {
+        workloads: 0,
+        change: RequestsChange::default(),
+        refusals: Section::list("Refused"),
+        risks: Section::list("Risks"),
+        values: Section::values(),
+        decisions: Section::table("Decisions", &["Object", "Decision", "Restarts, even under `adopt`"]),
+        outcomes: Section::table("Canary", &["Workload", "Run", "Values", "Outcome", "Checks"]),
+        checks: Section {
+            is_folded: true,
+            ..Section::table("Planned checks", &["Workload", "Steps", "Checks", "Duration"])
+        },
+        notes: Section::folded("Notes"),
+    };
+    text.refusals.add("The plan", problems);
+    for branch in branches {
+        text.add_branch(branch, plans);
+    }
+    let namespace = |plan: &PlannedRun<'_>| plan.spec.recommendation.workload.namespace.clone();
+    let has_several_namespaces = plans.windows(2).any(|pair| namespace(&pair[0]) != namespace(&pair[1]));
+    for plan in plans {
+        let workload = &plan.spec.recommendation.workload;
+        let label =
+            if has_several_namespaces { format!("{workload} in {}", workload.namespace) } else { workload.to_string() };
+        let name = &name(&label, plan.context);
+        if plan.spec.branch.is_none() {
+            text.add_target(name, plan);
+        }
+        text.add_findings(name, plan);
+        text.add_checks(name, plan);
+    }
+    let Text { workloads, change, refusals, risks, values, decisions, outcomes, checks, notes } = text;
+    let mut headline = total(workloads, &change, prices);
+    if !branches.is_empty() && workloads > 0 {
+        headline += "\nA merge without `kubectl kapr adopt` waits for no canary, and replaces the pods.\n";
+    }
+    document(headline, &[refusals, risks, values, outcomes, decisions, checks, notes])
+}
+
+fn name(object: &str, context: Option<&str>) -> String {
+    code(&context.map_or_else(|| object.to_owned(), |context| format!("{object} ({context})")))
+}
+
+impl Text {
+    fn add_branch(&mut self, branch: &BranchReview, plans: &[PlannedRun<'_>]) {
+        let context = branch.context.as_deref();
+        self.risks.add("The branch", &branch.warnings);
+        for (object, review) in &branch.objects {
+            let name = &name(&object.to_string(), context);
+            let is_own = |plan: &&PlannedRun<'_>| {
+                plan.context == context && ChangedObject::from(&plan.spec.recommendation.workload) == *object
+            };
+            let usage = plans.iter().find(is_own).map_or(&[][..], |plan| &plan.report.usage_history);
+            self.add_decision(name, review);
+            self.add_changes(name, review, usage, branch.reasons.get(&object.to_string()).map_or(&[], Vec::as_slice));
+        }
+        for unchecked in &branch.not_checked {
+            if unchecked.mentions_resources {
+                self.risks.add(&code(&unchecked.file), ["changes CPU or memory, and is not checked"]);
+            } else {
+                self.notes.add(&code(&unchecked.file), ["not checked"]);
+            }
+        }
+        let (passed, others) = branch.runs.iter().partition::<Vec<_>, _>(|run| run.summary.is_validated());
+        for run in others.into_iter().chain(passed) {
+            self.add_outcome(&name(&run.workload.to_string(), context), run);
+        }
+    }
+
+    fn add_decision(&mut self, name: &str, review: &Review) {
+        self.decisions.row(&[name, review.decision.name(), if review.restarts() { "**yes**" } else { "no" }]);
+        if let Decision::Refused(objection) = &review.decision {
+            self.refusals.add(name, [objection]);
+        }
+        self.risks.add(name, review.caveats());
+        if review.restarts() && !review.other_changes.is_empty() {
+            self.risks.add(
+                name,
+                [format!(
+                    "the merge restarts its pods, because it changes {}",
+                    name_list(&review.other_changes, MAX_FIELDS)
+                )],
+            );
+        }
+    }
+
+    /// `reasons` are lines like `app: requests.cpu 100m → 50m: REASON`. One for another amount is outdated.
+    fn add_changes(&mut self, name: &str, review: &Review, usage: &[UsageHistory], reasons: &[String]) {
+        let Review { before, after, .. } = review;
+        let changed = after.settings().filter(|setting| !before.has(setting));
+        let removed = before.settings().filter(|setting| after.amount(&setting.slot).is_none());
+        let slots = changed.chain(removed).map(|setting| setting.slot).collect::<Vec<_>>();
+        for slot in &slots {
+            let new = after.amount(slot);
+            let reason = reasons.iter().find_map(|line| {
+                let change = line.strip_prefix(&format!("{}: {} ", slot.container, slot.key))?;
+                Some(change.split_once(&format!("→ {}: ", slot.key.display(new?)))?.1)
+            });
+            let reason = reason.unwrap_or("set on the branch");
+            self.values.value(&ValueRow { old: before.amount(slot), new, reason, ..row(name, slot, after, usage) });
+        }
+        self.workloads += usize::from(!slots.is_empty());
+        self.change = self.change.plus(review.requests);
+    }
+
+    /// For values that come from no branch, and so are compared with the pods.
+    fn add_target(&mut self, name: &str, PlannedRun { spec, report, .. }: &PlannedRun<'_>) {
+        let reason = &format!("from {}", spec.origin);
+        for setting in spec.recommendation.containers().settings() {
+            let new = Some(setting.amount);
+            let mut current = current_values(&report.plan, &setting.slot.container, setting.slot.key).into_iter();
+            if let Some(old) = current.rfind(|old| *old != new) {
+                self.values.value(&ValueRow {
+                    old,
+                    new,
+                    reason,
+                    ..row(name, &setting.slot, &report.workload.template, &report.usage_history)
+                });
+            }
+        }
+        self.workloads += usize::from(report.plan.has_changes());
+        for pod in report.plan.pods.iter().filter(|pod| pod.to_resize().is_some()) {
+            self.change.before = self.change.before.combine(pod.effective.before.requests, u64::saturating_add);
+            self.change.after = self.change.after.combine(pod.effective.after.requests, u64::saturating_add);
+        }
+    }
+
+    fn add_findings(&mut self, name: &str, PlannedRun { spec, report, .. }: &PlannedRun<'_>) {
+        // The decision has the gate's own refusal.
+        let errors =
+            report.errors(spec).into_iter().filter(|error| report.safety.branch_refusal.as_ref() != Some(error));
+        self.refusals.add(name, errors);
+        self.risks.add(name, report.too_large_warning(spec));
+        self.risks.add(name, report.shortages());
+        self.risks.add(name, pod_messages(&report.plan));
+        self.risks.add(name, report.side_effect_warnings(spec));
+        self.notes.add(name, report.rollback_warning());
+        for history in &report.usage_history {
+            let warnings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
+            self.risks.add(name, warnings.map(|(_, message)| format!("container {}: {message}", history.container)));
+        }
+        self.notes.add(name, &report.input_warnings);
+    }
+
+    fn add_checks(&mut self, name: &str, PlannedRun { spec, report, .. }: &PlannedRun<'_>) {
+        if !report.plan.has_changes() || report.safety.branch_refusal.is_some() {
+            return;
+        }
+        let (policy, _) = report.effective_checks(spec);
+        let steps = report.plan.steps.iter().map(|step| format!("{} ({})", step.share, plural(step.pods, "pod")));
+        let mut names = vec!["readiness"];
+        names.extend(policy.analysis.evaluators.iter().map(|evaluator| evaluator.name.as_str()));
+        names.extend(policy.verify_startup.map(|_| "startup"));
+        let planned = [names.join(", ")].into_iter().chain(checks::of_plan(report, Detail::Brief(usize::MAX)));
+        let mut duration = format!("at least {}", humantime::format_duration(report.plan.min_duration(&policy)));
+        if policy.pause == Pause::Manual {
+            duration = format!("{duration}; {MANUAL_PAUSE}");
+        }
+        self.checks.row(&[
+            name,
+            &steps.collect::<Vec<_>>().join(", "),
+            &prose(&planned.collect::<Vec<_>>().join("; ")),
+            &duration,
+        ]);
+    }
+
+    fn add_outcome(&mut self, name: &str, BranchRun { summary, is_finished, .. }: &BranchRun) {
+        let outcome = match summary.outcome.cause() {
+            _ if !is_finished => "**not finished**".to_owned(),
+            Some(cause) if !summary.not_restored.is_empty() => {
+                format!("**rollback incomplete:** {}", prose(&cause.to_string()))
+            }
+            Some(cause) => format!("**rolled back:** {}", prose(&cause.to_string())),
+            None if summary.is_validated() => "validated".to_owned(),
+            None => "**stopped before it was validated**".to_owned(),
+        };
+        let results = if summary.is_validated() {
+            checks::of_run(
+                Checks::of(summary),
+                &CheckScope::of_summary(summary),
+                summary.started.eligible == 1,
+                Detail::Brief(usize::MAX),
+            )
+        } else {
+            vec!["-".to_owned()]
+        };
+        let values = code(&format_values(&summary.started.target));
+        self.outcomes.row(&[name, &summary.started.run.to_string(), &values, &outcome, &prose(&results.join("; "))]);
+    }
+}
+
+/// A row without its amounts and its reason.
+fn row<'a>(workload: &'a str, slot: &'a Slot, containers: &ContainerResources, usage: &[UsageHistory]) -> ValueRow<'a> {
+    let history = usage.iter().find(|history| history.container == slot.container);
+    let is_only_container = containers.len() == 1 && containers.contains_key(&slot.container);
+    let is_cpu = slot.key.is_cpu();
+    ValueRow {
+        workload,
+        container: (!is_only_container).then_some(&slot.container),
+        key: slot.key,
+        old: None,
+        new: None,
+        p95: history.and_then(|history| if is_cpu { history.cpu_p95 } else { history.memory_p95 }),
+        peak: history
+            .and_then(|history| if is_cpu { history.cpu.as_ref() } else { history.memory.as_ref() })
+            .map(|peak| peak.value),
+        reason: "",
+    }
+}

@@ -1,0 +1,178 @@
+//! Removes the keys and patches with which a branch has set rejected values. With the old amount in them, they would
+//! hide later changes of a lower layer.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::search::Placement;
+use super::target::Target;
+use crate::core::model::resources::{ContainerResources, Setting, Slot, format_values};
+use crate::manifest::inject::InjectedChange;
+use crate::manifest::removal::candidates;
+use crate::repository::discovery::pipeline::narrow;
+use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::error::PlacementError;
+use crate::repository::files::{Edits, Snapshot, base_name, is_kustomization};
+use crate::repository::json::{self, JsonPath};
+use crate::repository::render::build::Build;
+use crate::repository::render::helm::effective_values;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TakeOut {
+    pub rejected: ContainerResources,
+    /// The values of the merge base.
+    pub base: ContainerResources,
+    /// The source's changed files, as the merge base has them. A new one is empty.
+    pub base_files: Edits,
+}
+
+/// What the source renders with some edits.
+#[derive(Clone)]
+struct State {
+    edits: Edits,
+    values: ContainerResources,
+    /// All that is rendered, without `values`.
+    rest: BTreeMap<JsonPath, Value>,
+}
+
+struct Remover<'a> {
+    lookup: Lookup<'a>,
+    selected: CandidateSource,
+    take_out: &'a TakeOut,
+    /// The chart generates a password in each render, and may put its checksum into an annotation.
+    is_random: bool,
+}
+
+/// Removes what it can, and then has `place` write the remaining values.
+pub(crate) fn then_place(
+    lookup: Lookup<'_>,
+    take_out: &TakeOut,
+    place: impl Fn(Lookup<'_>) -> Result<Placement, PlacementError>,
+) -> Result<Placement, PlacementError> {
+    let selected = lookup.select()?;
+    let is_random = matches!(selected.resolved.leaf, Build::Helm(_)) && {
+        let Lookup { catalog, snapshot, live, .. } = lookup;
+        let output = catalog.renderer.render(snapshot, &selected.resolved.leaf, live.release.as_ref());
+        catalog.renderer.render_again(snapshot, &selected.resolved.leaf, live.release.as_ref(), &output).objects
+            != output.objects
+    };
+    let remover = Remover { lookup, selected, take_out, is_random };
+    let first = remover.render(lookup.snapshot.edits.clone());
+    let last = std::iter::successors(first.clone(), |state| remover.next(state)).last();
+    let has_no_replacement = |one: &Setting| lookup.desired.amount(&one.slot).is_none();
+    let stays = |one: &Setting| has_no_replacement(one) && last.as_ref().is_none_or(|last| last.values.has(one));
+    let stuck: ContainerResources = take_out.rejected.settings().filter(stays).collect();
+    if !stuck.is_empty() {
+        let reason = format!("kapr cannot remove a key from its manifest; remove {} by hand", format_values(&stuck));
+        return Err(PlacementError::Unverified { workload: lookup.workload.clone(), reason });
+    }
+    let Some((first, last)) = first.zip(last) else { return place(lookup) };
+    // The default of a chart that is not rendered must not be written out again.
+    let is_restored =
+        |one: &Setting| first.values.amount(&one.slot) != last.values.amount(&one.slot) && take_out.base.has(one);
+    let desired = &lookup.desired.settings().filter(|one| !is_restored(one)).collect();
+    let mut placement =
+        place(Lookup { snapshot: Snapshot { edits: &last.edits, ..lookup.snapshot }, desired, ..lookup })?;
+    for (file, text) in last.edits.iter().filter(|(file, text)| lookup.snapshot.edits.get(*file) != Some(text)) {
+        placement.files.entry(file.clone()).or_insert_with(|| text.clone());
+        placement.original_files.extend(lookup.snapshot.text(file).map(|text| (file.clone(), text.into_owned())));
+    }
+    for (container, before) in first.values.iter().filter(|(name, before)| last.values.get(*name) != Some(before)) {
+        let changed = lookup.desired.get(container).map(|values| values.changes_from(before)).unwrap_or_default();
+        placement.changes.retain(|change| change.container != *container);
+        placement.changes.push(InjectedChange {
+            workload: lookup.workload.to_string(),
+            container: container.clone(),
+            before: *before,
+            changed,
+        });
+    }
+    Ok(placement)
+}
+
+impl Remover<'_> {
+    /// The largest removal that brings back a value of the merge base, and changes nothing else.
+    fn next(&self, state: &State) -> Option<State> {
+        let TakeOut { rejected, base_files, .. } = self.take_out;
+        let left = rejected.settings().filter(|one| state.values.has(one)).collect::<Vec<_>>();
+        let is_rejected =
+            |text: &str| left.iter().any(|one| json::quantity(one.slot.key, &text.into()) == Some(one.amount));
+        let snapshot = Snapshot { edits: &state.edits, ..self.lookup.snapshot };
+        let mut attempts = base_files.iter().flat_map(|(file, base)| {
+            let texts = candidates(&snapshot.text(file).unwrap_or_default(), base, &is_rejected);
+            texts.into_iter().flat_map(move |text| self.with_text(snapshot, file, text))
+        });
+        attempts.find_map(|edits| self.render(edits).filter(|after| self.is_progress(state, after)))
+    }
+
+    /// An empty file is deleted, so it also leaves its kustomization.
+    fn with_text(&self, snapshot: Snapshot<'_>, file: &str, text: String) -> Vec<Edits> {
+        let with = |edits: &Edits, file: &str, text: String| {
+            edits.clone().into_iter().chain([(file.to_owned(), text)]).collect()
+        };
+        if !text.trim().is_empty() {
+            return vec![with(snapshot.edits, file, text)];
+        }
+        let deleted: Edits = with(snapshot.edits, file, String::new());
+        let mut all = Vec::new();
+        for (reader, base) in self.take_out.base_files.iter().filter(|(reader, _)| is_kustomization(reader)) {
+            let is_file = |path: &str| base_name(path) == base_name(file);
+            let texts = candidates(&snapshot.text(reader).unwrap_or_default(), base, &is_file);
+            all.extend(texts.into_iter().map(|text| with(&deleted, reader, text)));
+        }
+        // An owner or a script may name a values file.
+        all.push(with(snapshot.edits, file, "{}\n".to_owned()));
+        all
+    }
+
+    fn is_progress(&self, before: &State, after: &State) -> bool {
+        let TakeOut { rejected, base, .. } = self.take_out;
+        let is_allowed = |slot: Slot| {
+            let amount = after.values.amount(&slot);
+            let is_chart_default = amount.is_none() && self.selected.rendered.is_none();
+            let is_restored = rejected.amount(&slot).is_some() && (amount == base.amount(&slot) || is_chart_default);
+            is_restored || amount == before.values.amount(&slot)
+        };
+        let mut slots = before.values.settings().chain(after.values.settings()).map(|one| one.slot);
+        before.values != after.values && before.rest == after.rest && slots.all(is_allowed)
+    }
+
+    fn render(&self, edits: Edits) -> Option<State> {
+        let Lookup { catalog, live, .. } = self.lookup;
+        let snapshot = Snapshot { edits: &edits, ..self.lookup.snapshot };
+        let resolved = self.selected.pipeline.resolve(catalog, snapshot).ok()?;
+        let leaf = narrow(catalog, &resolved.leaf, &self.lookup.definitions());
+        let output = catalog.renderer.render(snapshot, &leaf, live.release.as_ref());
+        let mut objects = output.objects.clone();
+        let (mut own, pattern) = match (&self.selected.rendered, &leaf, &self.selected.resolved.leaf) {
+            (None, Build::Helm(now), Build::Helm(first)) => {
+                let release = live.release.as_ref();
+                (effective_values(snapshot, now, release), Some(effective_values(self.lookup.snapshot, first, release)))
+            }
+            _ => (objects.remove(self.lookup.workload_index(&objects)?), None),
+        };
+        // A patch moves its containers to the front.
+        if let Some(Value::Array(containers)) = own.pointer_mut("/spec/template/spec/containers") {
+            containers.sort_by_key(|container| container["name"].to_string());
+        }
+        let lookup = Lookup { desired: &self.take_out.rejected, ..self.lookup };
+        let mut values = ContainerResources::new();
+        for name in lookup.desired.keys() {
+            let target = Target::find(&lookup, &self.selected, pattern.as_ref().unwrap_or(&own), name, None).ok()?;
+            values.insert(name.clone(), target.read(&own));
+            for path in json::leaves(&own).into_keys().filter(|path| target.key_at(path).is_some()).collect::<Vec<_>>()
+            {
+                json::set(&mut own, &path, Value::Null);
+            }
+        }
+        objects.extend(resolved.parents.iter().flat_map(|stage| stage.siblings(snapshot.files)));
+        objects.retain(|object| !self.is_random || object["kind"] != "Secret");
+        let all = serde_json::json!([own, objects, output.incomplete_reason, resolved.incomplete_reason()]);
+        let stable = json::leaves(&all)
+            .into_iter()
+            .filter(|(path, _)| !self.is_random || !json::last_key(path).contains("checksum"));
+        let rest = stable.map(|(path, value)| (path, value.clone())).collect();
+        Some(State { edits, values, rest })
+    }
+}

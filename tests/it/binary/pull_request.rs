@@ -1,0 +1,121 @@
+//! The text of a pull request, and `commit` and `rollback` with `--from git`.
+
+use std::time::Duration;
+
+use kapr::sandbox::DenyRule;
+
+use super::from_git::{edit, rollout, with_branch, words};
+use super::gate::push_all;
+use super::review::{PACE, Team};
+use crate::support::eventually::eventually;
+
+const PLAN: &str = "plan -n shop --from git -o markdown --cpu-price=20";
+const TAKE_OUT: &str = "commit -n shop --from git --yes";
+const ROLLBACK: &str = "rollback -n shop --from git --yes";
+
+/// The flags that read the history, once Prometheus has scraped the pods.
+async fn with_history(team: &Team) -> String {
+    team.cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
+    let flags = format!("--history=7d --prometheus-url=http://{}/prometheus", team.cluster.served.address());
+    let has_values = async || team.kapr(&format!("recommend -n shop {flags}"), 0).contains("3 of 3").then_some(());
+    eventually("the first scrape of the pods", has_values).await;
+    flags
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_text_follows_the_branch_and_its_canary() {
+    let team = with_branch().await;
+    let plan = &format!("{PLAN} {}", with_history(&team).await);
+    let row = "| `deployment/web` | requests.cpu | 100m | 50m | 20m | 20m |";
+    assert_has(
+        &team.kapr(plan, 0),
+        &["300m → 150m (**-150m**). Cost each month: 3.00 less", row, "NeedsCanary", "at least"],
+    );
+    edit(&team, "cpu: 50m", "cpu: 60m");
+    team.kapr(&rollout(), 0);
+    assert_has(
+        &team.kapr(plan, 0),
+        &["| 100m | 60m |", "| Validated | no |", "| validated | readiness: passed; not checked"],
+    );
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+    assert_has(&team.kapr(&format!("{plan} --require-canary"), 7), &["### Refused", "| 100m | 60m |"]);
+    team.kapr(TAKE_OUT, 0);
+    assert_has(&team.kapr(plan, 0), &["0 workloads to change", "**rolled back:**"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reason_of_a_recommendation_reaches_the_plan() {
+    let team = Team::start().await;
+    let history = with_history(&team).await;
+    let plan = &format!("{PLAN} {history} --require-canary");
+    team.cluster.sandbox.deny(vec![DenyRule::new("patch", "", "pods", "resize")]);
+    let row = "| requests.cpu | 100m | 25m | 20m | 20m | p95 usage 20m + ";
+    assert_has(&team.kapr(&format!("recommend -n shop {history} -o markdown"), 0), &["**Total:** 3 workloads", row]);
+    let values = team
+        .home
+        .command(&["recommend", "deployment/web", "-n", "shop", "-o", "yaml"])
+        .args(history.split(' '))
+        .output()
+        .unwrap();
+    team.home.put("shop.yaml", String::from_utf8(values.stdout).unwrap());
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert_has(&team.kapr(plan, 0), &[row, "with read-only access", "Planned checks"]);
+    assert_has(&team.kapr("plan -f ../shop.yaml -o markdown", 0), &["| 100m | 25m | - | - |"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_patch_is_removed_and_nothing_else_is_committed() {
+    let team = Team::start().await;
+    team.tree.put("base/web.yaml", &team.tree.text("web.yaml"));
+    team.tree.git(&["rm", "--quiet", "web.yaml"]);
+    team.tree.put("base/kustomization.yaml", "resources: [web.yaml]\n");
+    for namespace in ["shop", "staging"] {
+        team.tree.put(
+            &format!("{namespace}/kustomization.yaml"),
+            &format!("namespace: {namespace}\nresources: [../base]\n"),
+        );
+    }
+    push_all(&team);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.recommend(&[("web", "50m")]);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert_eq!(team.tree.git(&["diff", "--name-only", "main"]).lines().count(), 2);
+    team.kapr(&rollout(), 0);
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+    team.kapr(&format!("rollout deployment/web -n shop --requests=memory=200Mi --yes {PACE}"), 0);
+    team.kapr(TAKE_OUT, 0);
+    assert_eq!(team.tree.git(&["diff", "main", "HEAD"]) + &team.tree.status(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_unmerged_cuts_of_this_branch_are_rolled_back() {
+    let team = with_branch().await;
+    team.kapr(&rollout(), 0);
+    team.tree.git(&["switch", "--quiet", "--create", "another", "main"]);
+    assert!(team.kapr(ROLLBACK, 0).contains("nothing to roll back"));
+    team.tree.git(&["switch", "--quiet", "resize"]);
+    assert!(!team.kapr(ROLLBACK, 0).contains("kapr commit"));
+    assert!(team.kapr("denied deployment/web -n shop", 0).contains("no revision is denied"));
+    team.kapr("plan -n shop --from git --exit-code", 10);
+
+    edit(&team, "cpu: 50m", "cpu: 200m");
+    team.kapr(&rollout(), 0);
+    assert!(words(&team.kapr(ROLLBACK, 0)).contains("run 2 only raised values, and stays"));
+
+    edit(&team, "cpu: 200m", "cpu: 50m");
+    team.kapr(&rollout(), 0);
+    team.tree.git(&["switch", "--quiet", "main"]);
+    edit(&team, "cpu: 100m", "cpu: 50m");
+    team.tree.git(&["commit", "--quiet", "--amend", "--message=Squash"]);
+    team.tree.git(&["push", "--quiet", "--force", "origin", "main"]);
+    team.tree.git(&["switch", "--quiet", "resize"]);
+    assert!(words(&team.kapr(ROLLBACK, 0)).contains("run 3 is merged, and stays"));
+}
