@@ -1,4 +1,4 @@
-//! The script of `examples/ci` and that of 0.4.0, with a stand-in for `gh`.
+//! The script of `examples/ci` and those of earlier releases, with a stand-in for `gh`.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -10,7 +10,8 @@ use super::review::{Team, crashing};
 use crate::support::eventually::eventually;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/ci/right-size.sh");
-const OLD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.4.0.sh");
+const SCRIPT_0_4_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.4.0.sh");
+const SCRIPT_0_5_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.5.0.sh");
 /// Has the stand-in, whose header lists its switches.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci");
 const BRANCH: &str = "right-size/shop";
@@ -130,7 +131,13 @@ async fn the_example_workflow_merges_the_values_that_pass() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
 async fn the_script_of_0_4_0_completes_a_cycle() {
-    Workflow::start(OLD_SCRIPT, "propose").await.complete_the_cycle().await;
+    Workflow::start(SCRIPT_0_4_0, "propose").await.complete_the_cycle().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs jq"]
+async fn the_script_of_0_5_0_completes_a_cycle() {
+    Workflow::start(SCRIPT_0_5_0, "propose").await.complete_the_cycle().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
