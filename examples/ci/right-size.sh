@@ -1,39 +1,64 @@
 #!/usr/bin/env bash
-# The steps of right-size.yml; docs/guides/ci.md in kapr's repository has their rules. Run it in the root of a clone.
+# Right-sizes $NAMESPACE through a pull request. Run it in the root of a clone.
 #
 #   right-size.sh propose [FLAGS of recommend]   on the deployed branch: opens or updates one pull request
 #   right-size.sh apply [FLAGS of rollout]       on the approved commit: runs the canary, and merges what has passed
 #   right-size.sh verify [FLAGS of status]       anywhere: fails if a value needs attention since its cut
 #
-# NAMESPACE is required. HOLD_TIMEOUT is how long `apply` waits for the merge and the sync.
-# SUBJECT_PREFIX starts the commit subjects and the pull request's title. SIGNOFF=true signs off each commit.
+# docs/guides/ci.md in kapr's repository has the settings and the rules.
 # Names and messages from the cluster are only ever arguments or file contents, never shell code.
 set -euo pipefail
 
-: "${NAMESPACE:?set NAMESPACE}"
-: "${HOLD_TIMEOUT:=10m}"
-: "${SUBJECT_PREFIX:=}"
-: "${SIGNOFF:=false}"
+: "${NAMESPACE:?set NAMESPACE}" "${HOLD_TIMEOUT:=10m}" "${MERGE_METHOD:=merge}" "${REQUIRE_CANARY:=true}"
+: "${SUBJECT_PREFIX:=}" "${SIGNOFF:=false}" "${PLAN_FLAGS:=}" "${FORGE_FILE:=}"
 branch=right-size/$NAMESPACE
 # The last commit that this script pushed to a branch without other people's work. Authors and messages survive an amend.
 own_ref=refs/kapr/proposed/$NAMESPACE
 # For jq: the TYPE/NAME of an item.
 name='def name: "\(.workload.kind | ascii_downcase)/\(.workload.name)";'
+number='' state='' head='' base='' # of the pull request
+child='' signal_code='' is_applying=false may_have_runs=false
 
-scratch=$(mktemp -d)
-child=
-signal_code=
-# Marks the runs of `apply` in their records. Empty until it may have started any.
-reason=
+# ---- The forge: GitHub, unless FORGE_FILE replaces these functions. They act on the pull request $number from $branch.
+
+# Prints the number of the open pull request, or else of the latest one, or nothing. Those from forks do not count.
+forge_find() {
+  gh pr list --head "$branch" --state all --json number,state,isCrossRepository \
+    --jq 'map(select(.isCrossRepository | not)) | max_by([.state == "OPEN", .number]) | .number // empty'
+}
+
+# Prints "STATE HEAD-COMMIT BASE-BRANCH". STATE is MERGED, CLOSED, READY, UNKNOWN (ask again), or a word for what blocks it.
+forge_view() {
+  # UNSTABLE means that a check which is not required has not passed, such as this job.
+  gh pr view "$number" --json state,mergeStateStatus,headRefOid,baseRefName --jq '
+    (if .state == "OPEN" then .mergeStateStatus | sub("^(CLEAN|HAS_HOOKS|UNSTABLE)$"; "READY") else .state end)
+    + " \(.headRefOid) \(.baseRefName)"'
+}
+
+# Prints true if the forge will merge it by itself, or else false.
+forge_is_queued() {
+  # shellcheck disable=SC2016 # The variables are GraphQL's.
+  gh api graphql -F owner='{owner}' -F repo='{repo}' -F number="$number" -f query='
+    query($owner: String!, $repo: String!, $number: Int!) { repository(owner: $owner, name: $repo) {
+      pullRequest(number: $number) { isInMergeQueue autoMergeRequest { enabledAt } } } }' \
+    --jq '.data.repository.pullRequest | .isInMergeQueue or .autoMergeRequest != null'
+}
+
+forge_create() { gh pr create --head "$branch" --title "$1" --base "$2" --body-file -; } # TITLE BASE-BRANCH <TEXT
+forge_edit() { gh pr edit "$number" ${1:+--title "$1"} --body-file -; }                  # [TITLE] <TEXT
+forge_close() { gh pr close "$number" --comment "$1"; }                                  # COMMENT
+# Merges or queues it, and fails if the branch is at another commit.
+forge_merge() { gh pr merge "$number" "--$MERGE_METHOD" --match-head-commit "$1"; } # COMMIT
+# Prints what a reviewer does to start `apply`.
+forge_how_to_apply() { echo "approve this pull request"; }
 
 # ---- All steps
 
 say() { echo "right-size: $*" >&2; }
-
-stop() { # EXIT-CODE MESSAGE
-  say "$2"
-  exit "$1"
-}
+stop() { say "$2" && exit "$1"; } # EXIT-CODE MESSAGE
+remote_commit() { git ls-remote origin "$1" | cut -f1; }
+is_open() { [[ -n $number && $state != MERGED && $state != CLOSED ]]; }
+view() { forge_view >"$scratch/view" && read -r state head base <"$scratch/view"; }
 
 # A CI runner signals only this shell, and kapr needs the signal to release its workloads.
 forward() { # EXIT-CODE
@@ -56,266 +81,214 @@ kapr() {
   return "$code"
 }
 
-commit() { # FLAGS of commit
-  local habits=(--subject-prefix="$SUBJECT_PREFIX")
-  [ "$SIGNOFF" = false ] || habits+=(--signoff)
-  kapr commit "$@" "${habits[@]}" --strict --yes
-}
+# Exit code 8 means that some workloads were skipped, and are listed. If all are, it is 7.
+commit() { kapr commit "$@" "${commit_flags[@]}" --strict --yes || return $(($? == 8 ? 0 : $?)); }
 
 # kapr does not fetch. It needs the default branch, the merge base, and the history that shows reverts.
 fetch() {
   local depth=()
   [ "$(git rev-parse --is-shallow-repository)" = false ] || depth=(--unshallow)
-  git fetch --quiet --prune "${depth[@]}" origin '+refs/heads/*:refs/remotes/origin/*'
-  git remote set-head origin --auto >/dev/null
+  git fetch --quiet --prune "${depth[@]}" origin '+refs/heads/*:refs/remotes/origin/*' && git remote set-head origin --auto >/dev/null
 }
 
-remote_commit() { git ls-remote origin "$1" | cut -f1; }
+# Passes one command's flags on to another: appends them to ARRAY, without workloads and the flags that match.
+pass_on() { # ARRAY EXCEPT-REGEX ARGUMENTS...
+  local -n array=$1
+  local word keep=false
+  for word in "${@:3}"; do
+    if [[ $word =~ ^($2) ]]; then keep=false; elif [[ $word = -* ]]; then keep=true; fi
+    if $keep; then array+=("$word"); fi
+    [[ $word = -* && $word != *=* && $word != *-verify ]] || keep=false
+  done
+}
+
+# Writes the pull request's text for HEAD to $scratch/text. A plan that refuses has a text too.
+describe() { # [NOTE]
+  local plan=(plan "${from_git[@]}" -o markdown) plain=()
+  kapr "${plan[@]}" --history 14d "${plan_flags[@]}" >"$scratch/plan" || true
+  pass_on plain --history "${plan_flags[@]}"
+  [ -s "$scratch/plan" ] || kapr "${plan[@]}" "${plain[@]}" >"$scratch/plan" || [ -s "$scratch/plan" ] || return 1
+  cat >"$scratch/text" <<TEXT
+${1:-}
+
+> **To merge, $(forge_how_to_apply).** A job then runs the canary, and merges what has passed.
+> **Do not use the Merge button or auto-merge:** they skip the canary and replace the pods.
+
+$(cat "$scratch/plan")
+
+This text describes commit $(git rev-parse HEAD). To change a value, edit the branch. To pin it, annotate the workload on the \
+deployed branch, such as with \`kapr.dev/min: requests.cpu=500m\`. To exclude the workload, use \`kapr.dev/ignore: "true"\`.
+TEXT
+}
+
+# Describes the pushed branch, whoever wrote it.
+refresh() { # [NOTE]
+  if ! { fetch && git switch --quiet --detach "origin/$branch" && describe "$@" && forge_edit <"$scratch/text"; }; then
+    say "the text of the pull request was not updated"
+  fi
+}
 
 # ---- propose
 
-# A field of the branch's pull requests in this state. A fork can have a branch of the same name.
-pull_requests() { # STATE FIELD
-  gh pr list --head "$branch" --state "$1" --json "$2,isCrossRepository" --jq ".[] | select(.isCrossRepository | not) | .$2"
-}
-
-is_replaceable() { # TIP
-  [ "$1" = "$(remote_commit "$own_ref")" ] || git merge-base --is-ancestor "$1" HEAD ||
-    [[ $(pull_requests merged headRefOid) = *"$1"* ]]
-}
-
 # Those that the commits of `kapr commit -f` name, as TYPE/NAME.
-proposed_workloads() { # RANGE
-  git log --format='%(trailers:key=Kapr-Workload,valueonly)' "$1" | jq -Rrn '[inputs | capture("/(?<name>.+)").name] | unique[]'
+proposed_workloads() { git log --format='%(trailers:key=Kapr-Workload,valueonly)' "$1" | sed -n 's|^[^/]*/||p' | sort -u; } # RANGE
+
+keep_branch() { # REASON
+  if is_open; then refresh; fi
+  stop 0 "$branch stays as it is: $1"
 }
 
 # `recommend` compares usage with the pods, so a new proposal would lack the values that only the pods have.
-keep_if_on_pods() { # TYPE/NAME...
+keep_if_on_pods() { # WORKLOADS
   local workload
   kapr status -o json >"$scratch/records"
-  for workload; do
-    jq -e --arg workload "$workload" "$name"'any(.items[]; name == $workload)' "$scratch/records" >/dev/null || continue
+  for workload in $(jq -r "$name"'.items[] | name' "$scratch/records" | grep -Fx "$1"); do
     kapr status "$workload" -o json >"$scratch/status"
     if jq -e 'any(.pods[]; .lostWhenReplaced)' "$scratch/status" >/dev/null; then
-      stop 0 "the pull request stays as it is: the pods of $workload have values that the template lacks"
+      keep_branch "the pods of $workload have values that the template lacks"
     fi
   done
 }
 
 # An empty proposal can also mean that data is missing, or that kapr has refused the values.
-close_if_needless() { # NUMBER WORKLOADS [FLAGS of recommend]
+close_if_needless() { # WORKLOADS [FLAGS of recommend]
   local unsettled
-  kapr recommend "${@:3}" -o json >"$scratch/findings"
-  unsettled=$(jq -r --arg proposed "$2" "$name"'
+  kapr recommend "${@:2}" -o json >"$scratch/findings"
+  unsettled=$(jq -r --arg proposed "$1" "$name"'
     def is_settled: .ignored or .skipped == null and all(.containers[];
       .recommended == {} and .notResizable == null and (.reasons | has("requests.cpu") and has("requests.memory")));
     [.workloads[] | select(is_settled | not) | name | select(IN($proposed | splits("\n")))] | join(", ")' "$scratch/findings")
-  [ -z "$unsettled" ] || stop 0 "the pull request stays open: kapr lacks data or refuses the values for $unsettled"
-  gh pr close "$1" --comment "These workloads no longer need a change."
+  [ -z "$unsettled" ] || keep_branch "kapr lacks data or refuses the values for $unsettled"
+  forge_close "These workloads no longer need a change."
+}
+
+# Starts the branch again with these values, and fails if they are refused. A client dry run needs only read access.
+try_values() { # START-COMMIT <RECOMMENDATIONS
+  local code=0 flags=()
+  pass_on flags '--history|--(cpu|memory)-price|--currency' "${plan_flags[@]}"
+  git switch --quiet --force-create "$branch" "$1" || exit
+  commit -f - && { ! $REQUIRE_CANARY || kapr rollout "${from_git[@]}" "${flags[@]}" --dry-run client >/dev/null; } || code=$?
+  case $code in 0 | 7) return "$code" ;; *) exit "$code" ;; esac
 }
 
 propose() {
-  local base base_branch tip number proposed=
+  local start deployed tip file proposed='' note=''
+  pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--lower-limits' "$@"
   fetch
-  base=$(git rev-parse HEAD)
-  base_branch=$(git branch --show-current)
+  start=$(git rev-parse HEAD) deployed=$(git branch --show-current)
   tip=$(git for-each-ref --format='%(objectname)' "refs/remotes/origin/$branch")
-  number=$(pull_requests open number)
-  if [ -n "$tip" ] && ! is_replaceable "$tip"; then
-    stop 0 "$branch has other people's commits: merge or delete it to get new proposals"
+  number=$(forge_find)
+  [ -z "$number" ] || view
+  if [[ -n $tip && $tip != "$(remote_commit "$own_ref")" && "$state $head" != "MERGED $tip" ]]; then
+    git merge-base --is-ancestor "$tip" HEAD || keep_branch "it has other people's commits; merge or delete it to get new proposals"
   fi
-  if [ -n "$number" ]; then
-    proposed=$(proposed_workloads "$base..$tip")
-    # shellcheck disable=SC2086 # One word for each workload.
-    keep_if_on_pods $proposed
+  if is_open; then
+    proposed=$(proposed_workloads "$start..$tip")
+    keep_if_on_pods "$proposed"
   fi
 
-  git switch --quiet --force-create "$branch"
+  # kapr would take the last proposal for a newer version of this one.
+  git update-ref -d "refs/remotes/origin/$branch"
   kapr recommend "$@" -o yaml >"$scratch/values"
-  if [ -s "$scratch/values" ]; then
-    # Exit code 8 means that some workloads were skipped, and are listed. If all are, it is 7, and the job fails.
-    commit -f - <"$scratch/values" || [ $? = 8 ]
+  if [ -s "$scratch/values" ] && ! try_values "$start" <"$scratch/values"; then
+    say "trying each workload alone, to leave out those that kapr refuses"
+    awk -v to="$scratch/one." '/^---$/ { close(file); n++; next } { file = sprintf("%s%05d", to, n); print >file }' "$scratch/values"
+    for file in "$scratch"/one.*; do
+      if try_values "$start" <"$file" >/dev/null; then { cat "$file" && echo ---; } >>"$scratch/accepted"; fi
+    done
+    [ -s "$scratch/accepted" ] || stop 7 "kapr refuses every workload"
+    try_values "$start" < <(sed '$d' "$scratch/accepted")
+    note="Workloads that kapr refuses were left out. The job's log has the reasons."
   fi
-  if [ "$(git rev-parse HEAD)" = "$base" ]; then
-    say "nothing to propose"
-    [ -z "$number" ] || close_if_needless "$number" "$proposed" "$@"
-    return
+  if [ "$(git rev-parse HEAD)" = "$start" ]; then
+    if is_open; then close_if_needless "$proposed" "$@"; fi
+    stop 0 "nothing to propose"
   fi
 
-  git push --atomic --force-with-lease="refs/heads/$branch:$tip" origin "HEAD:refs/heads/$branch" "+HEAD:$own_ref"
-  local action=(create --head "$branch" --base "$base_branch")
-  [ -z "$number" ] || action=(edit "$number")
   # A squash merge makes the title a subject, and Conventional Commits start that in lower case.
   local title="${SUBJECT_PREFIX}Right-size $NAMESPACE"
   [[ $SUBJECT_PREFIX != [a-z]*': ' ]] || title="${SUBJECT_PREFIX}right-size $NAMESPACE"
-  # shellcheck disable=SC2016 # The backquotes are Markdown.
-  {
-    git log --reverse --format='### %s%n```%n%b```' "$base..HEAD"
-    echo
-    echo 'To pin a value, annotate the workload in its manifest on the deployed branch, such as with'
-    echo '`kapr.dev/min: requests.cpu=500m,requests.memory=1Gi`. To exclude it, use `kapr.dev/ignore: "true"`.'
-  } | gh pr "${action[@]}" --title "$title" --body-file -
+  describe "$note"
+  git push --atomic --force-with-lease="refs/heads/$branch:$tip" origin "HEAD:refs/heads/$branch" "+HEAD:$own_ref"
+  if is_open; then forge_edit "$title"; else forge_create "$title" "$deployed"; fi <"$scratch/text"
 }
 
 # ---- apply
 
-# A field of the pull request, as it was when the job started.
-pull_request() { jq -r ".$1" "$scratch/pull-request"; }
-
-# The pull request's mergeStateStatus at HEAD, or else MERGED, CLOSED or OUTDATED.
-merge_state() {
-  local head state
-  head=$(git rev-parse HEAD)
-  # GitHub needs some seconds after a push to either branch.
-  for _ in {1..15}; do
-    gh pr view "$branch" --json state,headRefOid,mergeStateStatus >"$scratch/merge-state" || return
-    state=$(jq -r --arg head "$head" '
-      if .state != "OPEN" then .state elif .headRefOid != $head then "OUTDATED" else .mergeStateStatus end' "$scratch/merge-state")
-    case $state in
-      OUTDATED) [ "$(remote_commit "refs/heads/$branch")" = "$head" ] || break ;;
-      UNKNOWN) ;;
-      *) break ;;
-    esac
+require_mergeable() {
+  # A forge needs some seconds after a push to either branch.
+  for _ in {1..30}; do
+    view
+    is_open || break
+    [ "$(remote_commit "refs/heads/$branch")" = "$(git rev-parse HEAD)" ] || { state=OUTDATED && break; }
+    [ "$head" = "$(git rev-parse HEAD)" ] || state=UNKNOWN
+    [ "$state" = UNKNOWN ] || break
     sleep 2
   done
-  echo "$state"
+  [ "$state" = READY ] || stop 7 "the pull request cannot be merged at this commit ($state): approve it again once it can"
 }
 
-require_mergeable() {
-  local state
-  state=$(merge_state)
-  case $state in
-    # UNSTABLE means that a check which is not required has not passed, such as this job.
-    CLEAN | HAS_HOOKS | UNSTABLE) ;;
-    *) stop 7 "the pull request cannot be merged at this commit ($state): approve it again once it can" ;;
-  esac
-}
-
-is_merged_or_queued() {
-  local state is_queued
-  # `gh pr view` has no field for the merge queue. The queue is read first, because a pull request leaves it by merging.
-  # shellcheck disable=SC2016 # The variables are GraphQL's.
-  is_queued=$(gh api graphql -F owner='{owner}' -F repo='{repo}' -F number="$(pull_request number)" -f query='
-    query($owner: String!, $repo: String!, $number: Int!) { repository(owner: $owner, name: $repo) {
-      pullRequest(number: $number) { isInMergeQueue autoMergeRequest { enabledAt } } } }' \
-    --jq '.data.repository.pullRequest | .isInMergeQueue or .autoMergeRequest != null') || is_queued=
-  state=$(gh pr view "$branch" --json state --jq .state) || state=
-  case $state/$is_queued in
-    MERGED/* | */true) true ;;
-    CLOSED/* | OPEN/false) false ;;
-    # Without an answer, rely on `gh pr merge`, which succeeds only if it has merged or queued.
-    *) [ -e "$scratch/accepted" ] ;;
-  esac
-}
-
-# Writes what kapr would do with each workload of the branch to $scratch/plan. With --verify, only a cut has a check of metrics.
-plan() { # [FLAGS of rollout]
-  # With --parallel, even a single workload is listed in a FleetResult.
-  kapr rollout --from git --parallel auto "$@" --verify --dry-run server -o json >"$scratch/events" ||
-    stop 7 "kapr cannot plan the rollout of this branch"
-  jq -s '[.[] | select(.kind == "FleetResult").items[]]' "$scratch/events" >"$scratch/plan"
-}
-
-# The last run of each workload, as an array in $scratch/runs.
-read_runs() {
-  kapr history -o json >"$scratch/history"
-  jq "$name"'.items | group_by(name) | map(max_by(.run))' "$scratch/history" >"$scratch/runs"
-}
-
-# Commits the old values where the branch has rolled-back ones that kapr now refuses, or that have failed in this job.
-take_out_failed() {
-  local failed code=0
-  read_runs
-  # Without names, `commit` would also add the values of other people's runs.
-  # It lists the edits even if it refuses some or all workloads.
-  kapr commit --dry-run -o json >"$scratch/edits" || code=$?
-  [ -s "$scratch/edits" ] || return "$code"
-  failed=$(jq -r --arg reason "$reason" --slurpfile plan "$scratch/plan" --slurpfile edits "$scratch/edits" "$name"'
-    def is_refused: name | IN($plan[0][] | select(.exitCode == 7) | name);
-    def has_failed_here: .reason == $reason and .ending.cause.reason != "Asked";
-    def has_edit: name | IN($edits[0].items[] | select(.files != []) | name);
-    .[] | select(.state == "RolledBack" and (is_refused or has_failed_here) and has_edit) | name' "$scratch/runs")
-  # shellcheck disable=SC2086 # One word for each workload.
-  [ -z "$failed" ] || commit $failed
-}
-
-# Values that git will not get must not stay on the pods. They have not failed, so the next approval may try them again.
-undo_unless_merged() {
-  local own workload revision
-  if is_merged_or_queued; then return; fi
-  read_runs
-  own=$(jq -r --arg reason "$reason" "$name"'
-    .[] | select(.reason == $reason and (.state | IN("RolledBack", "Persisted") | not)) | "\(name) \(.revision)"' "$scratch/runs")
-  [ -n "$own" ] || return 0
-  say "the pull request is neither merged nor queued, so its runs are rolled back"
-  # shellcheck disable=SC2046 # One word for each workload.
-  kapr rollback $(cut -d' ' -f1 <<<"$own") --yes || say "the rollback is incomplete: see kubectl kapr status -n $NAMESPACE"
-  while read -r workload revision; do
-    # A run may have been failing when a signal stopped it, and then stays denied.
-    kapr denied "$workload" -o json >"$scratch/denied" </dev/null
-    if jq -e --arg revision "$revision" 'all(.items[]; .revision != $revision)' "$scratch/denied" >/dev/null; then
-      kapr allow "$workload" "$revision" </dev/null || true
-    fi
-  done <<<"$own"
-}
-
-# adopt would refuse the merge, so no pod is resized.
-require_no_refusal() {
-  local refused
-  refused=$(jq -r "$name"'.[] | select(.exitCode | IN(0, 10) | not) | "\(name): \(.reason // .outcome)"' "$scratch/plan")
-  [ -z "$refused" ] || stop 7 "kapr refuses these workloads:"$'\n'"$refused"
-}
-
-plans_a_cut() {
-  jq -e 'any(.[].plannedChecks // empty; .evaluators != [] or any(.notChecked[]; .check == "metrics"))' "$scratch/plan" >/dev/null
-}
-
-push_after() { # APPROVED-COMMIT
-  local refs=("HEAD:refs/heads/$branch")
-  [ "$(remote_commit "$own_ref")" != "$1" ] || refs+=("+HEAD:$own_ref")
-  git push --atomic origin "${refs[@]}"
-}
-
-merge() {
-  # The canary takes a while, and a release may have changed the values meanwhile.
+take_out_rejected() {
+  local before refs=("HEAD:refs/heads/$branch")
+  before=$(git rev-parse HEAD)
   fetch
-  if git diff --quiet "origin/$(pull_request baseRefName)...HEAD"; then stop 3 "no values are left to merge"; fi
-  require_mergeable
-  # shellcheck disable=SC2016 # The inner shell expands its arguments.
-  kapr adopt --from git --hold-timeout "$HOLD_TIMEOUT" --yes -- bash -c '"${@:2}" && : >"$1"' merge "$scratch/accepted" \
-    gh pr merge "$branch" --merge --match-head-commit "$(git rev-parse HEAD)"
+  commit --from git
+  [ "$(remote_commit "$own_ref")" != "$before" ] || refs+=("+HEAD:$own_ref")
+  [ "$(git rev-parse HEAD)" = "$before" ] || git push --atomic origin "${refs[@]}"
+  if git diff --quiet "origin/$base...HEAD"; then stop 3 "no values are left to merge"; fi
+}
+
+# Runs under `adopt`, in a shell of its own. A forge may refuse for a moment if another merge has just moved the base.
+merge() {
+  forge_merge "$head" || { sleep 5 && forge_merge "$head"; } || exit 1
+  : >"$scratch/merged"
 }
 
 apply() {
-  local approved status=0 required=()
+  local approved status=0
+  pass_on plan_flags '-y|--yes|-o|--output|--dry-run|--supersede|--follow|--reason|--timeout' "$@"
   approved=$(git rev-parse HEAD)
-  gh pr view "$branch" --json number,state,baseRefName >"$scratch/pull-request"
-  [ "$(pull_request state)" != MERGED ] || stop 0 "the pull request is already merged"
+  number=$(forge_find)
+  [ -n "$number" ] || stop 1 "$branch has no pull request"
+  view
+  [ "$state" != MERGED ] || stop 0 "the pull request is already merged"
+  is_applying=true
   require_mergeable
-  fetch
-  plan "$@"
-  take_out_failed
-  [ "$(git rev-parse HEAD)" = "$approved" ] || plan "$@"
-  require_no_refusal
-  # --verify goes on if it finds no Prometheus. With this flag, kapr refuses instead.
-  if plans_a_cut; then required=(--require-history 1h); fi
+  take_out_rejected
 
-  reason="$branch was approved at $approved"
-  kapr rollout --from git "${required[@]}" "$@" --reason "$reason" --yes || status=$?
+  may_have_runs=true
+  kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes || status=$?
   case $status in
-    0) ;;
-    3 | 8)
-      plan "$@"
-      take_out_failed
-      ;;
+    0 | 3 | 8) take_out_rejected ;;
+    2 | 7) may_have_runs=false && exit "$status" ;;
     *) exit "$status" ;;
   esac
-  if [ "$(git rev-parse HEAD)" != "$approved" ]; then
-    push_after "$approved"
-    status=8
-  fi
-  merge
+  [ "$(git rev-parse HEAD)" = "$approved" ] || status=8
+
+  require_mergeable
+  { describe && forge_edit <"$scratch/text"; } || say "the text of the pull request was not updated"
+  { declare -p branch number head scratch MERGE_METHOD && declare -f && echo merge; } >"$scratch/merge"
+  fetch
+  kapr adopt "${from_git[@]}" --hold-timeout "$HOLD_TIMEOUT" --yes -- bash -uo pipefail "$scratch/merge"
   return "$status"
+}
+
+# Cuts that git will not get must not stay on the pods.
+undo_unless_merged() { # EXIT-CODE
+  local is_queued note="**Not merged:** the job ended with exit code $1. Its log has the reason."
+  # The queue is read first, because a pull request leaves it by merging.
+  is_queued=$(forge_is_queued) || is_queued=
+  view || state=
+  case $state/$is_queued in
+    MERGED/* | */true) return 0 ;;
+    CLOSED/* | ?*/false) ;;
+    *) [ ! -e "$scratch/merged" ] || return 0 ;; # Without an answer, rely on that of forge_merge.
+  esac
+  if $may_have_runs && ! kapr rollback --from git --yes; then
+    say "the rollback is incomplete: see kubectl kapr status -n $NAMESPACE"
+    note+=" **The rollback is incomplete.**"
+  fi
+  if is_open; then refresh "$note"; fi
 }
 
 # ---- verify
@@ -330,21 +303,28 @@ verify() {
   return "$status"
 }
 
+# ---- main
+
 finish() {
   local code=$?
   # From here on, only another signal stops the work.
   signal_code=
-  [ -z "$reason" ] || undo_unless_merged
+  if $is_applying; then undo_unless_merged "$code"; fi
   rm -rf "$scratch"
   exit "$code"
 }
 
+from_git=(--from git) commit_flags=(--subject-prefix="$SUBJECT_PREFIX")
+read -ra plan_flags <<<"${PLAN_FLAGS//$'\n'/ }"
+case $SIGNOFF in true) commit_flags+=(--signoff) ;; false) ;; *) stop 2 "SIGNOFF must be true or false" ;; esac
+case $REQUIRE_CANARY in true) from_git+=(--require-canary) ;; false) ;; *) stop 2 "REQUIRE_CANARY must be true or false" ;; esac
+[[ $MERGE_METHOD =~ ^(merge|squash|rebase)$ ]] || stop 2 "MERGE_METHOD must be merge, squash or rebase"
+[[ ${1:-} =~ ^(propose|apply|verify)$ ]] || stop 2 "usage: $0 propose|apply|verify [FLAGS]"
+# shellcheck source=/dev/null
+[[ -z $FORGE_FILE || $1 = verify ]] || source "$FORGE_FILE"
+
+scratch=$(mktemp -d)
 trap finish EXIT
 trap 'forward 130' INT
 trap 'forward 143' TERM HUP
-
-[[ $SIGNOFF = true || $SIGNOFF = false ]] || stop 2 "SIGNOFF must be true or false"
-case ${1:-} in
-  propose | apply | verify) "$@" ;;
-  *) stop 2 "usage: $0 propose|apply|verify [FLAGS]" ;;
-esac
+"$@"

@@ -120,7 +120,7 @@ async fn the_example_workflow_merges_the_values_that_pass() {
     let log = workflow.file("gh.log");
     assert!(log.matches("pr create").count() == 1 && log.contains("pr edit 7"), "{log}");
     let body = workflow.file("body");
-    assert!(body.contains("deployment/api in shop") && body.contains("deployment/web in shop"), "{body}");
+    assert!(["deployment/api", "deployment/web", "Merge button"].iter().all(|part| body.contains(part)), "{body}");
     workflow.team.cluster.assert_untouched();
 
     workflow.complete_the_cycle().await;
@@ -153,11 +153,13 @@ async fn a_blocked_merge_leaves_no_values_on_the_pods() {
     workflow.roll_out_by_hand("other", "50m");
     workflow.run(APPLY, 1);
     assert_eq!(workflow.state_of("web"), "RolledBack");
+    assert!(workflow.file("body").contains("Not merged:"));
     assert_eq!(workflow.state_of("other"), "ValidatedWithoutPersistence");
 
-    // The values are allowed again, and stay on the pods while the pull request is queued.
+    // The values are not withdrawn, and stay on the pods while the pull request is queued.
     std::fs::rename(home.join("rejects"), home.join("queue")).unwrap();
-    finish(workflow.job(APPLY).env("HOLD_TIMEOUT", "1s"), 5);
+    finish(workflow.job(APPLY).env("HOLD_TIMEOUT", "1s").env("MERGE_METHOD", "squash"), 5);
+    assert!(workflow.file("gh.log").contains("pr merge 7 --squash"));
     assert_eq!(workflow.file("state"), "QUEUED");
     assert_eq!(workflow.state_of("web"), "ValidatedWithoutPersistence");
 }
@@ -200,6 +202,7 @@ async fn a_proposal_keeps_an_amended_commit() {
     let amended = workflow.remote(&["rev-parse", BRANCH]);
     workflow.run("propose", 0);
     assert_eq!(workflow.remote(&["rev-parse", BRANCH]), amended);
+    assert!(workflow.file("body").contains("60m"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
