@@ -1,5 +1,6 @@
-# Copy this file to .github/workflows/, and right-size.sh to .github/. For each namespace, make a copy and replace "shop".
-# docs/guides/ci.md in kapr's repository lists the tools, secrets and permissions that the jobs need.
+# Copy this file to .github/workflows/, and right-size.sh and install-tools.sh to .github/.
+# For each namespace, make a copy and replace "shop".
+# docs/guides/ci.md in kapr's repository lists the secrets and permissions that the jobs need.
 name: right-size shop
 
 on:
@@ -19,6 +20,12 @@ env:
   NAMESPACE: shop
   # How long the workloads are held for the merge queue and the sync. A later sync replaces their pods.
   HOLD_TIMEOUT: 10m
+  # merge, squash or rebase.
+  MERGE_METHOD: merge
+  # For the text of the pull request: the flags of `apply` below, and perhaps --cpu-price and --memory-price.
+  PLAN_FLAGS: --verify
+  # Also merges cuts that no canary can test, or without Prometheus.
+  # REQUIRE_CANARY: false
   # For repositories with rules for commit messages.
   # SUBJECT_PREFIX: "chore: "
   # SIGNOFF: true
@@ -43,6 +50,10 @@ jobs:
       with:
         token: ${{ env.GH_TOKEN }}
         fetch-depth: 0
+    - name: Install the tools
+      run: |
+        .github/install-tools.sh "$RUNNER_TEMP/bin" gh jq kubectl helm kubectl-kapr
+        echo "$RUNNER_TEMP/bin" >>"$GITHUB_PATH"
     - env:
         CONFIG: ${{ secrets.KUBECONFIG }}
       run: |
@@ -59,6 +70,10 @@ jobs:
       contents: read
     steps:
     - uses: actions/checkout@v5
+    - name: Install the tools
+      run: |
+        .github/install-tools.sh "$RUNNER_TEMP/bin" kubectl-kapr
+        echo "$RUNNER_TEMP/bin" >>"$GITHUB_PATH"
     - env:
         CONFIG: ${{ secrets.KUBECONFIG }}
       run: |
@@ -77,6 +92,11 @@ jobs:
     outputs:
       permission: ${{ steps.read.outputs.permission }}
     steps:
+    - uses: actions/checkout@v5
+      with:
+        ref: ${{ github.event.repository.default_branch }}
+    - name: Install the tools
+      run: .github/install-tools.sh "$RUNNER_TEMP/bin" gh
     - id: read
       env:
         REVIEWER: ${{ github.event.review.user.login }}
@@ -96,6 +116,10 @@ jobs:
         token: ${{ env.GH_TOKEN }}
         ref: ${{ github.event.review.commit_id }}
         fetch-depth: 0
+    - name: Install the tools
+      run: |
+        .github/install-tools.sh "$RUNNER_TEMP/bin" gh jq kubectl helm kubectl-kapr
+        echo "$RUNNER_TEMP/bin" >>"$GITHUB_PATH"
     - env:
         CONFIG: ${{ secrets.KUBECONFIG }}
       # A cancellation signals only the step's own process, hence exec.
