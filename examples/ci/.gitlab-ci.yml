@@ -1,0 +1,59 @@
+# Add this to your .gitlab-ci.yml, and copy right-size.sh, gitlab.sh and install-tools.sh to .gitlab/.
+# docs/guides/ci.md in kapr's repository lists the variables and schedules that the jobs need.
+#
+# Every job runs on the default branch, so the secrets can be protected. In the merge request's own pipeline, `apply` would
+# also block its own merge under "Pipelines must succeed".
+.right-size:
+  image: debian:stable-slim
+  needs: []
+  variables:
+    NAMESPACE: shop
+    HOLD_TIMEOUT: 10m
+    MERGE_METHOD: merge
+    # For the text of the merge request: the flags of `apply` below, and perhaps --cpu-price and --memory-price.
+    PLAN_FLAGS: --verify
+    FORGE_FILE: /opt/right-size/gitlab.sh
+    GIT_DEPTH: "0"
+    GIT_STRATEGY: clone
+    GIT_AUTHOR_NAME: right-size
+    GIT_AUTHOR_EMAIL: right-size@example.com
+    GIT_COMMITTER_NAME: right-size
+    GIT_COMMITTER_EMAIL: right-size@example.com
+  before_script:
+  # A copy, so that the scripts stay those of the default branch.
+  - cp -r .gitlab /opt/right-size
+  - /opt/right-size/install-tools.sh /usr/local/bin git jq kubectl helm kubectl-kapr
+  # git reads the token from the environment, so it is in no URL or file.
+  - git remote set-url origin "${CI_PROJECT_URL%%://*}://oauth2@${CI_PROJECT_URL#*://}.git"
+  - git config --add credential.helper ''
+  - git config --add credential.helper '!f() { echo "password=$GITLAB_TOKEN"; }; f'
+
+right-size-propose:
+  extends: .right-size
+  rules:
+  - if: $RIGHT_SIZE == "propose" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  environment: {name: propose, action: access}
+  resource_group: right-size/$NAMESPACE
+  script:
+  - git switch --force-create "$CI_COMMIT_BRANCH"
+  - /opt/right-size/right-size.sh propose
+
+right-size-apply:
+  extends: .right-size
+  rules:
+  - if: $RIGHT_SIZE == "apply" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  environment: {name: production, action: access}
+  resource_group: right-size/$NAMESPACE
+  timeout: 6h
+  script:
+  - git fetch origin "right-size/$NAMESPACE"
+  - git switch --detach "${COMMIT:?set COMMIT to the approved commit}"
+  - /opt/right-size/right-size.sh apply --verify --max-failed 1
+
+right-size-verify:
+  extends: .right-size
+  rules:
+  - if: $RIGHT_SIZE == "verify" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  environment: {name: propose, action: access}
+  script:
+  - /opt/right-size/right-size.sh verify
