@@ -17,7 +17,7 @@ own_ref=refs/kapr/proposed/$NAMESPACE
 # For jq: the TYPE/NAME of an item.
 name='def name: "\(.workload.kind | ascii_downcase)/\(.workload.name)";'
 number='' state='' head='' base='' # of the pull request
-child='' signal_code='' is_applying=false may_have_runs=false
+child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false
 
 # ---- The forge: GitHub, unless FORGE_FILE replaces these functions. They act on the pull request $number from $branch.
 
@@ -82,7 +82,11 @@ kapr() {
 }
 
 # Exit code 8 means that some workloads were skipped, and are listed. If all are, it is 7.
-commit() { kapr commit "$@" "${commit_flags[@]}" --strict --yes || return $(($? == 8 ? 0 : $?)); }
+commit() {
+  local code=0
+  kapr commit "$@" "${commit_flags[@]}" --strict --yes || code=$?
+  if [ "$code" = 8 ]; then has_left_out=true; else return "$code"; fi
+}
 
 # kapr does not fetch. It needs the default branch, the merge base, and the history that shows reverts.
 fetch() {
@@ -104,10 +108,14 @@ pass_on() { # ARRAY EXCEPT-REGEX ARGUMENTS...
 
 # Writes the pull request's text for HEAD to $scratch/text. A plan that refuses has a text too.
 describe() { # [NOTE]
-  local plan=(plan "${from_git[@]}" -o markdown) plain=()
-  kapr "${plan[@]}" --history 14d "${plan_flags[@]}" >"$scratch/plan" || true
-  pass_on plain --history "${plan_flags[@]}"
-  [ -s "$scratch/plan" ] || kapr "${plan[@]}" "${plain[@]}" >"$scratch/plan" || [ -s "$scratch/plan" ] || return 1
+  local flags=()
+  pass_on flags --history "${plan_flags[@]}"
+  # The second plan only adds the usage. A short history must not look like a refusal.
+  if kapr plan "${from_git[@]}" "${flags[@]}" -o markdown >"$scratch/plan" &&
+    kapr plan --from git --history 14d "${plan_flags[@]}" -o markdown >"$scratch/usage"; then
+    mv "$scratch/usage" "$scratch/plan"
+  fi
+  [ -s "$scratch/plan" ] || return 1
   cat >"$scratch/text" <<TEXT
 ${1:-}
 
@@ -117,13 +125,14 @@ ${1:-}
 $(cat "$scratch/plan")
 
 This text describes commit $(git rev-parse HEAD). To change a value, edit the branch. To pin it, annotate the workload on the \
-deployed branch, such as with \`kapr.dev/min: requests.cpu=500m\`. To exclude the workload, use \`kapr.dev/ignore: "true"\`.
+deployed branch, such as with \`kapr.dev/min: app=requests.cpu=500m\` for the container \`app\`. \
+To exclude the workload, use \`kapr.dev/ignore: "true"\`.
 TEXT
 }
 
-# Describes the pushed branch, whoever wrote it.
+# Describes the fetched branch, whoever wrote it.
 refresh() { # [NOTE]
-  if ! { fetch && git switch --quiet --detach "origin/$branch" && describe "$@" && forge_edit <"$scratch/text"; }; then
+  if ! { git switch --quiet --detach "origin/$branch" && describe "$@" && forge_edit <"$scratch/text"; }; then
     say "the text of the pull request was not updated"
   fi
 }
@@ -198,9 +207,10 @@ propose() {
     done
     [ -s "$scratch/accepted" ] || stop 7 "kapr refuses every workload"
     try_values "$start" < <(sed '$d' "$scratch/accepted")
-    note="Workloads that kapr refuses were left out. The job's log has the reasons."
+    has_left_out=true
   fi
   if [ "$(git rev-parse HEAD)" = "$start" ]; then
+    fetch
     if is_open; then close_if_needless "$proposed" "$@"; fi
     stop 0 "nothing to propose"
   fi
@@ -208,6 +218,7 @@ propose() {
   # A squash merge makes the title a subject, and Conventional Commits start that in lower case.
   local title="${SUBJECT_PREFIX}Right-size $NAMESPACE"
   [[ $SUBJECT_PREFIX != [a-z]*': ' ]] || title="${SUBJECT_PREFIX}right-size $NAMESPACE"
+  if $has_left_out; then note="Workloads that kapr refuses were left out. The job's log has the reasons."; fi
   describe "$note"
   git push --atomic --force-with-lease="refs/heads/$branch:$tip" origin "HEAD:refs/heads/$branch" "+HEAD:$own_ref"
   if is_open; then forge_edit "$title"; else forge_create "$title" "$deployed"; fi <"$scratch/text"
@@ -239,8 +250,9 @@ take_out_rejected() {
 }
 
 # Runs under `adopt`, in a shell of its own. A forge may refuse for a moment if another merge has just moved the base.
+# It may also have merged although its answer was lost.
 merge() {
-  forge_merge "$head" || { sleep 5 && forge_merge "$head"; } || exit 1
+  forge_merge "$head" || { sleep 5 && forge_merge "$head"; } || [[ $(forge_view) = MERGED* ]] || exit 1
   : >"$scratch/merged"
 }
 
@@ -256,13 +268,9 @@ apply() {
   require_mergeable
   take_out_rejected
 
-  may_have_runs=true
+  has_rolled_out=true
   kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes || status=$?
-  case $status in
-    0 | 3 | 8) take_out_rejected ;;
-    2 | 7) may_have_runs=false && exit "$status" ;;
-    *) exit "$status" ;;
-  esac
+  case $status in 0 | 3 | 8) take_out_rejected ;; *) exit "$status" ;; esac
   [ "$(git rev-parse HEAD)" = "$approved" ] || status=8
 
   require_mergeable
@@ -273,9 +281,11 @@ apply() {
   return "$status"
 }
 
-# Cuts that git will not get must not stay on the pods.
+# Cuts that git will not get must not stay on the pods, even those of an earlier job that was killed.
 undo_unless_merged() { # EXIT-CODE
   local is_queued note="**Not merged:** the job ended with exit code $1. Its log has the reason."
+  # The runs and the text belong to the job of a newer commit.
+  [ "$state" != OUTDATED ] || $has_rolled_out || return 0
   # The queue is read first, because a pull request leaves it by merging.
   is_queued=$(forge_is_queued) || is_queued=
   view || state=
@@ -284,7 +294,8 @@ undo_unless_merged() { # EXIT-CODE
     CLOSED/* | ?*/false) ;;
     *) [ ! -e "$scratch/merged" ] || return 0 ;; # Without an answer, rely on that of forge_merge.
   esac
-  if $may_have_runs && ! kapr rollback --from git --yes; then
+  fetch || true
+  if ! kapr rollback --from git --yes; then
     say "the rollback is incomplete: see kubectl kapr status -n $NAMESPACE"
     note+=" **The rollback is incomplete.**"
   fi
