@@ -270,7 +270,7 @@ apply() {
 
   has_rolled_out=true
   kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes || status=$?
-  case $status in 0 | 3 | 8) take_out_rejected ;; *) exit "$status" ;; esac
+  case $status in 0 | 3 | 8) take_out_rejected ;; 2) exit 7 ;; *) exit "$status" ;; esac
   [ "$(git rev-parse HEAD)" = "$approved" ] || status=8
 
   require_mergeable

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::reference::{Pods, Trace, trace};
 use super::start_decision::StartDecision;
-use super::{PreflightReport, RunSpec};
+use super::{PreflightError, PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::evidence::scope::Gap;
@@ -12,10 +12,27 @@ use crate::core::journal::Reference;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
 use crate::core::standing::lowered;
+use crate::core::usage::UsageRisk;
 
 const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
 
 impl PreflightReport {
+    /// The errors of `--require-history`.
+    pub(super) fn history_errors(&self, spec: &RunSpec) -> impl Iterator<Item = PreflightError> {
+        let histories = self
+            .usage_history
+            .iter()
+            .filter(|history| spec.policy.require_history.is_some_and(|span| !history.suffices_for(span)));
+        histories.filter(|history| history.risk() >= UsageRisk::Unknown).filter_map(|history| {
+            Some(PreflightError::HistoryRisk {
+                workload: self.workload.reference.clone(),
+                container: history.container.clone(),
+                finding: history.findings().into_iter().next()?.1,
+                exceeds_memory_limit: history.risk() == UsageRisk::Memory,
+            })
+        })
+    }
+
     /// The settings of a new run. A resumed run uses those in the record.
     pub fn policy(&self, spec: &RunSpec) -> Policy {
         let steps = spec.policy.steps.with_safe_first_step(self.plan.eligible().count());

@@ -47,7 +47,7 @@ use super::review::BranchValues;
 use super::run::observation::{DisruptionBudget, ResizePatchResult};
 use super::run::policy::Policy;
 use super::startup::StartupMode;
-use super::usage::{UsageHistory, UsageRisk};
+use super::usage::UsageHistory;
 use crate::core::model::ineligible::IneligibleReason;
 
 /// A recommendation with resolved settings: flags override the file, and the file overrides the defaults.
@@ -239,22 +239,6 @@ impl PreflightReport {
             errors.extend(self.analysis_check.as_ref().err().cloned());
         }
         errors
-    }
-
-    /// The errors of `--require-history`.
-    fn history_errors(&self, spec: &RunSpec) -> impl Iterator<Item = PreflightError> {
-        let histories = self
-            .usage_history
-            .iter()
-            .filter(|history| spec.policy.require_history.is_some_and(|span| !history.suffices_for(span)));
-        histories.filter(|history| history.risk() >= UsageRisk::Unknown).filter_map(|history| {
-            Some(PreflightError::HistoryRisk {
-                workload: self.workload.reference.clone(),
-                container: history.container.clone(),
-                finding: history.findings().into_iter().next()?.1,
-                exceeds_memory_limit: history.risk() == UsageRisk::Memory,
-            })
-        })
     }
 
     /// `adopt` changes the template of all pods, so the last step must include them all.
