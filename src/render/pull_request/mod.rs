@@ -2,11 +2,13 @@
 
 pub(crate) mod plan;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::report::{code_span, cost_change};
 use super::term::text::{plural, sanitize, truncate_middle};
 use crate::core::model::resources::ResourceKey;
+use crate::core::name_list::name_list;
 use crate::core::report::{Prices, RequestsChange};
 
 /// In bytes, for the lines of all sections. GitHub takes 65,536 characters, and a script adds some.
@@ -14,6 +16,9 @@ const BUDGET: usize = 52_000;
 
 /// What a long section leaves to each later one.
 const RESERVE: usize = 5_000;
+
+/// The most workloads that one item names.
+const MAX_SUBJECTS: usize = 20;
 
 /// In columns, for one name or message.
 const MAX_TEXT: usize = 500;
@@ -23,8 +28,14 @@ pub(crate) struct Section {
     title: &'static str,
     /// Empty for a list.
     columns: &'static [&'static str],
-    lines: Vec<String>,
+    rows: Vec<String>,
+    items: Vec<Item>,
     is_folded: bool,
+}
+
+struct Item {
+    message: String,
+    subjects: BTreeSet<String>,
 }
 
 pub(crate) struct ValueRow<'a> {
@@ -46,7 +57,7 @@ impl Section {
     }
 
     const fn table(title: &'static str, columns: &'static [&'static str]) -> Self {
-        Self { title, columns, lines: Vec::new(), is_folded: false }
+        Self { title, columns, rows: Vec::new(), items: Vec::new(), is_folded: false }
     }
 
     pub(crate) const fn values() -> Self {
@@ -57,18 +68,20 @@ impl Section {
         Self { is_folded: true, ..Self::list(title) }
     }
 
-    /// `subject` is Markdown, and the messages are not.
+    /// `subject` is Markdown, and the messages are not. Equal messages share an item, so that they crowd out no other.
     pub(crate) fn add(&mut self, subject: &str, messages: impl IntoIterator<Item = impl ToString>) {
         for message in messages {
-            let line = format!("- {subject}: {}\n", prose(&message.to_string()));
-            if !self.lines.contains(&line) {
-                self.lines.push(line);
+            let message = message.to_string();
+            if let Some(item) = self.items.iter_mut().find(|item| item.message == message) {
+                item.subjects.insert(subject.to_owned());
+            } else {
+                self.items.push(Item { message, subjects: [subject.to_owned()].into() });
             }
         }
     }
 
     fn row(&mut self, cells: &[&str]) {
-        self.lines.push(format!("| {} |\n", cells.join(" | ")));
+        self.rows.push(format!("| {} |\n", cells.join(" | ")));
     }
 
     pub(crate) fn value(&mut self, row: &ValueRow<'_>) {
@@ -90,13 +103,19 @@ impl Section {
         ]);
     }
 
+    fn lines(&self) -> Vec<String> {
+        let line = |item: &Item| format!("- {}: {}\n", name_list(&item.subjects, MAX_SUBJECTS), prose(&item.message));
+        self.rows.iter().cloned().chain(self.items.iter().map(line)).collect()
+    }
+
     fn size(&self) -> usize {
-        self.lines.iter().map(String::len).sum()
+        self.lines().iter().map(String::len).sum()
     }
 
     /// Writes lines until `out` has `limit` bytes.
     fn write(&self, out: &mut String, limit: usize) {
-        let Self { title, columns, lines, is_folded } = self;
+        let Self { title, columns, is_folded, .. } = self;
+        let lines = self.lines();
         let _ = if *is_folded {
             writeln!(out, "\n<details><summary>{title}</summary>\n")
         } else {
@@ -127,7 +146,7 @@ pub(crate) fn document(headline: String, sections: &[Section]) -> String {
     /// Room for the heading of a section, and for its note.
     const FRAME: usize = 300;
     let mut out = headline;
-    for (index, section) in sections.iter().enumerate().filter(|(_, section)| !section.lines.is_empty()) {
+    for (index, section) in sections.iter().enumerate().filter(|(_, section)| section.size() > 0) {
         let reserved = sections[index + 1..].iter().map(|later| later.size().min(RESERVE) + FRAME).sum::<usize>();
         section.write(&mut out, BUDGET.saturating_sub(reserved));
     }
@@ -185,6 +204,16 @@ mod tests {
     fn text_stays_text(#[case] text: &str, #[case] want: &str) {
         assert_eq!(prose(text), want);
         assert!(!prose(&format!("{text}\n/merge\r/close")).contains(['\n', '\r']));
+    }
+
+    #[test]
+    fn a_common_risk_hides_no_rare_one() {
+        let mut risks = Section::list("Risks");
+        for number in 0..500 {
+            risks.add(&format!("web-{number}"), ["word ".repeat(40)]);
+        }
+        risks.add("api", ["it was killed"]);
+        assert!(document(String::new(), &[risks]).ends_with("- api: it was killed\n"));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kapr::sandbox::DenyRule;
 
+use super::commit::GIT_ENV;
 use super::from_git::{edit, rollout, with_branch, words};
 use super::gate::push_all;
 use super::review::{PACE, Team};
@@ -118,4 +119,17 @@ async fn only_the_unmerged_cuts_of_this_branch_are_rolled_back() {
     team.tree.git(&["push", "--quiet", "--force", "origin", "main"]);
     team.tree.git(&["switch", "--quiet", "resize"]);
     assert!(words(&team.kapr(ROLLBACK, 0)).contains("run 3 is merged, and stays"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_an_owner_the_next_steps_read_the_branch_and_deploy_before_the_merge() {
+    let team = Team::start().await;
+    team.recommend(&[("web", "50m")]);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    let values = std::fs::File::open(team.home.dir.path().join("shop.yaml")).unwrap();
+    let mut commit = team.home.command(&["commit", "-f", "-", "--yes"]);
+    let output = commit.current_dir(&team.tree.root).envs(GIT_ENV).stdin(values).output().unwrap();
+    let steps = "git pull --ff-only kubectl kapr rollout -n shop --from git --verify \
+                 kubectl kapr adopt deployment/web -n shop -- kubectl apply -f ./web.yaml merge the pull request";
+    assert_has(&words(&String::from_utf8(output.stderr).unwrap()), &[steps]);
 }
