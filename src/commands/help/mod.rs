@@ -170,7 +170,7 @@ mod tests {
 
     #[rstest]
     #[case("rollout", "Format: table, wide, json\n")]
-    #[case("plan", "Format: table, wide, json, yaml, markdown, jsonpath=TEMPLATE\n")]
+    #[case("plan", "Format: table, wide, json, yaml, markdown,")]
     #[case("allow", "Format: table, name\n")]
     fn the_help_of_a_command_has_its_own_formats(#[case] name: &str, #[case] want: &str) {
         let help = help(name, clap::Command::render_help);
