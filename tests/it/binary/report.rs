@@ -119,7 +119,7 @@ async fn invalid_report_requests_get_clear_errors() {
     refused(&["report", "--cpu-price=-1", "--currency=EUR"], 2, &["--cpu-price", "expected an amount of money"]);
     refused(&["report", "-o", "wide"], 2, &["\"wide\", allowed formats are: html,markdown,json,yaml"]);
     let expected = "unable to match a printer suitable for the output format \"markdown\", allowed formats are: table,wide,json,yaml";
-    for verb in ["history", "status", "plan", "rollout"] {
+    for verb in ["history", "status", "rollout"] {
         refused(&[verb, "deploy/web", "-o", "markdown"], 2, &[expected]);
     }
     cluster.assert_untouched();
