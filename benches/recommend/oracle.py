@@ -159,7 +159,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as blocks:
         truths = back_fill(workloads, pathlib.Path(blocks), now - ASK * 60)
         with harness.prometheus(blocks) as server:
-            modes = {"kapr": [], "kapr --lower-limits": ["--lower-limits"]}
+            modes = {"kapr": [], "kapr --lower-limits": ["--lower-limits"], "kapr --overcommit-memory": ["--overcommit-memory"]}
             runs = {mode: [ask(server.url, seconds, truths, *flags) for seconds in times] for mode, flags in modes.items()}
             answers = {"as provisioned": {}, **{mode: results[0][0] for mode, results in runs.items()}}
             if "KAPR_BENCH_KRR" in os.environ:

@@ -182,7 +182,7 @@ try_values() { # START-COMMIT <RECOMMENDATIONS
 
 propose() {
   local start deployed tip file proposed='' note=''
-  pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--lower-limits' "$@"
+  pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--lower-limits|--overcommit-memory' "$@"
   fetch
   start=$(git rev-parse HEAD) deployed=$(git branch --show-current)
   tip=$(git for-each-ref --format='%(objectname)' "refs/remotes/origin/$branch")

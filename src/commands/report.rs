@@ -15,7 +15,7 @@ use super::status::{list_records, none_recorded};
 use super::ui::printer::document;
 use super::ui::progress;
 use crate::clock::Clock as _;
-use crate::cluster::resources::hpas::list_hpas;
+use crate::cluster::resources::keda::autoscalers;
 use crate::commands::environment::{self, Stream};
 use crate::core::exit::Exit;
 use crate::core::followup::Purpose;
@@ -180,7 +180,7 @@ async fn read_live(session: &Session, reference: &WorkloadRef, record: &Record) 
     match final_check::read_cached(&session.cluster, &RecordOwner { workload: reference.clone(), uid }).await {
         Ok(Some((mut workload, pods))) => {
             // Without the permission to list them, added pods count as a person's.
-            let hpas = list_hpas(&session.connection.read, reference).await.unwrap_or_default();
+            let hpas = autoscalers(&session.connection.read, reference).await.unwrap_or_default();
             workload.conflicting_controllers.extend(hpas.into_iter().map(ConflictingController::Hpa));
             let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
             LiveWorkload::Present { workload: Box::new(workload), pods }

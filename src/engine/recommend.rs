@@ -17,7 +17,7 @@ use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::runtime::{Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes};
 use crate::core::recommend::{
-    Candidate, Constraints, Options, SkipReason, WorkloadRecommendation, is_short_lived, requests_of,
+    Candidate, Constraints, NoteKind, Options, SkipReason, WorkloadRecommendation, is_short_lived, requests_of,
 };
 use crate::core::usage::WorkloadUsage;
 use crate::store::StoreError;
@@ -33,10 +33,22 @@ const CONCURRENCY: usize = 16;
 pub(crate) struct OtherPods {
     /// Those that an operator owns directly.
     pub candidates: Vec<Candidate>,
-    /// The total requests of the rest.
-    pub requests: Amounts,
+    /// The requests of the rest, by namespace.
+    pub requests: BTreeMap<String, Amounts>,
     /// How many of the rest have an owner of their own.
     pub short_lived: usize,
+}
+
+impl OtherPods {
+    fn add(&mut self, namespace: &str, pods: &[PodView]) {
+        let total = self.requests.entry(namespace.to_owned()).or_default();
+        *total = total.combine(requests_of(pods), u64::saturating_add);
+    }
+
+    fn add_short_lived(&mut self, namespace: &str, pods: &[PodView]) {
+        self.add(namespace, pods);
+        self.short_lived += pods.len();
+    }
 }
 
 impl PreflightRunner<'_> {
@@ -86,7 +98,8 @@ impl PreflightRunner<'_> {
                 by_owner.entry((namespace, pod.owner_uid.clone())).or_default().push(pod);
             }
         }
-        let (mut candidates, mut rest, mut short_lived) = (Vec::new(), Vec::new(), Vec::new());
+        let mut candidates = Vec::new();
+        let mut others = OtherPods::default();
         for chunk in by_owner.iter().collect::<Vec<_>>().chunks(CONCURRENCY) {
             let reads = chunk
                 .iter()
@@ -94,26 +107,26 @@ impl PreflightRunner<'_> {
             for (((namespace, owner_uid), pods), manifest) in chunk.iter().zip(try_join_all(reads).await?) {
                 let manifest = manifest.filter(|_| owner_uid.is_some()).unwrap_or_default();
                 match OperatorOwner::of(&manifest["metadata"]) {
-                    Some(owner) if pods.len() == 1 && is_short_lived(&owner, &manifest) => short_lived.extend(*pods),
+                    Some(owner) if pods.len() == 1 && is_short_lived(&owner, &manifest) => {
+                        others.add_short_lived(namespace, pods);
+                    }
                     Some(owner) => {
                         for mut candidate in Candidate::of_operator(namespace, &owner, pods) {
                             candidate.annotations = TeamAnnotations::of_pod(&manifest);
                             candidates.push(candidate);
                         }
                     }
-                    None => rest.extend(*pods),
+                    None => others.add(namespace, pods),
                 }
             }
         }
         // Owners whose pods have the same pattern of names count as short-lived too: the history cannot tell them apart.
         let is_shared = |one: &&Candidate| candidates.iter().filter(|other| one.shares_history_with(other)).count() > 1;
         let (shared, own): (Vec<_>, Vec<_>) = candidates.iter().partition(is_shared);
-        short_lived.extend(shared.into_iter().flat_map(Candidate::pods));
-        Ok(OtherPods {
-            candidates: own.into_iter().cloned().collect(),
-            short_lived: short_lived.len(),
-            requests: requests_of(rest.into_iter().chain(short_lived)),
-        })
+        for candidate in shared {
+            others.add_short_lived(&candidate.subject.namespace, candidate.pods());
+        }
+        Ok(OtherPods { candidates: own.into_iter().cloned().collect(), ..others })
     }
 
     /// The candidate for the follow-up check. `None` if its record cannot be read, which [`Self::recommend`] reports.
@@ -171,9 +184,9 @@ impl PreflightRunner<'_> {
             }
         }
         if let Some(spec) = draft.run_spec() {
-            draft = draft.verified(&self.check(&spec, PreflightDepth::Recommendation).await?, &spec);
+            draft = draft.verified(candidate, &self.check(&spec, PreflightDepth::Recommendation).await?, &spec);
         }
-        draft.notes.extend(unread.iter().map(|error| format!("not checked: {error}")));
+        draft.notes.extend(unread.iter().map(|error| NoteKind::Warning.note(format!("not checked: {error}"))));
         Ok(draft)
     }
 

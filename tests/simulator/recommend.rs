@@ -97,10 +97,7 @@ async fn each_row_can_be_named_and_short_lived_owners_have_none() {
         Cluster::with(runners.into_iter().chain([pod("db-pgsql-1", "db-pgsql"), deployment("web", None, 1, REQUESTS)]))
             .await;
     let (text, _) = cluster.run("recommend").await;
-    assert!(
-        text.contains("agent/db-pgsql") && !text.contains("runner") && text.contains("not examined: 4 CPU"),
-        "{text}"
-    );
+    assert!(text.contains("agent/db-pgsql") && !text.contains("runner") && text.contains("CPU 8 "), "{text}");
     let (text, _) = cluster.run("recommend agent/db-pgsql deployment/web").await;
     assert!(text.contains("agent/db-pgsql 2→230m*") && text.contains("deployment/web 2→230m "), "{text}");
 }
@@ -142,4 +139,34 @@ async fn the_output_says_what_lower_limits_would_free() {
         text.contains("limits.cpu stays 1") && text.contains("--lower-limits would free another 1500m CPU"),
         "{text}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn overcommitted_memory_comes_with_its_share_of_time() {
+    let cluster = Cluster::with([deployment("web", None, 2, r#"{"limits": {"memory": "1Gi"}}"#)]).await;
+    assert!(cluster.run("recommend").await.0.contains("--overcommit-memory would free another"));
+    let (text, _) = cluster.run("recommend --overcommit-memory").await;
+    for expected in ["limits.memory stays 1Gi", "for 0% of the time", "--overcommit-memory -o yaml"] {
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[rstest]
+#[case::scaling(9, true)]
+#[case::pinned(2, false)]
+#[tokio::test(start_paused = true)]
+async fn only_an_hpa_that_can_scale_bounds_the_values(#[case] max_replicas: u32, #[case] bounds: bool) {
+    let target = json!({"type": "AverageValue", "averageValue": "1200m"});
+    let spec = json!({
+        "minReplicas": 2,
+        "maxReplicas": max_replicas,
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+        "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": target}}],
+    });
+    let hpa = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata("web", None), "spec": spec});
+    let cluster = Cluster::with([deployment("web", None, 2, r#"{"limits": {"cpu": "2"}}"#), hpa]).await;
+    let (text, _) = cluster.run("recommend").await;
+    assert!(text.contains(if bounds { "2 → 600m" } else { "2 → 230m" }), "{text}");
+    let (plan, _) = cluster.run("plan deployment/web --set requests.cpu=1,limits.cpu=1").await;
+    assert_eq!(plan.contains("adds pods only above 1320m"), bounds, "{plan}");
 }

@@ -1,15 +1,16 @@
-//! A workload's `HorizontalPodAutoscaler`s that have utilization targets.
+//! A workload's `HorizontalPodAutoscaler`s that have targets for CPU or memory.
 
-use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, MetricSpec, MetricStatus};
+use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, MetricSpec, MetricStatus, MetricTarget};
 use kube::api::ListParams;
 use kube::{Api, Client};
 
 use crate::cluster::ClusterError;
-use crate::core::model::hpa::{Hpa, UtilizationTarget};
+use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
+use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 
-pub(crate) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
+pub(super) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);
     let list = api.list(&ListParams::default()).await;
     let list = list.map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers", &error))?;
@@ -18,7 +19,7 @@ pub(crate) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Resul
         target.kind == reference.kind.name() && target.name == reference.name
     };
     let hpas = list.items.into_iter().filter(targets_workload).map(hpa_view);
-    Ok(hpas.filter(|hpa| !hpa.targets.is_empty()).collect())
+    Ok(hpas.filter(Hpa::has_targets).collect())
 }
 
 fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
@@ -27,7 +28,10 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());
     let current_metrics = status.current_metrics.as_deref().unwrap_or_default();
     let metrics = spec.metrics.iter().flatten();
+    let tolerance = spec.behavior.and_then(|behavior| behavior.scale_up?.tolerance);
     Hpa {
+        scale_up_tolerance: tolerance.and_then(|share| Millicores::parse(&share.0).ok()).map(Millicores::get),
+        average_values: metrics.clone().filter_map(average_value_target).collect(),
         scaled_object: keda_owner.map(|owner| owner.name.clone()),
         has_other_metrics: metrics.clone().count() > 1,
         targets: metrics.filter_map(|metric| utilization_target(metric, current_metrics)).collect(),
@@ -38,8 +42,15 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     }
 }
 
-/// Converts a utilization target. Other target types do not depend on requests.
-fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> Option<UtilizationTarget> {
+/// A `Resource` or `ContainerResource` metric for CPU or memory.
+struct ResourceMetric<'a> {
+    resource_name: &'a str,
+    key: ResourceKey,
+    container: Option<String>,
+    target: &'a MetricTarget,
+}
+
+fn resource_metric(metric: &MetricSpec) -> Option<ResourceMetric<'_>> {
     let (resource_name, container, target) = match (&metric.resource, &metric.container_resource) {
         (Some(per_pod), _) => (&per_pod.name, None, &per_pod.target),
         (_, Some(per_container)) => (&per_container.name, Some(per_container.container.clone()), &per_container.target),
@@ -50,7 +61,27 @@ fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> 
         "memory" => ResourceKey::RequestsMemory,
         _ => return None,
     };
-    let percent = target.average_utilization.filter(|_| target.type_ == "Utilization")?.try_into().ok()?;
+    Some(ResourceMetric { resource_name, key, container, target })
+}
+
+/// In millicores or bytes.
+pub(super) fn parse_amount(key: ResourceKey, text: &str) -> Option<u64> {
+    if key.is_cpu() {
+        Millicores::parse(text).ok().map(Millicores::get)
+    } else {
+        Bytes::parse_floor(text).ok().map(|(bytes, _)| bytes.get())
+    }
+}
+
+/// The controller goes by the field that is set, whatever the target's `type` says.
+fn average_value_target(metric: &MetricSpec) -> Option<AverageValueTarget> {
+    let ResourceMetric { key, container, target, .. } = resource_metric(metric)?;
+    Some(AverageValueTarget { key, container, amount: parse_amount(key, &target.average_value.as_ref()?.0)? })
+}
+
+fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> Option<UtilizationTarget> {
+    let ResourceMetric { resource_name, key, container, target } = resource_metric(metric)?;
+    let percent = target.average_utilization?.try_into().ok()?;
     let current_percent = current_metrics.iter().find_map(|status| {
         let current = match (&status.resource, &status.container_resource) {
             (Some(per_pod), _) if container.is_none() && per_pod.name == *resource_name => &per_pod.current,

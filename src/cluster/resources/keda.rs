@@ -1,20 +1,22 @@
-//! The utilization targets of KEDA's `ScaledObject`s. KEDA deletes the HPA of a paused one, and creates it again later.
+//! The targets of KEDA's `ScaledObject`s. KEDA deletes or pins the HPA of a paused one, and restores it later.
 
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
 
-use super::hpas::list_hpas;
+use super::hpas::{list_hpas, parse_amount};
 use crate::cluster::ClusterError;
-use crate::core::model::hpa::{Hpa, UtilizationTarget};
+use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
+use crate::core::model::quantity::Millicores;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 
 const DEFAULT_MAX_REPLICAS: u64 = 100;
 
-/// The workload's HPAs, or else those that KEDA would create.
+/// The workload's HPAs that scale on CPU or memory, or else those that KEDA would create.
 pub(crate) async fn autoscalers(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
-    let hpas = list_hpas(client, reference).await?;
+    let (hpas, pinned): (Vec<_>, Vec<_>) =
+        list_hpas(client, reference).await?.into_iter().partition(Hpa::scales_on_usage);
     if !hpas.is_empty() {
         return Ok(hpas);
     }
@@ -23,7 +25,10 @@ pub(crate) async fn autoscalers(client: &Client, reference: &WorkloadRef) -> Res
     match api.list(&ListParams::default()).await {
         Ok(list) => Ok(list.items.iter().filter_map(|object| hpa_of(object, reference)).collect()),
         // Without the permission, the server says 403 even if KEDA is not installed.
-        Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => Ok(Vec::new()),
+        Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => {
+            // A pinned HPA may be that of a paused ScaledObject.
+            Ok(pinned.into_iter().filter(|hpa| hpa.scaled_object.is_some()).collect())
+        }
         Err(error) => Err(ClusterError::of("cannot list ScaledObjects", &error)),
     }
 }
@@ -32,39 +37,47 @@ fn hpa_of(object: &DynamicObject, reference: &WorkloadRef) -> Option<Hpa> {
     let spec = &object.data["spec"];
     let kind = spec["scaleTargetRef"]["kind"].as_str().unwrap_or("Deployment");
     let is_target = kind == reference.kind.name() && spec["scaleTargetRef"]["name"] == reference.name;
-    let targets = spec["triggers"].as_array()?.iter().filter_map(utilization_target).collect::<Vec<_>>();
-    if !is_target || targets.is_empty() {
+    if !is_target {
         return None;
     }
     let name = object.metadata.name.clone()?;
-    Some(Hpa {
+    let triggers = spec["triggers"].as_array()?;
+    let tolerance = &spec["advanced"]["horizontalPodAutoscalerConfig"]["behavior"]["scaleUp"]["tolerance"];
+    let mut hpa = Hpa {
         name: format!("keda-hpa-{name}"),
         scaled_object: Some(name),
-        targets,
-        has_other_metrics: spec["triggers"].as_array()?.len() > 1,
-        replicas: 0,
+        has_other_metrics: triggers.len() > 1,
         min_replicas: spec["minReplicaCount"].as_u64().unwrap_or(0).max(1),
         max_replicas: spec["maxReplicaCount"].as_u64().unwrap_or(DEFAULT_MAX_REPLICAS),
-    })
+        scale_up_tolerance: Millicores::parse(tolerance.to_string().trim_matches('"')).ok().map(Millicores::get),
+        ..Hpa::default()
+    };
+    for trigger in triggers {
+        add_target(&mut hpa, trigger);
+    }
+    Some(hpa).filter(Hpa::scales_on_usage)
 }
 
-fn utilization_target(trigger: &Value) -> Option<UtilizationTarget> {
-    let key = match trigger["type"].as_str()? {
-        "cpu" => ResourceKey::RequestsCpu,
-        "memory" => ResourceKey::RequestsMemory,
-        _ => return None,
+fn add_target(hpa: &mut Hpa, trigger: &Value) {
+    let key = match trigger["type"].as_str() {
+        Some("cpu") => ResourceKey::RequestsCpu,
+        Some("memory") => ResourceKey::RequestsMemory,
+        _ => return,
     };
     let metadata = &trigger["metadata"];
+    let container = metadata["containerName"].as_str().filter(|name| !name.is_empty()).map(str::to_owned);
+    let value = metadata["value"].as_str().unwrap_or_default();
     // KEDA before 2.18 also takes the type from the metadata.
-    if trigger["metricType"] != "Utilization" && metadata["type"] != "Utilization" {
-        return None;
+    if trigger["metricType"] == "Utilization" || metadata["type"] == "Utilization" {
+        hpa.targets.extend(value.parse().map(|percent| UtilizationTarget {
+            key,
+            container,
+            percent,
+            current_percent: None,
+        }));
+    } else {
+        hpa.average_values.extend(parse_amount(key, value).map(|amount| AverageValueTarget { key, container, amount }));
     }
-    Some(UtilizationTarget {
-        key,
-        container: metadata["containerName"].as_str().filter(|name| !name.is_empty()).map(str::to_owned),
-        percent: metadata["value"].as_str()?.parse().ok()?,
-        current_percent: None,
-    })
 }
 
 #[cfg(test)]
@@ -75,7 +88,7 @@ mod tests {
     use crate::core::testing::workload;
 
     #[test]
-    fn only_utilization_triggers_of_the_workload_count() {
+    fn only_resource_triggers_of_the_workload_count() {
         let object = |target: &str| {
             let triggers = json!([
                 {"type": "cpu", "metricType": "Utilization", "metadata": {"value": "50"}},
@@ -89,5 +102,9 @@ mod tests {
         assert_eq!(hpa_of(&object("other"), &reference), None);
         let hpa = hpa_of(&object("api"), &reference).unwrap();
         assert_eq!((hpa.targets.len(), hpa.targets[0].percent, hpa.min_replicas, hpa.max_replicas), (1, 50, 1, 100));
+        assert_eq!(hpa.average_values[0].amount, 50);
+        let mut pinned = object("api");
+        pinned.data["spec"]["minReplicaCount"] = 100.into();
+        assert_eq!(hpa_of(&pinned, &reference), None);
     }
 }

@@ -9,7 +9,7 @@ use kube::{Api, Client};
 use serde_json::json;
 
 use super::argo;
-use super::hpas::list_hpas;
+use super::keda::autoscalers;
 use super::revisions::{StoredTemplate, controller_revisions, in_order};
 use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::template_resources;
@@ -309,7 +309,7 @@ pub(crate) fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String
 
 /// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
 pub(crate) async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
-    let hpas = list_hpas(client, reference).await.unwrap_or_default();
+    let hpas = autoscalers(client, reference).await.unwrap_or_default();
     let vpas = vpa_api(client, &reference.namespace).list(&ListParams::default()).await;
     let vpas = vpas.into_iter().flatten().filter_map(|vpa| conflicting_vpa(vpa, reference));
     hpas.into_iter().map(ConflictingController::Hpa).chain(vpas).collect()

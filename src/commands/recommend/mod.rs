@@ -20,7 +20,9 @@ use crate::core::analysis::source::PrometheusSource;
 use crate::core::exit::Exit;
 use crate::core::followup::{CheckedCut, FollowUp, Purpose};
 use crate::core::model::team_settings::parse_percent;
-use crate::core::recommend::{Candidate, MIN_HISTORY, Margins, Options, SkipReason, Totals, WorkloadRecommendation};
+use crate::core::recommend::{
+    Candidate, MIN_HISTORY, Margins, NoteKind, Options, SkipReason, Totals, WorkloadRecommendation,
+};
 use crate::core::run::policy::parse_duration;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::CommandResult;
@@ -59,6 +61,9 @@ pub struct RecommendArgs {
     /// Also lower limits to peak usage, which risks OOM kills and throttling, and frees capacity where a request equals its limit
     #[arg(long)]
     pub lower_limits: bool,
+    /// In Burstable pods, also lower a memory request that equals its limit, and keep the limit; a pod above its request can be evicted from a full node
+    #[arg(long)]
+    pub overcommit_memory: bool,
     #[command(flatten)]
     pub prices: PriceFlags,
     #[command(flatten)]
@@ -77,6 +82,7 @@ impl RecommendArgs {
             (self.request_margin != request).then(|| format!("--request-margin={}", self.request_margin)),
             (self.limit_margin != limit).then(|| format!("--limit-margin={}", self.limit_margin)),
             self.lower_limits.then(|| "--lower-limits".to_owned()),
+            self.overcommit_memory.then(|| "--overcommit-memory".to_owned()),
         ];
         self.workloads
             .iter()
@@ -127,7 +133,8 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let (preflight, mode) = (session.preflight(), session.mode());
     let selection = progress::during(mode, "reading workloads", None, Selection::read(args, session)).await?;
     let margins = Margins { request: args.request_margin, limit: args.limit_margin };
-    let (candidates, options) = (&selection.candidates, Options { margins, lower_limits: args.lower_limits });
+    let options = Options { margins, lower_limits: args.lower_limits, overcommit_memory: args.overcommit_memory };
+    let candidates = &selection.candidates;
     let has_charts = candidates.len() == 1;
     let targets = candidates.iter().map(|candidate| candidate.usage_target(options, has_charts)).collect::<Vec<_>>();
     // The variables name the user's own Prometheus, which knows nothing of a demo.
@@ -155,7 +162,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         recommendations.buffered(CONCURRENT_READS).inspect(|_| progress::advance()).try_collect::<Vec<_>>();
     let mut workloads = progress::during(mode, "checking recommendations", Some(usage.len()), recommendations).await?;
     for (workload, note) in workloads.iter_mut().zip(selection.workload_notes) {
-        workload.notes.extend(note);
+        workload.notes.extend(NoteKind::Warning.notes(note));
     }
     let usage_histories = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
     // Largest saving first.
@@ -163,11 +170,12 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     Ok(RecommendView {
         span: args.history,
         until: usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end),
-        totals: Totals::of(&workloads, selection.other_pods),
+        totals: Totals::of(&workloads, &selection.other_pods),
         workloads,
         notes: selection.notes,
         prices: args.prices.prices(),
         usage_histories,
+        has_names: selection::has_names(args),
         all_namespaces: args.all_namespaces,
         flags: session.connection_flags.clone(),
         arguments: args.repeated(),

@@ -1,6 +1,6 @@
 //! What `recommend` examines: named workloads, all of some types, or everything in scope.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
@@ -21,8 +21,8 @@ pub(super) struct Selection {
     pub candidates: Vec<Candidate>,
     /// What could not be read about each of the first candidates.
     pub workload_notes: Vec<Option<String>>,
-    /// The requests of the running pods in scope that belong to no candidate.
-    pub other_pods: Amounts,
+    /// By namespace, the requests of the running pods in scope that belong to no candidate.
+    pub other_pods: BTreeMap<String, Amounts>,
     /// How many of those pods have an owner of their own.
     short_lived_pods: usize,
     /// What could not be listed.
@@ -69,9 +69,12 @@ impl Arguments {
     }
 }
 
+pub(super) fn has_names(args: &RecommendArgs) -> bool {
+    matches!(Arguments::parse(&args.workloads), Arguments::Names { .. })
+}
+
 pub(super) fn validate(args: &RecommendArgs) -> CommandResult<()> {
-    let is_named = matches!(Arguments::parse(&args.workloads), Arguments::Names { .. });
-    if is_named && (args.selector.is_some() || args.all_namespaces) {
+    if has_names(args) && (args.selector.is_some() || args.all_namespaces) {
         return Err(CommandError::usage("a workload's name cannot be used with --selector or --all-namespaces")
             .hint("name only its type, such as deployments"));
     }

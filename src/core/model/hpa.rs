@@ -1,5 +1,6 @@
-//! HPAs with utilization targets, and how a changed request shifts those targets.
+//! HPAs with targets for CPU or memory: how a request shifts those, and whether a limit lets the pods reach them.
 
+use std::cmp::Reverse;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::model::pod::{ContainerRole, ContainerView, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 
-/// A `HorizontalPodAutoscaler` that scales a workload on utilization.
+/// A `HorizontalPodAutoscaler` that scales a workload on CPU or memory.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Hpa {
@@ -17,6 +18,11 @@ pub struct Hpa {
     pub scaled_object: Option<String>,
     #[serde(rename = "shares")]
     pub targets: Vec<UtilizationTarget>,
+    #[serde(skip)]
+    pub average_values: Vec<AverageValueTarget>,
+    /// `behavior.scaleUp.tolerance`, in thousandths of the target.
+    #[serde(skip)]
+    pub scale_up_tolerance: Option<u64>,
     /// The current number of replicas.
     #[serde(rename = "pods")]
     pub replicas: u64,
@@ -41,6 +47,28 @@ pub struct UtilizationTarget {
     /// The current utilization in percent, if the status reports it.
     #[serde(rename = "used")]
     pub current_percent: Option<u64>,
+}
+
+/// A target that is an amount for each pod, whatever its request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AverageValueTarget {
+    /// The request of the measured resource.
+    pub key: ResourceKey,
+    /// Set for a `ContainerResource` metric.
+    pub container: Option<String>,
+    pub amount: u64,
+}
+
+/// A limit that keeps a pod from the usage at which an HPA adds pods.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct UnreachableTarget {
+    /// The object that configures the HPA.
+    pub by: String,
+    pub container: String,
+    pub key: ResourceKey,
+    pub limit: u64,
+    /// The target and its tolerance.
+    pub threshold: u64,
 }
 
 /// How a changed request moves a utilization target. `before` and `after` are `percent` of the pod's total request, in
@@ -85,20 +113,109 @@ impl fmt::Display for TargetShift {
     }
 }
 
+impl fmt::Display for UnreachableTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { by, container, key, .. } = self;
+        let (limit, threshold) = key.display_pair(self.limit, self.threshold);
+        write!(
+            f,
+            "{by} adds pods only above {threshold} per pod, which {key}={limit} of container {container:?} prevents: raise the limit or lower the target"
+        )
+    }
+}
+
+pub(crate) const fn limit_of(request: ResourceKey) -> ResourceKey {
+    if request.is_cpu() { ResourceKey::LimitsCpu } else { ResourceKey::LimitsMemory }
+}
+
+/// The containers that a metric counts: the one that it names, or all but init containers.
+fn measured<'a>(pod: &'a PodView, only: Option<&'a str>) -> impl Iterator<Item = (&'a str, &'a ContainerView)> {
+    let containers = pod.containers.iter().map(|(name, view)| (&**name, view));
+    containers.filter(move |(name, view)| view.role != ContainerRole::Init && only.is_none_or(|only| only == *name))
+}
+
+impl AverageValueTarget {
+    pub(crate) fn applies_to(&self, container: &str) -> bool {
+        self.container.as_deref().is_none_or(|name| name == container)
+    }
+}
+
 impl UtilizationTarget {
     pub(crate) fn applies_to(&self, container: &str) -> bool {
         self.container.as_deref().is_none_or(|name| name == container)
     }
 
+    pub(crate) const fn amount_at(&self, request: u64) -> u64 {
+        request.saturating_mul(self.percent) / 100
+    }
+
+    fn at_request(&self, request: u64) -> AverageValueTarget {
+        AverageValueTarget { key: self.key, container: self.container.clone(), amount: self.amount_at(request) }
+    }
+
+    /// The target that scales these pods in the same way. `None` if a request is missing, so that this one does nothing.
+    pub(crate) fn as_average_value(&self, pods: &[PodView]) -> Option<AverageValueTarget> {
+        let request = |pod: &PodView| match (&self.container, pod.pod_level.get(self.key)) {
+            (None, Some(pod_level)) => Some(pod_level),
+            (only, _) => measured(pod, only.as_deref()).map(|(_, view)| view.desired.get(self.key)).sum(),
+        };
+        let total = pods.iter().try_fold(0_u64, |total, pod| Some(total.saturating_add(request(pod)?)))?;
+        Some(self.at_request(total.checked_div(pods.len() as u64)?)).filter(|target| target.amount > 0)
+    }
+
     /// The pod's total request as the controller computes it, without init containers.
     fn total_request(&self, pod: &PodView, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> u64 {
-        let counted =
-            pod.containers.iter().filter(|(name, view)| view.role != ContainerRole::Init && self.applies_to(name));
+        let counted = measured(pod, self.container.as_deref());
         counted.filter_map(|(name, view)| resources_of(name, view).get(self.key)).fold(0, u64::saturating_add)
     }
 }
 
 impl Hpa {
+    /// Whether it can change the replicas because of CPU or memory. Any other HPA bounds no value.
+    pub(crate) const fn scales_on_usage(&self) -> bool {
+        self.has_targets() && self.min_replicas != self.max_replicas
+    }
+
+    pub(crate) const fn has_targets(&self) -> bool {
+        !self.targets.is_empty() || !self.average_values.is_empty()
+    }
+
+    /// The usage of a pod above which pods are added.
+    pub(crate) fn scale_up_threshold(&self, target: u64) -> u64 {
+        let tolerance = self.scale_up_tolerance.unwrap_or(TOLERANCE_PERCENT * 10);
+        target.saturating_add(target.saturating_mul(tolerance) / 1000)
+    }
+
+    /// The targets that the pod cannot exceed with these values. The load is taken to fall on the container with the
+    /// largest request, while the others use their requests.
+    pub(crate) fn unreachable_targets(
+        &self,
+        pod: &PodView,
+        resources_of: impl Fn(&str, &ContainerView) -> Resources,
+    ) -> Vec<UnreachableTarget> {
+        let relative = self.targets.iter().map(|target| target.at_request(target.total_request(pod, &resources_of)));
+        let unreachable = relative.chain(self.average_values.iter().cloned()).filter_map(|target| {
+            let containers = || measured(pod, target.container.as_deref());
+            let (main, view) =
+                containers().max_by_key(|(_, view)| (view.desired.get(target.key), Reverse(view.position)))?;
+            let key = limit_of(target.key);
+            let limit = resources_of(main, view).without_zero_limits().get(key)?;
+            let others = containers().filter(|(name, _)| *name != main);
+            let reachable = others
+                .filter_map(|(name, view)| resources_of(name, view).get(target.key))
+                .fold(limit, u64::saturating_add);
+            let threshold = self.scale_up_threshold(target.amount);
+            (reachable <= threshold).then(|| UnreachableTarget {
+                by: self.to_string(),
+                container: main.to_owned(),
+                key,
+                limit,
+                threshold,
+            })
+        });
+        unreachable.collect()
+    }
+
     /// Whether this target, rather than another metric, can account for the current replicas.
     pub(crate) fn follows(&self, target: &UtilizationTarget) -> bool {
         let asks_for_them = |used| self.desired_replicas(target.percent, used, 1, 1) >= self.replicas;
@@ -114,11 +231,15 @@ impl Hpa {
         self.targets.iter().filter_map(move |target| {
             let before = target.total_request(pod, |_, view| view.desired);
             let after = target.total_request(pod, &resources_after);
-            let absolute = |request: u64| request.saturating_mul(target.percent) / 100;
             let pods = target
                 .current_percent
                 .map(|used| (self.replicas, self.desired_replicas(target.percent, used, before, after)));
-            let shift = TargetShift { percent: target.percent, before: absolute(before), after: absolute(after), pods };
+            let shift = TargetShift {
+                percent: target.percent,
+                before: target.amount_at(before),
+                after: target.amount_at(after),
+                pods,
+            };
             (before != after).then_some((target, shift))
         })
     }
@@ -232,6 +353,22 @@ mod tests {
             format!("{} {} {shift}", utilization.key.display(shift.before), utilization.key.display(shift.after))
         });
         assert_eq!(shift.collect::<String>(), want);
+    }
+
+    #[rstest]
+    #[case::at_the_tolerance("limits.cpu=720m", None, Some(770))]
+    #[case::above_it("limits.cpu=721m", None, None)]
+    #[case::its_own_tolerance("limits.cpu=900m", Some(500), Some(1050))]
+    #[case::no_limit("limits.memory=1Gi", None, None)]
+    fn a_limit_can_keep_a_pod_from_the_target(
+        #[case] limit: &str,
+        #[case] scale_up_tolerance: Option<u64>,
+        #[case] want: Option<u64>,
+    ) {
+        let pod = pod(&[("app", &format!("requests.cpu=100m,{limit}")), ("log", "requests.cpu=50m")]);
+        let average_values = vec![AverageValueTarget { key: ResourceKey::RequestsCpu, container: None, amount: 700 }];
+        let hpa = Hpa { average_values, scale_up_tolerance, ..Hpa::default() };
+        assert_eq!(hpa.unreachable_targets(&pod, |_, view| view.desired).first().map(|target| target.threshold), want);
     }
 
     #[test]

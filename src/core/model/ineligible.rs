@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::hpa::{Hpa, TargetShift, UtilizationTarget};
+use super::hpa::{Hpa, TargetShift, UnreachableTarget, UtilizationTarget};
 use crate::core::model::pod::QosClass;
 use crate::core::model::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -288,6 +288,8 @@ pub enum PodWarning {
         #[serde(flatten)]
         shift: TargetShift,
     },
+    /// With the new values, a limit keeps a HorizontalPodAutoscaler from adding pods.
+    HpaUnreachable(UnreachableTarget),
     /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
     VpaInitial { name: String },
     /// The pod belongs to an older template and will be replaced.
@@ -317,6 +319,7 @@ impl PodWarning {
     pub const fn code(&self) -> &'static str {
         match self {
             Self::Hpa { .. } => "hpa",
+            Self::HpaUnreachable(_) => "hpa-unreachable",
             Self::VpaInitial { .. } => "vpa-initial",
             Self::OlderTemplate => "older-template",
             Self::ServerAddsRequest { .. } => "server-adds-request",
@@ -340,6 +343,7 @@ impl fmt::Display for PodWarning {
                     shift.percent
                 )
             }
+            Self::HpaUnreachable(target) => target.fmt(f),
             Self::VpaInitial { name } => {
                 write!(f, "VerticalPodAutoscaler {name:?} in mode Initial gives new pods its own values")
             }

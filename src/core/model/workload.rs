@@ -124,7 +124,7 @@ pub struct RelatedWorkload {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ConflictingController {
-    /// An HPA that scales on utilization, so changing requests shifts its targets.
+    /// An HPA that scales on CPU or memory.
     Hpa(Hpa),
     /// A VerticalPodAutoscaler that updates pods by itself.
     Vpa { name: String, mode: String },

@@ -301,6 +301,10 @@ fn pod_warnings(
             ConflictingController::Hpa(hpa) => {
                 let shifted = hpa.shifted_targets(pod, resized(changes));
                 warnings.extend(shifted.map(|(target, shift)| PodWarning::hpa(hpa, target, shift)));
+                let unchanged = hpa.unreachable_targets(pod, |_, view| view.desired);
+                let unreachable = hpa.unreachable_targets(pod, resized(changes)).into_iter();
+                warnings
+                    .extend(unreachable.filter(|target| !unchanged.contains(target)).map(PodWarning::HpaUnreachable));
             }
             ConflictingController::Vpa { name, mode } if mode == "Initial" => {
                 warnings.push(PodWarning::VpaInitial { name: name.clone() });

@@ -1,12 +1,17 @@
 //! How far a request that an HPA measures can be lowered: until the highest total usage would reach the target at
 //! `minReplicas`. The HPA then adds no pod at any load that the history has seen. And how far it must be raised if
 //! the HPA misses its target even at `maxReplicas`.
+//!
+//! An `AverageValue` target does not move with the request, which keeps half of it. Limits stay above every target.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::Rule;
 use super::demand::Demand;
 use super::proposal::Proposal;
-use crate::core::model::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
+use super::sizing::Sizing;
+use crate::core::model::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget, limit_of};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::usage::UsageSummary;
 
@@ -45,7 +50,7 @@ pub(super) fn floors(
             }
             floor
         };
-        measured().map(|(name, _)| (name.clone(), key, floor(name))).collect::<Vec<_>>()
+        measured().map(|(name, _)| (name.clone(), key, floor(name).by(Rule::HpaUtilization))).collect::<Vec<_>>()
     };
     hpa.targets.iter().flat_map(of_target).collect()
 }
@@ -81,9 +86,75 @@ pub(super) fn minimums(
             if let Some(needed) = needed(name)
                 && requests[name].get(key).is_some_and(|request| request < needed)
             {
-                minimums.push((name.clone(), key, Proposal::with_margin(key, &label, needed, margin)));
+                minimums.push((
+                    name.clone(),
+                    key,
+                    Proposal::with_margin(key, &label, needed, margin).by(Rule::HpaUtilization),
+                ));
             }
         }
     }
     minimums
+}
+
+/// The lowest request and limit of each container that an `AverageValue` target of `hpa` measures. `requests` is as
+/// for [`floors`].
+pub(super) fn average_value_floors(
+    hpa: &Hpa,
+    requests: &ContainerResources,
+    usage: &BTreeMap<String, UsageSummary>,
+) -> Vec<(String, ResourceKey, Proposal)> {
+    let mut floors = Vec::new();
+    for target in &hpa.average_values {
+        let key = target.key;
+        let label = format!("the {} target of {hpa}", key.display(target.amount));
+        let level = |name: &str| Some(Demand::of(key, usage.get(name)?)?.steady.value);
+        let mut measured = requests.iter().filter(|(name, _)| target.applies_to(name)).collect::<Vec<_>>();
+        measured.sort_by_key(|(name, _)| Reverse(level(name)));
+        // The busiest container keeps it, and the others only what that one lacks.
+        let mut lacking = target.amount.div_ceil(2);
+        for (name, values) in measured {
+            let request = Proposal::rounded(key, lacking, format!("the pod keeps half of {label}"));
+            floors.push((name.clone(), key, request.by(Rule::HpaAverageValue)));
+            lacking = lacking.saturating_sub(values.get(key).unwrap_or(0));
+            // The load may fall on any one container.
+            let above = hpa.scale_up_threshold(target.amount).saturating_add(1);
+            let limit = Proposal::rounded(key, above, format!("above {label} and its tolerance"));
+            floors.push((name.clone(), limit_of(key), limit.by(Rule::HpaAverageValue)));
+        }
+    }
+    floors
+}
+
+impl Sizing<'_> {
+    pub(super) fn target_floors(&self, key: ResourceKey) -> Vec<Proposal> {
+        self.average_value_floors.iter().filter(|(of, _)| *of == key).map(|(_, floor)| floor.clone()).collect()
+    }
+
+    /// The lowest limit with which the container can exceed its part of each utilization target at this `request`.
+    /// `None` if every limit allows that, because the targets are below the request.
+    fn limit_for_request(&self, demand: &Demand, request: u64) -> Option<Proposal> {
+        let targets = self.utilization_targets.iter().filter(|(_, target)| target.key == demand.request_key);
+        let floors = targets.map(|(hpa, target)| {
+            let above = hpa.scale_up_threshold(target.amount_at(request)).saturating_add(1);
+            let reason = format!("above the {}% target of {hpa} and its tolerance", target.percent);
+            Proposal::rounded(demand.limit_key, above, reason).by(Rule::HpaUtilization)
+        });
+        floors.filter(|floor| floor.unrounded > request).max_by_key(|floor| floor.unrounded)
+    }
+
+    /// The lowest limit for the proposed request.
+    pub(super) fn above_utilization_targets(&self, demand: &Demand) -> Option<Proposal> {
+        let current = self.current.get(demand.request_key)?;
+        let request = if self.follows_limit(demand) { current } else { self.request(demand, current, None).value };
+        self.limit_for_request(demand, request)
+    }
+
+    /// A higher request lifts the target, so a limit that is above the target now must rise with it.
+    pub(super) fn above_raised_targets(&self, demand: &Demand) -> Option<Proposal> {
+        let limit = self.current.get(demand.limit_key)?;
+        let now = self.limit_for_request(demand, self.current.get(demand.request_key)?)?;
+        let after = self.above_utilization_targets(demand)?;
+        (now.unrounded <= limit && limit < after.unrounded).then_some(after)
+    }
 }

@@ -13,7 +13,7 @@ use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
 use crate::core::model::qos::qos_class;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
 use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::with_injected;
@@ -219,9 +219,12 @@ impl Candidate {
         let is_autoscaled = |key| self.hpas().flat_map(|hpa| &hpa.targets).any(|target| target.key == key);
         // For a Guaranteed pod, the output says what the flag would free.
         let may_lower_cpu_limit = self.is_guaranteed() || (options.lower_limits && is_set(ResourceKey::LimitsCpu));
+        let may_overcommit =
+            options.overcommit_memory && !self.is_guaranteed() && current.values().any(has_equal_memory);
         let queries = [
             (UsageQuery::MemoryByPod, true),
             (UsageQuery::MemoryPercentile, true),
+            (UsageQuery::MemoryHistogram, may_overcommit),
             (UsageQuery::MemoryRecent, !is_job),
             (UsageQuery::MemoryTotalPeak, is_autoscaled(ResourceKey::RequestsMemory)),
             (UsageQuery::PageCache, true),
@@ -309,6 +312,11 @@ pub(crate) fn is_short_lived(owner: &OperatorOwner, pod: &Value) -> bool {
     let restarts = pod["spec"]["restartPolicy"].as_str().is_none_or(|policy| policy == "Always");
     owner.resource_source.is_none()
         && (!restarts || (PodNames::is_generated(&owner.name) && pod["metadata"]["name"] == *owner.name))
+}
+
+pub(super) fn has_equal_memory(values: &Resources) -> bool {
+    let limit = values.get(ResourceKey::LimitsMemory);
+    limit.is_some() && values.get(ResourceKey::RequestsMemory) == limit
 }
 
 pub(super) fn is_running(pod: &PodView) -> bool {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::Rule;
 use super::proposal::{MIB, Proposal};
 use crate::core::model::resources::ResourceKey;
 use crate::core::usage::{LastWeek, UsageSummary};
@@ -71,7 +72,7 @@ impl Usage {
         let Some(with_cache) = self.with_cache else {
             return Proposal::with_margin(key, self.label, self.value, margin);
         };
-        let mut bound = Proposal::with_margin(key, self.label, with_cache, margin);
+        let mut bound = Proposal::with_margin(key, self.label, with_cache, margin).by(Rule::PageCache);
         if bound.value > current {
             let [total, own] = [with_cache, self.value].map(|bytes| key.display(bytes.next_multiple_of(MIB)));
             bound.reason = format!("{} is {total} with page cache, {own} without", self.label);
@@ -142,7 +143,9 @@ impl Demand {
 
     /// A throttled or OOM-killed container keeps at least its current value.
     pub(super) fn starvation_floor(&self, current: u64) -> Option<Proposal> {
-        self.starvation.map(|starvation| Proposal::new(current, format!("not lowered: it was {}", starvation.label)))
+        self.starvation.map(|starvation| {
+            Proposal::new(current, format!("not lowered: it was {}", starvation.label)).by(Rule::Starved)
+        })
     }
 
     /// The smallest difference between a request and a limit that it must not equal.

@@ -7,15 +7,16 @@ use super::demand::with_memory_volumes;
 use super::findings::pattern_notes;
 use super::past_runs::{self, Hold};
 use super::proposal::Proposal;
+use super::result::Overcommit;
 use super::sizing::{Sizing, Unused};
 use super::{
-    Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, Options, SkipReason, WorkloadRecommendation,
-    autoscaler,
+    Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, SkipReason, WorkloadRecommendation, autoscaler,
 };
+use super::{Note, NoteKind};
 use crate::core::fleet::RequestsDelta;
 use crate::core::journal::Record;
-use crate::core::model::pod::{ContainerRole, ContainerView};
-use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
+use crate::core::model::pod::ContainerView;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
 use crate::core::model::team_settings::Minimums;
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
@@ -44,12 +45,16 @@ impl Candidate {
         for container in draft.containers.iter().filter(|_| draft.skipped.is_none()) {
             draft.notes.extend(pattern_notes(container, own.patterns(&container.name)));
         }
-        if self.pod_template.is_none() && !constraints.options.lower_limits && draft.skipped.is_none() {
-            let options = Options { lower_limits: true, ..constraints.options };
-            let lowered = self.recommend_from(&summaries, usage.period.span, &Constraints { options, ..*constraints });
-            draft.lower_limits_delta = self.further_delta(&draft.containers, &lowered.containers);
+        if draft.skipped.is_none() {
+            draft.notes.extend(NoteKind::Warning.notes(usage.warning.clone()));
         }
-        draft.notes.extend(usage.warning.clone().filter(|_| draft.skipped.is_none()));
+        if constraints.options.overcommit_memory {
+            for container in &mut draft.containers {
+                let share_above =
+                    |request| Overcommit { above_request_permille: own.memory_above(&container.name, request) };
+                container.overcommit = container.overcommitted_request().map(share_above);
+            }
+        }
         if let Some(reason) = &usage.incomplete {
             draft.skip(SkipReason::IncompleteHistory(reason.clone()));
         }
@@ -86,6 +91,16 @@ impl Candidate {
         span: Duration,
         constraints: &Constraints<'_>,
     ) -> WorkloadRecommendation {
+        let draft = self.draft(summaries, span, constraints);
+        WorkloadRecommendation { alternatives: self.alternatives(&draft, summaries, span, constraints), ..draft }
+    }
+
+    pub(super) fn draft(
+        &self,
+        summaries: &Summaries,
+        span: Duration,
+        constraints: &Constraints<'_>,
+    ) -> WorkloadRecommendation {
         let constraints = &Constraints { options: self.options(constraints.options), ..*constraints };
         let (mut draft, current) = (WorkloadRecommendation::new(self, self.skip_reason()), self.current());
         let usage_of = |name: &String| summaries.get(name).copied().unwrap_or_default();
@@ -104,16 +119,18 @@ impl Candidate {
             past_runs::holds(&standing.timelines, &workload.reference, constraints.now)
         });
         let context = Context { span, holds: holds.unwrap_or_default(), unused_reason: self.unused_reason(summaries) };
-        draft.notes.extend(context.unused_reason.map(|reason| self.unused_note(reason)));
+        draft.notes.extend(context.unused_reason.map(|reason| NoteKind::Unused.note(self.unused_note(reason))));
         let (mut sizings, mut no_data_reason) = (BTreeMap::new(), None);
         for (name, values) in &current {
             let usage = usage_of(name);
             if !self.template.contains_key(name) {
-                draft.notes.push(format!("container {name} is injected, so its injector sets its values"));
+                draft.notes.push(
+                    NoteKind::Injected.note(format!("container {name} is injected, so its injector sets its values")),
+                );
             } else if usage.covered < MIN_HISTORY {
                 let has_data = usage.memory_peak.is_some();
                 let reason = if has_data { SkipReason::ShortHistory } else { SkipReason::NoHistory(span) };
-                draft.notes.push(format!("container {name} is not changed: {reason}"));
+                draft.notes.push(NoteKind::Unmeasured.note(format!("container {name} is not changed: {reason}")));
                 no_data_reason = Some(reason);
             } else {
                 sizings.insert(name.clone(), self.sizing(name, *values, &usage, &context, constraints));
@@ -123,7 +140,7 @@ impl Candidate {
         for (name, sizing) in &sizings {
             draft.containers.push(self.recommend_container(name, sizing, &mut draft.notes));
         }
-        draft.not_examined = self.not_examined(&sizings).combine(draft.requested, u64::min);
+        draft.balance = self.balance(&draft.containers, None);
         draft.not_resizable_delta = self.not_resizable_delta(&draft.containers);
         if let Some(reason) = no_data_reason.filter(|_| draft.containers.is_empty()) {
             draft.notes.clear();
@@ -136,13 +153,13 @@ impl Candidate {
         if self.is_ahead_of_template() && constraints.record.active().is_none() {
             let keep = |owner| format!("set them in {owner}, which controls it");
             let next = self.operator().map_or_else(|| "see `commit` and `adopt`".to_owned(), keep);
-            draft.notes.push(format!("the pods have values that the template lacks: {next}"));
+            draft.notes.push(NoteKind::Unadopted.note(format!("the pods have values that the template lacks: {next}")));
         }
         draft
     }
 
     fn sizing<'a>(
-        &self,
+        &'a self,
         name: &str,
         current: Resources,
         usage: &UsageSummary,
@@ -154,6 +171,7 @@ impl Candidate {
         let released = if minimums.as_ref().is_some_and(Minimums::is_own) { listed } else { Resources::default() };
         let volumes = constraints.memory_volumes.iter().filter(|(container, _)| container == name);
         let assumed = with_memory_volumes(usage, volumes.map(|(_, size)| *size).max().unwrap_or(0));
+        let targets = self.hpas().flat_map(|hpa| hpa.targets.iter().map(move |target| (hpa, target)));
         Sizing {
             current,
             assumes_full_volumes: assumed.uncached_peak != usage.uncached_peak,
@@ -166,6 +184,8 @@ impl Candidate {
             heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),
             autoscaled: Vec::new(),
             saturated: Vec::new(),
+            utilization_targets: targets.filter(|(_, target)| target.applies_to(name)).collect(),
+            average_value_floors: Vec::new(),
             pods: u64::try_from(self.pods.len().max(1)).unwrap_or(u64::MAX),
             span: context.span,
             team_minimum: minimums.map(|min| (min.origin, listed)),
@@ -209,16 +229,31 @@ impl Candidate {
                 }
             }
         }
+        for (name, current) in self.current() {
+            requests.entry(name).and_modify(|values| *values = values.combine(&current, u64::max));
+        }
+        for (name, key, floor) in
+            self.hpas().flat_map(|hpa| autoscaler::average_value_floors(hpa, &requests, summaries))
+        {
+            if let Some(sizing) = sizings.get_mut(&name) {
+                sizing.average_value_floors.push((key, floor));
+            }
+        }
     }
 
-    fn recommend_container(&self, name: &str, sizing: &Sizing<'_>, notes: &mut Vec<String>) -> ContainerRecommendation {
+    fn recommend_container(&self, name: &str, sizing: &Sizing<'_>, notes: &mut Vec<Note>) -> ContainerRecommendation {
         let (mut in_place, mut others, mut reasons) = (Resources::default(), Resources::default(), BTreeMap::new());
         let Sizing { current, usage, .. } = *sizing;
         let mut unrounded = Resources::default();
-        for (key, Proposal { value, unrounded: exact, reason }) in sizing.proposals() {
+        let mut bases = BTreeMap::new();
+        for (key, Proposal { value, unrounded: exact, reason, rule }) in sizing.proposals() {
+            bases.extend(sizing.basis(key, rule).map(|basis| (key, basis)));
             let is_set = current.get(key).is_some();
             if !is_set && self.pods.iter().any(|pod| pod.pod_level.get(key).is_some()) {
-                notes.push(format!("{key} of container {name} is not set: it shares the pod-level request"));
+                notes.push(
+                    NoteKind::PodLevelRequest
+                        .note(format!("{key} of container {name} is not set: it shares the pod-level request")),
+                );
                 continue;
             }
             // A request that is added cannot be removed in place, not even by a rollback.
@@ -238,6 +273,8 @@ impl Candidate {
             not_resizable: (!others.is_empty()).then(|| self.not_resizable(name, others)),
             unrounded,
             reasons,
+            bases,
+            overcommit: None,
             risks: sizing.risks(),
         }
     }
@@ -279,23 +316,6 @@ impl Candidate {
         Some(format!("container {name} was OOM-killed, so raise its limit{condition}: {how}"))
     }
 
-    /// The requests of the containers that were not sized.
-    fn not_examined(&self, sizings: &BTreeMap<String, Sizing<'_>>) -> Amounts {
-        let containers = self.pods.iter().flat_map(|pod| pod.containers.iter());
-        containers.filter(|(_, view)| view.role != ContainerRole::Init).fold(
-            Amounts::default(),
-            |total, (name, view)| {
-                let mut values = view.desired;
-                sizings
-                    .get(&**name)
-                    .into_iter()
-                    .flat_map(Sizing::demands)
-                    .for_each(|demand| values.set(demand.request_key, None));
-                total.combine(values.requests, u64::saturating_add)
-            },
-        )
-    }
-
     fn not_resizable_delta(&self, containers: &[ContainerRecommendation]) -> RequestsDelta {
         let mut total = RequestsDelta::default();
         for container in containers {
@@ -311,19 +331,6 @@ impl Candidate {
             }
         }
         total
-    }
-
-    /// How much the requests of all pods differ with the `other` recommendation.
-    fn further_delta(
-        &self,
-        containers: &[ContainerRecommendation],
-        other: &[ContainerRecommendation],
-    ) -> RequestsDelta {
-        containers.iter().zip(other).fold(RequestsDelta::default(), |total, (one, other)| {
-            let request = |of: &ContainerRecommendation, key| of.after().get(key).unwrap_or(0).cast_signed();
-            let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| request(other, key) - request(one, key));
-            self.instances(&one.name).fold(total, |total, _| total.plus(RequestsDelta { millicores, bytes }))
-        })
     }
 
     /// The validated values that a pod has and the template lacks. A weekly pull request must not lose them.

@@ -5,6 +5,7 @@ use super::demand::{Demand, Starvation};
 use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
+use super::{Note, NoteKind};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::usage::{DailyThrottling, Growth, HotPod, Patterns, is_fully_covered, short_duration};
 
@@ -27,7 +28,7 @@ const fn min_noted_difference(key: ResourceKey) -> u64 {
 }
 
 /// Notes on the `patterns` of a container's CPU and memory usage.
-pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patterns; 2]) -> Vec<String> {
+pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patterns; 2]) -> Vec<Note> {
     let (name, mut notes) = (&container.name, Vec::new());
     for (key, Patterns { recurring_peak, growth, hot_pod }) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
         let show = |value: u64| if key.is_cpu() { key.display(value) } else { mebibytes(value) };
@@ -38,21 +39,21 @@ pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patt
             && differs(peak, request)
         {
             let (peak, risk) = (show(peak), if key.is_cpu() { "slowed down" } else { "evicted" });
-            notes.push(format!(
+            notes.push(NoteKind::RecurringPeak.note(format!(
                 "container {name} has a recurring {resource} peak of {peak}, over twice the new request: on a full node it may be {risk}"
-            ));
+            )));
         }
         if let Some(Growth { from, to, within }) = growth.filter(|growth| differs(growth.to, growth.from)) {
             let (from, to, within) = (show(from), show(to), short_duration(within));
-            notes.push(format!(
+            notes.push(NoteKind::Growth.note(format!(
                 "the {resource} usage of container {name} grows steadily, from {from} to {to} in {within}: the values do not cover further growth"
-            ));
+            )));
         }
         if let Some(HotPod { name: pod, usage, typical }) = hot_pod.filter(|hot| differs(hot.usage, hot.typical)) {
             let (usage, typical) = (show(usage), show(typical));
-            notes.push(format!(
+            notes.push(NoteKind::BusierPod.note(format!(
                 "pod {pod} decides {key} of container {name} for all pods: it uses {usage}, and the typical pod {typical}"
-            ));
+            )));
         }
     }
     notes
@@ -102,36 +103,49 @@ impl Sizing<'_> {
     }
 
     /// `after` has the container's values with the recommendation.
-    pub(super) fn notes(&self, name: &str, after: &Resources) -> Vec<String> {
+    pub(super) fn notes(&self, name: &str, after: &Resources) -> Vec<Note> {
         let unchanged = |key, reason: &str| format!("{key} of container {name} is not changed: {reason}");
         let unmeasured = |key: &ResourceKey| self.demands().all(|demand| demand.request_key != *key);
         let unmeasured = ResourceKey::REQUESTS.into_iter().filter(unmeasured);
-        let mut notes =
-            unmeasured.map(|key| unchanged(key, "Prometheus has less than 1d of its usage")).collect::<Vec<_>>();
+        let mut notes = unmeasured
+            .map(|key| NoteKind::Unmeasured.note(unchanged(key, "Prometheus has less than 1d of its usage")))
+            .collect::<Vec<_>>();
         let stale = self.demands().filter(|demand| self.lacks_recent_usage(demand)).map(|demand| demand.request_key);
         let stale = stale.filter(|key| self.current.get(*key).is_some());
-        notes.extend(stale.map(|key| format!("{key} of container {name} is {RECENT_USAGE_IS_UNKNOWN}")));
+        notes.extend(
+            NoteKind::Unmeasured
+                .notes(stale.map(|key| format!("{key} of container {name} is {RECENT_USAGE_IS_UNKNOWN}"))),
+        );
         for demand in self.demands().filter(|demand| !demand.limit_key.is_cpu()) {
             let reason = self.heap_keeping_limit(&demand);
-            notes.extend(reason.map(|reason| unchanged(demand.limit_key, reason)));
+            notes.extend(NoteKind::HeapKeepsLimit.notes(reason.map(|reason| unchanged(demand.limit_key, reason))));
             let key = demand.request_key;
             if after.get(key) < self.current.get(key) && self.heaps.iter().any(|heap| heap.is_unreadable()) {
-                notes.push(format!("container {name} may outgrow the lower {key}: {HEAP_IS_UNREADABLE}"));
+                notes.push(
+                    NoteKind::Warning
+                        .note(format!("container {name} may outgrow the lower {key}: {HEAP_IS_UNREADABLE}")),
+                );
             }
-            notes.extend(self.cache_note(&demand, after).map(|note| format!("container {name} {note}")));
+            notes.extend(
+                NoteKind::PageCache
+                    .notes(self.cache_note(&demand, after).map(|note| format!("container {name} {note}"))),
+            );
         }
         if self.assumes_full_volumes
             && [ResourceKey::RequestsMemory, ResourceKey::LimitsMemory]
                 .iter()
                 .any(|key| after.get(*key) > self.current.get(*key))
         {
-            notes.push(format!(
+            notes.push(NoteKind::PageCache.note(format!(
                 "container {name} has a memory-backed emptyDir, so its page cache counts as usage up to the volume's sizeLimit"
-            ));
+            )));
         }
-        notes.extend(self.usable_data_note().map(|note| format!("container {name} {note}")));
-        notes.extend(self.failed_cut_notes(name));
-        notes.extend(self.startup_note(after).map(|note| format!("container {name} {note}")));
+        notes.extend(
+            NoteKind::PartialData.notes(self.usable_data_note().map(|note| format!("container {name} {note}"))),
+        );
+        notes.extend(NoteKind::FailedCut.notes(self.failed_cut_notes(name)));
+        notes
+            .extend(NoteKind::SlowStart.notes(self.startup_note(after).map(|note| format!("container {name} {note}"))));
         notes
     }
 

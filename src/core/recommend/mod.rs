@@ -3,16 +3,20 @@
 //! `sizing` has the rules for the values. Only the bound for a short history scales a current value, so
 //! `recommend` is otherwise idempotent.
 
+mod alternatives;
 mod autoscaler;
+mod balance;
 mod bound;
 mod candidate;
 mod demand;
 mod draft;
 mod findings;
+mod note;
 mod past_runs;
 mod proposal;
 mod replacement;
 mod result;
+mod rule;
 mod sizing;
 mod skip;
 mod totals;
@@ -20,11 +24,15 @@ mod unused;
 mod value_bounds;
 mod worth;
 
+pub(crate) use self::alternatives::{Alternatives, TargetReplacement};
+pub(crate) use self::balance::{Balance, Capacity};
 pub(crate) use self::candidate::{Candidate, Subject, is_short_lived};
+pub(crate) use self::note::{Note, NoteKind};
 pub(crate) use self::result::{ContainerRecommendation, WorkloadRecommendation};
+pub(crate) use self::rule::Rule;
 pub(crate) use self::sizing::Margins;
 pub(crate) use self::skip::SkipReason;
-pub(crate) use self::totals::{Totals, requests_of};
+pub(crate) use self::totals::{Holding, Totals, requests_of};
 use super::followup::CheckedCut;
 use super::journal::Record;
 use super::preflight::limit_range::LimitRanges;
@@ -37,6 +45,8 @@ pub struct Options {
     pub margins: Margins,
     /// Also lower limits.
     pub lower_limits: bool,
+    /// In a Burstable pod, a memory request need not stay equal to its limit.
+    pub overcommit_memory: bool,
 }
 
 /// What constrains a workload's values, besides its pods.
@@ -55,6 +65,8 @@ pub struct Constraints<'a> {
     pub now: jiff::Timestamp,
 }
 
+#[cfg(test)]
+mod balance_tests;
 #[cfg(test)]
 mod properties;
 #[cfg(test)]

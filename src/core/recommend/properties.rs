@@ -4,8 +4,10 @@ use proptest::prelude::*;
 
 use super::proposal::MIB;
 use super::tests::{Fixture, SPAN};
-use super::{ContainerRecommendation, Margins, Options};
+use super::{Capacity, ContainerRecommendation, Margins, Options, Rule};
+use crate::core::model::hpa::{AverageValueTarget, Hpa};
 use crate::core::model::ineligible::PodWarning;
+use crate::core::model::pod::ContainerRole;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::testing::{self, parse_resources};
@@ -88,11 +90,15 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
         Just(Margins::default()),
         (0..60u32, 0..60u32).prop_map(|(request, limit)| Margins { request, limit })
     ];
-    let options = (margins, any::<bool>()).prop_map(|(margins, lower_limits)| Options { margins, lower_limits });
-    let inputs = (containers, options, proptest::array::uniform7(rare()), (bound(), bound(), bound()));
+    let options = (margins, any::<[bool; 2]>()).prop_map(|(margins, [lower_limits, overcommit_memory])| Options {
+        margins,
+        lower_limits,
+        overcommit_memory,
+    });
+    let inputs = (containers, options, proptest::array::uniform7(rare()), (bound(), bound(), bound(), bound()));
     inputs.prop_map(
         |(containers, options, [has_min, has_max, has_ratio, cpu_hpa, memory_hpa, is_1_33, is_mixed], bounds)| {
-            let (heap, denied, volumes) = bounds;
+            let (heap, denied, volumes, average_value) = bounds;
             let (resources, usage): (Vec<_>, Vec<_>) = containers.into_iter().unzip();
             let texts = resources.iter().map(ToString::to_string).collect::<Vec<_>>();
             let named = ["app", "log"].into_iter().zip(texts.iter().map(String::as_str)).collect::<Vec<_>>();
@@ -102,6 +108,10 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
             let hpa_keys = [(ResourceKey::RequestsCpu, cpu_hpa), (ResourceKey::RequestsMemory, memory_hpa)];
             let hpa_keys = hpa_keys.into_iter().filter_map(|(key, has_hpa)| has_hpa.then_some(key)).collect::<Vec<_>>();
             fixture.autoscale(&hpa_keys, 2);
+            if let Some(amount) = average_value {
+                let target = AverageValueTarget { key: ResourceKey::RequestsCpu, container: None, amount };
+                fixture.candidate.add_hpas(vec![Hpa { average_values: vec![target], ..Hpa::default() }]);
+            }
             fixture.memory_volumes = volumes.unwrap_or(0) * MIB;
             if is_1_33 {
                 fixture.server_minor = 33;
@@ -137,7 +147,31 @@ proptest! {
             prop_assert_eq!(report.errors(&spec), vec![]);
             prop_assert_eq!(report.plan.eligible().count(), 2);
             let mut warnings = report.plan.eligible().flat_map(|(_, eligible)| &eligible.warnings);
-            prop_assert!(warnings.all(|warning| matches!(warning, PodWarning::Hpa { .. })), "only an HPA's target may move");
+            prop_assert!(warnings.all(|warning| matches!(warning, PodWarning::Hpa { .. } | PodWarning::HpaUnreachable(_))), "only an HPA's target may move");
+        }
+    }
+
+    #[test]
+    fn the_balance_adds_up(mut fixture in any_fixture(), variant in 0..6) {
+        let has_init_container = variant == 0;
+        for log in fixture.candidate.pods.iter_mut().filter_map(|pod| pod.containers.get_mut("log")) {
+            log.role = if has_init_container { ContainerRole::Init } else { ContainerRole::Regular };
+        }
+        if variant == 1 {
+            fixture.usage.remove("app");
+        }
+        let workload = fixture.verified();
+        let balance = &workload.balance;
+        let parts = [balance.used, balance.margin, balance.freed, balance.total_held(), balance.not_examined];
+        prop_assert_eq!(parts.into_iter().sum::<Capacity>(), workload.requested.into());
+        prop_assert_eq!(balance.reserved, workload.requested.into());
+        let net = ResourceKey::REQUESTS.map(|key| balance.raised.get(key).cast_signed() - balance.freed.get(key).cast_signed());
+        prop_assert_eq!(net, [workload.requests_delta.millicores, workload.requests_delta.bytes]);
+        prop_assert!(has_init_container || !balance.held.contains_key(&Rule::PodRequest));
+        for container in fixture.draft().containers {
+            for (key, basis) in container.bases.iter().filter(|(key, _)| container.current.get(**key).is_some()) {
+                prop_assert!(basis.rule.is_some() || container.after().get(*key) <= Some(basis.with_margin), "no rule holds {key}");
+            }
         }
     }
 

@@ -1,5 +1,6 @@
 //! A proposed value with the reason for it. The bound that decides the value also supplies the reason.
 
+use super::Rule;
 use crate::core::model::resources::ResourceKey;
 
 pub(super) const MIB: u64 = 1 << 20;
@@ -10,11 +11,17 @@ pub(super) struct Proposal {
     /// The value before rounding and the minimum change.
     pub unrounded: u64,
     pub reason: String,
+    /// Set if a rule has decided it, and not usage.
+    pub rule: Option<Rule>,
 }
 
 impl Proposal {
     pub(super) fn new(value: u64, reason: impl Into<String>) -> Self {
-        Self { value, unrounded: value, reason: reason.into() }
+        Self { value, unrounded: value, reason: reason.into(), rule: None }
+    }
+
+    pub(super) fn by(self, rule: Rule) -> Self {
+        Self { rule: Some(rule), ..self }
     }
 
     pub(super) fn rounded(key: ResourceKey, unrounded: u64, reason: impl Into<String>) -> Self {
@@ -36,7 +43,12 @@ impl Proposal {
 
     pub(super) fn at_most(self, bound: impl Into<Option<Self>>) -> Self {
         let Some(bound) = bound.into() else { return self };
-        Self { unrounded: self.unrounded.min(bound.unrounded), ..if bound.value < self.value { bound } else { self } }
+        // A maximum holds nothing, so the rule remains the one that has lifted the value.
+        Self {
+            rule: self.rule,
+            unrounded: self.unrounded.min(bound.unrounded),
+            ..if bound.value < self.value { bound } else { self }
+        }
     }
 
     /// Like [`Self::at_most`], but it keeps its reason.

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::balance::{Basis, weight};
+use super::candidate::has_equal_memory;
 use super::demand::Demand;
 use super::replacement::NotResizable;
-use super::{Candidate, SkipReason, Subject, requests_of};
+use super::{Alternatives, Balance, Candidate, Note, NoteKind, SkipReason, Subject, requests_of};
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::ineligible::PodWarning;
 use crate::core::model::managed_by::ManagedBy;
@@ -19,9 +21,6 @@ use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::policy::Policy;
 use crate::core::usage::{UsageHistory, UsageSummary, WorkloadUsage};
 
-/// A core costs about as much as this many bytes of memory. Used only for sorting.
-const BYTES_PER_CORE: i128 = 8 << 30;
-
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadRecommendation {
     pub workload: Subject,
@@ -32,20 +31,19 @@ pub struct WorkloadRecommendation {
     pub skipped: Option<SkipReason>,
     pub containers: Vec<ContainerRecommendation>,
     /// Messages about values that stay unchanged or could not be checked.
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
     /// Each container that was OOM-killed and has no higher limit since, with what to do if none is recommended.
     pub(super) oom_kills: Vec<(String, String)>,
     /// Validated values that the pods have, and the template does not yet.
     pub(super) unadopted: ContainerResources,
     /// The requests of all pods.
     pub requested: Amounts,
-    /// The part of `requested` that has no verdict.
-    pub not_examined: Amounts,
+    /// Nothing counts as freed before [`Self::verified`].
+    pub balance: Balance,
     pub requests_delta: RequestsDelta,
     /// The change from the values that cannot be applied in place.
     pub not_resizable_delta: RequestsDelta,
-    /// The further change that `--lower-limits` would bring.
-    pub lower_limits_delta: RequestsDelta,
+    pub alternatives: Alternatives,
     /// The operator that sets the resources, as `Kind name`.
     pub owner: Option<String>,
     /// Argo CD or Flux deploys it.
@@ -67,6 +65,19 @@ pub struct ContainerRecommendation {
     pub reasons: BTreeMap<ResourceKey, String>,
     /// Signs that the container is under-provisioned now.
     pub risks: Vec<String>,
+    /// For each request that was examined.
+    #[serde(skip)]
+    pub bases: BTreeMap<ResourceKey, Basis>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overcommit: Option<Overcommit>,
+}
+
+/// `--overcommit-memory` has parted the memory request from its limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Overcommit {
+    /// See [`WorkloadUsage::memory_above`].
+    pub above_request_permille: Option<u64>,
 }
 
 impl ContainerRecommendation {
@@ -75,8 +86,15 @@ impl ContainerRecommendation {
         self.not_resizable.iter().fold(self.recommended, |changes, other| changes.overlaid(&other.values))
     }
 
+    /// The new memory request, if it is below a limit that it has equaled so far.
+    pub(super) fn overcommitted_request(&self) -> Option<u64> {
+        let after = self.after();
+        let is_parted = has_equal_memory(&self.current) && !has_equal_memory(&after);
+        if is_parted { after.get(ResourceKey::RequestsMemory) } else { None }
+    }
+
     /// All its values with the recommendation.
-    pub(super) fn after(&self) -> Resources {
+    pub(crate) fn after(&self) -> Resources {
         self.current.overlaid(&self.changes())
     }
 }
@@ -94,22 +112,25 @@ impl WorkloadRecommendation {
             oom_kills: Vec::new(),
             unadopted: ContainerResources::new(),
             requested,
-            not_examined: requested,
+            balance: Balance::unexamined(requested),
             requests_delta: RequestsDelta::default(),
             not_resizable_delta: RequestsDelta::default(),
-            lower_limits_delta: RequestsDelta::default(),
+            alternatives: Alternatives::default(),
             owner: candidate.operator().map(ToString::to_string),
             is_synced_from_git: candidate.managed_by.is_some_and(ManagedBy::syncs_git),
         }
     }
 
     pub fn skip(&mut self, reason: SkipReason) {
-        (self.skipped, self.not_examined) = (Some(reason), self.requested);
-        (self.not_resizable_delta, self.lower_limits_delta) = Default::default();
+        self.skipped = Some(reason);
+        self.balance = Balance::unexamined(self.requested);
+        self.not_resizable_delta = RequestsDelta::default();
+        self.alternatives = Alternatives::default();
         for container in &mut self.containers {
             (container.recommended, container.not_resizable) = (Resources::default(), None);
             container.unrounded = Resources::default();
             container.reasons.clear();
+            container.overcommit = None;
         }
     }
 
@@ -154,9 +175,9 @@ impl WorkloadRecommendation {
     }
 
     /// Whether a heap setting or a memory-backed volume could change the result: a memory value is lowered or added,
-    /// `--lower-limits` would lower one, or cache is left out.
+    /// an alternative would lower one, or cache is left out.
     pub(crate) fn depends_on_manifests(&self) -> bool {
-        self.lower_limits_delta.bytes < 0
+        self.alternatives.free_memory()
             || self.containers.iter().any(|container| {
                 let changes = container.changes();
                 let mut memory = changes.present().filter(|(key, _)| !key.is_cpu());
@@ -188,7 +209,7 @@ impl WorkloadRecommendation {
     /// Withdraws the recommendation if preflight refuses it or a node cannot hold it, and otherwise adds the change in
     /// requests and preflight's warnings.
     #[must_use]
-    pub fn verified(mut self, report: &PreflightReport, spec: &RunSpec) -> Self {
+    pub fn verified(mut self, candidate: &Candidate, report: &PreflightReport, spec: &RunSpec) -> Self {
         if let Some(error) = report.errors(spec).into_iter().next() {
             self.skip(SkipReason::Preflight(error));
             return self;
@@ -200,15 +221,17 @@ impl WorkloadRecommendation {
             return self;
         }
         self.requests_delta = RequestsDelta::of(&report.plan);
-        self.notes.extend(heap_warnings(&report.heap_checks));
-        self.notes.extend(report.oversized_volumes.iter().map(ToString::to_string));
-        self.notes.extend(report.plan.eligible().find_map(|(_, eligible)| eligible.restart_warning()));
+        self.balance = candidate.balance(&self.containers, Some(&report.plan));
+        let mut warnings = Vec::from_iter(heap_warnings(&report.heap_checks));
+        warnings.extend(report.oversized_volumes.iter().map(ToString::to_string));
+        warnings.extend(report.plan.eligible().find_map(|(_, eligible)| eligible.restart_warning()));
+        warnings.extend(report.shortages().first().map(ToString::to_string));
+        warnings.extend(report.quota_surge_warnings());
+        warnings.extend(report.surge_warning.clone());
+        warnings.extend(unknown_owner_warning(&report.workload));
+        warnings.extend(report.input_warnings.iter().cloned());
+        self.notes.extend(NoteKind::Warning.notes(warnings));
         self.notes.extend(pod_warnings(report));
-        self.notes.extend(report.shortages().first().map(ToString::to_string));
-        self.notes.extend(report.quota_surge_warnings());
-        self.notes.extend(report.surge_warning.clone());
-        self.notes.extend(unknown_owner_warning(&report.workload));
-        self.notes.extend(report.input_warnings.iter().cloned());
         self
     }
 
@@ -220,17 +243,23 @@ impl WorkloadRecommendation {
     /// The change in cost, in bytes of memory. Sorting by it puts the largest saving first.
     pub(crate) fn cost_delta(&self) -> i128 {
         let delta = self.requests_delta.plus(self.not_resizable_delta);
-        i128::from(delta.millicores) * BYTES_PER_CORE / 1000 + i128::from(delta.bytes)
+        weight(delta.millicores, delta.bytes)
     }
 }
 
 /// Preflight's distinct warnings about pods, and its reasons to leave some out.
-fn pod_warnings(report: &PreflightReport) -> BTreeSet<String> {
+fn pod_warnings(report: &PreflightReport) -> BTreeSet<Note> {
     let warnings = report.plan.eligible().flat_map(|(_, eligible)| &eligible.warnings);
     // The rules have already made sure that a lower request adds no pods.
     let warnings =
         warnings.filter(|warning| !matches!(warning, PodWarning::Hpa { shift, .. } if shift.after < shift.before));
     let left_out =
         report.plan.ineligible().next().map(|(pod, reason)| format!("pod {} is not resized: {reason}", pod.name));
-    warnings.map(ToString::to_string).chain(left_out).collect()
+    let note = |warning: &PodWarning| {
+        let is_danger =
+            matches!(warning, PodWarning::Hpa { .. } | PodWarning::HpaUnreachable(_) | PodWarning::OomCrashLoop { .. });
+        let kind = if is_danger { NoteKind::Warning } else { NoteKind::Preflight };
+        kind.note(warning.to_string())
+    };
+    warnings.map(note).chain(NoteKind::Preflight.notes(left_out)).collect()
 }

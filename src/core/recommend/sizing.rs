@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use super::Options;
+use super::Rule;
+use super::balance::Basis;
 use super::bound::{self, Bound};
 use super::demand::Demand;
 use super::past_runs::Hold;
@@ -11,6 +13,7 @@ use super::proposal::Proposal;
 use super::value_bounds::floor;
 use super::worth::Existing;
 use crate::core::followup::CheckedCut;
+use crate::core::model::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::team_settings::Origin;
 use crate::core::preflight::limit_range::LimitRange;
@@ -65,6 +68,10 @@ pub(super) struct Sizing<'a> {
     pub autoscaled: Vec<(ResourceKey, Proposal)>,
     /// For each such request with which the HPA misses its target at `maxReplicas`, the value with which it does not.
     pub saturated: Vec<(ResourceKey, Proposal)>,
+    /// The utilization targets that measure the container.
+    pub utilization_targets: Vec<(&'a Hpa, &'a UtilizationTarget)>,
+    /// What `AverageValue` targets need of its requests and limits.
+    pub average_value_floors: Vec<(ResourceKey, Proposal)>,
     /// The number of pods, or 1 if a template stands in for them.
     pub pods: u64,
     /// The length of the history that was asked for.
@@ -98,7 +105,9 @@ impl Sizing<'_> {
             let request = match (self.current.get(demand.request_key), &limit) {
                 (None, _) => self.missing_request(&demand, new_limit),
                 (Some(_), Some(limit)) if self.follows_limit(&demand) && !parts => {
+                    let tie = if self.is_guaranteed { Rule::Guaranteed } else { Rule::EqualLimit };
                     Proposal { reason: "stays equal to the limit".to_owned(), ..limit.clone() }
+                        .by(limit.rule.unwrap_or(tie))
                 }
                 (Some(current), _) => self.request(&demand, current, new_limit),
             };
@@ -109,10 +118,18 @@ impl Sizing<'_> {
     }
 
     /// A request that equals its limit stays equal in a Guaranteed pod, to keep its class, and for memory in any
-    /// pod, because its owner chose not to overcommit.
+    /// pod, because its owner chose not to overcommit. `--overcommit-memory` overrides that choice.
     pub(super) fn follows_limit(&self, demand: &Demand) -> bool {
         let is_equal = self.current.get(demand.request_key) == self.current.get(demand.limit_key);
-        is_equal && (self.is_guaranteed || !demand.limit_key.is_cpu())
+        let may_part = demand.limit_key.is_cpu() || self.options.overcommit_memory;
+        is_equal && (self.is_guaranteed || !may_part)
+    }
+
+    /// `None` for a limit.
+    pub(super) fn basis(&self, key: ResourceKey, rule: Option<Rule>) -> Option<Basis> {
+        let used = self.demands().find(|demand| demand.request_key == key)?.steady.value;
+        let with_margin = Proposal::with_margin(key, "", used, self.options.margins.request).value;
+        Some(Basis { used, with_margin, rule })
     }
 
     /// The proposed limit.
@@ -132,7 +149,7 @@ impl Sizing<'_> {
     }
 
     /// The proposed request. `limit` is the proposed limit.
-    fn request(&self, demand: &Demand, current: u64, limit: Option<u64>) -> Proposal {
+    pub(super) fn request(&self, demand: &Demand, current: u64, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
         let from_usage = demand.steady.proposal(key, self.options.margins.request, current);
         let proposal = bound::apply(from_usage, current, self.request_bounds(demand, current, limit));

@@ -61,6 +61,12 @@ pub(super) fn usage() -> UsageSummary {
     }
 }
 
+impl WorkloadRecommendation {
+    pub(super) fn note_text(&self) -> String {
+        self.notes.iter().map(|note| note.text.as_str()).collect()
+    }
+}
+
 impl Fixture {
     pub(super) fn new(containers: &[(&str, &str)], usage: UsageSummary) -> Self {
         let workload = WorkloadView { template: testing::containers(containers), ..testing::workload("") };
@@ -114,6 +120,12 @@ impl Fixture {
             now,
         };
         self.candidate.recommend_from(&self.usage, SPAN, &constraints)
+    }
+
+    pub(super) fn verified(&self) -> WorkloadRecommendation {
+        let draft = self.draft();
+        let Some(spec) = draft.run_spec() else { return draft };
+        draft.verified(&self.candidate, &self.preflight(&spec), &spec)
     }
 
     pub(super) fn values(&self) -> String {
@@ -233,7 +245,7 @@ fn limits_are_lowered_on_demand(#[case] current: &str, #[case] usage: UsageSumma
 #[case::little_cache(GUARANTEED, UsageSummary { page_cache: Some(20 * MIB), ..usage() }, "")]
 #[case::unknown_cache("requests.cpu=1,requests.memory=64Mi,limits.memory=410Mi", usage(), "no container_memory_rss")]
 fn notes_say_what_a_value_leaves_out(#[case] current: &str, #[case] usage: UsageSummary, #[case] want: &str) {
-    let notes = Fixture::new(&[("app", current)], usage).draft().notes.concat();
+    let notes = Fixture::new(&[("app", current)], usage).draft().note_text();
     assert!(notes.contains(want) && notes.is_empty() == want.is_empty(), "{notes}");
 }
 
@@ -266,10 +278,8 @@ fn a_limit_that_sizes_the_heap_is_not_lowered() {
     let draft = fixture.lowering_limits().draft_with(Some(jvm_heap(MaxHeap::OfLimit(512 * MIB))));
     assert_eq!(draft.containers[0].recommended.to_string(), "requests.cpu=120m");
     assert_eq!(
-        draft.notes,
-        [
-            "limits.memory of container app is not changed: a lower limit would shrink the heap, which is a percentage of it"
-        ]
+        draft.note_text(),
+        "limits.memory of container app is not changed: a lower limit would shrink the heap, which is a percentage of it"
     );
 }
 
@@ -280,7 +290,7 @@ fn an_unreadable_heap_keeps_the_limit_and_is_named(#[case] current: &str, #[case
     let heap = jvm_heap(MaxHeap::Unknown(UnknownSource::Secret));
     let draft = Fixture::new(&[("app", current)], usage()).lowering_limits().draft_with(Some(heap));
     assert_eq!(draft.containers[0].recommended.to_string(), want);
-    assert!(draft.notes.concat().contains("heap settings cannot be read"), "{:?}", draft.notes);
+    assert!(draft.note_text().contains("heap settings cannot be read"), "{:?}", draft.notes);
 }
 
 /// Three replicas at 80% hold a total of 600m + 15% with 288m each.
@@ -416,21 +426,10 @@ fn values_that_a_node_cannot_hold_are_withdrawn() {
     let fixture = Fixture::new(&[("app", "requests.cpu=1")], UsageSummary { cpu_p95: Some(3000), ..usage() });
     let (spec, allocatable) = (fixture.draft().run_spec().unwrap(), parse_resources("requests.cpu=2").requests);
     let nodes = vec![NodeCapacity { name: "n1".into(), allocatable, ..NodeCapacity::default() }];
-    let verified = fixture.draft().verified(&PreflightReport { nodes, ..fixture.preflight(&spec) }, &spec);
+    let verified =
+        fixture.draft().verified(&fixture.candidate, &PreflightReport { nodes, ..fixture.preflight(&spec) }, &spec);
     assert_eq!(verified.recommendation(), None);
     assert!(verified.skipped.unwrap().to_string().starts_with("node n1 cannot hold app: requests.cpu 3500m"));
-}
-
-#[test]
-fn totals_count_what_was_not_examined() {
-    let mut fixture = Fixture::new(&[("app", "requests.cpu=1"), ("new", "requests.cpu=500m")], usage());
-    fixture.usage.insert("new".to_owned(), UsageSummary::default());
-    let spec = fixture.draft().run_spec().unwrap();
-    let verified = fixture.draft().verified(&fixture.preflight(&spec), &spec);
-    let totals = Totals::of(&[verified], parse_resources("requests.cpu=200m").requests);
-    let cpu =
-        [totals.change.before, totals.change.after, totals.not_examined].map(|cpu| cpu.get(ResourceKey::RequestsCpu));
-    assert_eq!(cpu, [3200, 1440, 1200].map(Some));
 }
 
 #[test]
@@ -439,7 +438,7 @@ fn values_that_only_the_pods_have_are_noted() {
     fixture.apply(&fixture.draft().target());
     assert!(fixture.draft().notes.is_empty(), "pods of an older template were not resized");
     fixture.candidate.pods[0].resized_by = Some("kubectl-kapr".into());
-    assert!(fixture.draft().notes.concat().contains("values that the template lacks"));
+    assert!(fixture.draft().note_text().contains("values that the template lacks"));
 }
 
 #[rstest]
@@ -455,11 +454,11 @@ fn a_workload_is_skipped_with_the_reason(#[case] current: &str, #[case] usage: U
 fn a_denied_revision_is_withdrawn() {
     let mut fixture = Fixture::new(&[("app", "requests.cpu=1")], usage());
     let spec = fixture.draft().run_spec().unwrap();
-    let accepted = fixture.draft().verified(&fixture.preflight(&spec), &spec);
+    let accepted = fixture.draft().verified(&fixture.candidate, &fixture.preflight(&spec), &spec);
     assert_eq!(accepted.requests_delta.millicores, 2 * (120 - 1000), "two pods go from 1000m to 120m");
     fixture.deny(spec.revision().full(), spec.recommendation.containers().clone());
     fixture.now += Duration::from_hours(90 * 24);
-    let verified = fixture.draft().verified(&fixture.preflight(&spec), &spec);
+    let verified = fixture.draft().verified(&fixture.candidate, &fixture.preflight(&spec), &spec);
     assert!(matches!(verified.skipped, Some(SkipReason::Preflight(PreflightError::Denied { .. }))));
     assert!(verified.recommendation().is_none());
 }

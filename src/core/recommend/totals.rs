@@ -1,18 +1,22 @@
-//! The requested capacity before and after, and how much of it was not examined.
+//! The sums over all workloads: in total, by namespace and by rule.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use super::WorkloadRecommendation;
 use super::candidate::is_running;
+use super::{Balance, Capacity, Rule};
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{Amounts, ResourceKey, Resources};
 use crate::core::report::RequestsChange;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Totals {
     /// The requests of all running pods, and what they are after a rollout of the recommendations.
     pub change: RequestsChange,
-    /// The part of `change.before` that has no verdict.
-    pub not_examined: Amounts,
+    pub balance: Balance,
+    pub namespaces: BTreeMap<String, Balance>,
     /// The further change from the values that cannot be applied in place.
     pub not_resizable: RequestsDelta,
     /// The further change that `--lower-limits` would bring.
@@ -20,28 +24,64 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// `other_pods` are the requests of the pods in scope that belong to none of the workloads.
-    pub(crate) fn of(workloads: &[WorkloadRecommendation], other_pods: Amounts) -> Self {
-        let (mut before, mut not_examined) = (other_pods, other_pods);
-        let sum = |delta: fn(&WorkloadRecommendation) -> RequestsDelta| {
-            workloads.iter().map(delta).fold(RequestsDelta::default(), RequestsDelta::plus)
-        };
-        let delta = sum(|workload| workload.requests_delta);
+    /// `other_pods` has, by namespace, the requests of the pods in scope that belong to none of the workloads.
+    pub(crate) fn of(workloads: &[WorkloadRecommendation], other_pods: &BTreeMap<String, Amounts>) -> Self {
+        let mut totals = Self::default();
+        for (namespace, requests) in other_pods {
+            totals.add(namespace, *requests, &Balance::unexamined(*requests));
+        }
         for workload in workloads {
-            before = before.combine(workload.requested, u64::saturating_add);
-            not_examined = not_examined.combine(workload.not_examined, u64::saturating_add);
+            totals.add(&workload.workload.namespace, workload.requested, &workload.balance);
+            totals.change.pods += workload.pods;
+            totals.not_resizable = totals.not_resizable.plus(workload.not_resizable_delta);
+            totals.lower_limits = totals.lower_limits.plus(workload.alternatives.lower_limits);
         }
+        let Balance { freed, raised, .. } = totals.balance;
         let mut after = Resources::default();
-        for (key, delta) in [(ResourceKey::RequestsCpu, delta.millicores), (ResourceKey::RequestsMemory, delta.bytes)] {
-            after.set(key, before.get(key).map(|before| before.saturating_add_signed(delta)));
+        for key in ResourceKey::REQUESTS {
+            let before = totals.change.before.get(key);
+            after.set(key, before.map(|before| before.saturating_sub(freed.get(key)).saturating_add(raised.get(key))));
         }
-        let pods = workloads.iter().map(|workload| workload.pods).sum();
-        Self {
-            change: RequestsChange { pods, added_pods: 0, before, after: after.requests },
-            not_examined,
-            not_resizable: sum(|workload| workload.not_resizable_delta),
-            lower_limits: sum(|workload| workload.lower_limits_delta),
+        totals.change.after = after.requests;
+        totals
+    }
+
+    fn add(&mut self, namespace: &str, requests: Amounts, balance: &Balance) {
+        self.change.before = self.change.before.combine(requests, u64::saturating_add);
+        self.balance += balance;
+        *self.namespaces.entry(namespace.to_owned()).or_default() += balance;
+    }
+}
+
+/// What one rule holds.
+pub(crate) struct Holding<'a> {
+    pub rule: Rule,
+    pub amount: Capacity,
+    /// Largest first.
+    pub workloads: Vec<HeldWorkload<'a>>,
+}
+
+pub(crate) struct HeldWorkload<'a> {
+    pub workload: &'a WorkloadRecommendation,
+    pub amount: Capacity,
+}
+
+impl<'a> Holding<'a> {
+    /// Largest first.
+    pub(crate) fn all(workloads: &'a [WorkloadRecommendation]) -> Vec<Self> {
+        let mut by_rule = BTreeMap::<_, Vec<_>>::new();
+        for workload in workloads {
+            for (rule, amount) in &workload.balance.held {
+                by_rule.entry(*rule).or_default().push(HeldWorkload { workload, amount: *amount });
+            }
         }
+        let mut holdings = Vec::new();
+        for (rule, mut workloads) in by_rule {
+            workloads.sort_by_key(|held| Reverse(held.amount.weight()));
+            holdings.push(Self { rule, amount: workloads.iter().map(|held| held.amount).sum(), workloads });
+        }
+        holdings.sort_by_key(|holding| Reverse(holding.amount.weight()));
+        holdings
     }
 }
 

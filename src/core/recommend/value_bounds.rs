@@ -1,5 +1,6 @@
 //! The list of bounds for each request and limit of a container, from the weakest to the strongest.
 
+use super::Rule;
 use super::bound::Bound;
 use super::demand::Demand;
 use super::past_runs::HoldKind;
@@ -21,7 +22,7 @@ pub(super) fn floor(key: ResourceKey) -> Proposal {
         ResourceKey::RequestsMemory => 32 * MIB,
         ResourceKey::LimitsMemory => 64 * MIB,
     };
-    Proposal::new(value, format!("not lowered below {}", key.display(value)))
+    Proposal::new(value, format!("not lowered below {}", key.display(value))).by(Rule::SmallCut)
 }
 
 impl Sizing<'_> {
@@ -36,7 +37,9 @@ impl Sizing<'_> {
         bounds.extend(demand.starvation_floor(current).map(Bound::minimum));
         bounds.extend(self.request_minimums(demand).into_iter().map(Bound::minimum));
         if let Some(min) = self.min_request(demand, limit) {
-            bounds.push(Bound::minimum(Proposal::new(round_up(key, min), "the lowest that the LimitRange allows")));
+            bounds.push(Bound::minimum(
+                Proposal::new(round_up(key, min), "the lowest that the LimitRange allows").by(Rule::LimitRange),
+            ));
         }
         if let Some(limit) = limit {
             bounds.push(Bound::maximum(Proposal::new(self.ceiling(demand, current, limit), "kept below the limit")));
@@ -55,7 +58,9 @@ impl Sizing<'_> {
             && let Some(limit) = starvation.limit
         {
             let label = format!("{} at", starvation.label);
-            bounds.push(Bound::minimum(Proposal::with_margin(key, &label, limit, self.options.margins.limit)));
+            bounds.push(Bound::minimum(
+                Proposal::with_margin(key, &label, limit, self.options.margins.limit).by(Rule::Starved),
+            ));
         }
         bounds.extend(demand.starvation_floor(current).map(Bound::minimum));
         let stops = self.limit_floors(demand, current).into_iter().flatten().chain([floor(key)]);
@@ -65,7 +70,7 @@ impl Sizing<'_> {
             // A request at the minimum must still fit below the limit.
             let gap = if self.current.get(demand.request_key) == Some(current) { 0 } else { demand.min_gap() };
             let min = round_up(key, min.saturating_add(gap));
-            bounds.push(Bound::stops_cut(Proposal::new(min, "the LimitRange's minimum")));
+            bounds.push(Bound::stops_cut(Proposal::new(min, "the LimitRange's minimum").by(Rule::LimitRange)));
         }
         bounds.extend(self.limit_minimums(demand).into_iter().map(Bound::minimum));
         bounds.extend(max.map(|max| Bound::maximum(Proposal::new(max.max(current), "the LimitRange's maximum"))));
@@ -81,7 +86,7 @@ impl Sizing<'_> {
 
     fn team_minimum(&self, key: ResourceKey) -> Option<Proposal> {
         let (origin, values) = self.team_minimum?;
-        Some(Proposal::new(values.get(key)?, origin.to_string()))
+        Some(Proposal::new(values.get(key)?, origin.to_string()).by(Rule::TeamMinimum))
     }
 
     /// The old amount of a value whose symptom needs attention.
@@ -89,7 +94,7 @@ impl Sizing<'_> {
         let value = self.regressed.iter().find(|one| one.cut.slot.key == key)?;
         let verb = value.regression_verb();
         let reason = format!("as before run {}, whose cut {verb}: {}", value.cut.run, value.symptom()?.symptom.label());
-        Some(Proposal::new(value.cut.old?, reason))
+        Some(Proposal::new(value.cut.old?, reason).by(Rule::PastRun))
     }
 
     /// What raises a request whatever its usage: the team, a regression, and an HPA that has no pods left to add.
@@ -116,7 +121,12 @@ impl Sizing<'_> {
             Proposal::new(value, format!("above the request, for {}", minimum.reason))
         };
         let own = self.before_regression(key).into_iter().chain(self.team_minimum(key));
-        self.request_minimums(demand).into_iter().map(make_room).chain(own).collect()
+        self.request_minimums(demand)
+            .into_iter()
+            .map(make_room)
+            .chain(own)
+            .chain(self.above_raised_targets(demand))
+            .collect()
     }
 
     /// Whether the usable data is too short for a deep cut, and shorter than the user has asked for.
@@ -129,11 +139,11 @@ impl Sizing<'_> {
     fn kept(&self, demand: &Demand, key: ResourceKey, current: u64) -> Vec<Proposal> {
         let holds = self.holds.iter().filter(|hold| hold.slot.key == key);
         let holds = holds.filter(|hold| hold.kind != HoldKind::RecentCut || self.has_short_history(demand));
-        let mut kept = holds.map(|hold| Proposal::new(current, &hold.reason)).collect::<Vec<_>>();
+        let mut kept = holds.map(|hold| Proposal::new(current, &hold.reason).by(Rule::PastRun)).collect::<Vec<_>>();
         if let Some(unused) = self.unused {
             let follows_released = self.follows_limit(demand) && unused.released.get(demand.request_key).is_some();
             if unused.released.get(key).is_none() && !follows_released {
-                kept.push(Proposal::new(current, format!("not lowered: {}", unused.reason)));
+                kept.push(Proposal::new(current, format!("not lowered: {}", unused.reason)).by(Rule::Idle));
             }
         }
         kept
@@ -146,7 +156,7 @@ impl Sizing<'_> {
         stops.extend(self.request_floors(demand, current));
         if self.has_short_history(demand) {
             let reason = format!("at most halved on {} of usable data", short_duration(demand.usable));
-            stops.push(Proposal::rounded(key, current.div_ceil(2), reason));
+            stops.push(Proposal::rounded(key, current.div_ceil(2), reason).by(Rule::MissingData));
         }
         stops
     }
@@ -159,10 +169,16 @@ impl Sizing<'_> {
     /// What the usage, the heap and an HPA need of a request, besides its steady usage.
     pub(super) fn request_floors(&self, demand: &Demand, current: u64) -> impl Iterator<Item = Proposal> {
         let (key, margin) = (demand.request_key, self.options.margins.request);
-        let levels = demand.other_levels().map(move |(label, usage)| Proposal::with_margin(key, &label, usage, margin));
+        let levels = demand
+            .other_levels()
+            .map(move |(label, usage)| Proposal::with_margin(key, &label, usage, margin).by(Rule::HigherUsage));
         let measured = levels.chain(self.heap_floor(key, Heap::reserved));
-        let unknown = self.lacks_recent_usage(demand).then(|| Proposal::new(current, RECENT_USAGE_IS_UNKNOWN));
-        measured.map(move |bound| bound.explaining_stop(current)).chain(self.autoscaler_floor(demand)).chain(unknown)
+        let unknown = self
+            .lacks_recent_usage(demand)
+            .then(|| Proposal::new(current, RECENT_USAGE_IS_UNKNOWN).by(Rule::MissingData));
+        let measured = measured.map(move |bound| bound.explaining_stop(current));
+        let of_targets = self.target_floors(key).into_iter().map(move |bound| bound.explaining_stop(current));
+        measured.chain(self.autoscaler_floor(demand)).chain(of_targets).chain(unknown)
     }
 
     /// Whether the history ends hours ago, although the pods are running.
@@ -173,7 +189,8 @@ impl Sizing<'_> {
     /// The largest of the `size`s of the heaps.
     fn heap_floor(&self, key: ResourceKey, size: impl Fn(&Heap) -> Option<u64>) -> Option<Proposal> {
         let heaps = self.heaps.iter().filter(|_| !key.is_cpu());
-        let floors = heaps.filter_map(|heap| Some(Proposal::new(round_up(key, size(heap)?), heap.describe()?)));
+        let floors =
+            heaps.filter_map(|heap| Some(Proposal::new(round_up(key, size(heap)?), heap.describe()?).by(Rule::Heap)));
         floors.max_by_key(|floor| floor.value)
     }
 
@@ -198,22 +215,28 @@ impl Sizing<'_> {
             let throttled = self.usage.throttled_percent.max(self.usage.throttled_percent_now);
             let throttled = throttled.filter(|percent| *percent >= THROTTLING_THRESHOLD_PERCENT.into());
             vec![
-                throttled.map(|percent| kept(&format!("not lowered: it is throttled in {percent}% of its periods"))),
-                Some(peak.unwrap_or_else(|| kept("its peak usage is unknown"))),
+                throttled.map(|percent| {
+                    kept(&format!("not lowered: it is throttled in {percent}% of its periods")).by(Rule::Starved)
+                }),
+                Some(peak.unwrap_or_else(|| kept("its peak usage is unknown").by(Rule::MissingData))),
             ]
         } else {
-            let denied = |(limit, run)| with_margin(&format!("run {run} was denied for an OOM kill at"), limit);
+            let denied = |(limit, run)| {
+                with_margin(&format!("run {run} was denied for an OOM kill at"), limit).by(Rule::PastRun)
+            };
             let reason = format!("not lowered with less than {} of data", short_duration(MIN_HISTORY_FOR_DEEP_CUTS));
             vec![
                 // The history cannot show whether a smaller heap is safe.
-                self.heaps.iter().any(|heap| heap.follows_limit()).then(|| kept(HEAP_FOLLOWS_LIMIT)),
-                self.heaps.iter().any(|heap| heap.is_unreadable()).then(|| kept(HEAP_IS_UNREADABLE)),
+                self.heaps.iter().any(|heap| heap.follows_limit()).then(|| kept(HEAP_FOLLOWS_LIMIT).by(Rule::Heap)),
+                self.heaps.iter().any(|heap| heap.is_unreadable()).then(|| kept(HEAP_IS_UNREADABLE).by(Rule::Heap)),
                 self.heap_floor(key, |heap| heap.max.bytes().map(safe_limit)),
                 self.denied_limit.map(denied),
-                (self.usage.covered < MIN_HISTORY_FOR_DEEP_CUTS).then(|| kept(&reason)),
+                (self.usage.covered < MIN_HISTORY_FOR_DEEP_CUTS).then(|| kept(&reason).by(Rule::MissingData)),
             ]
         };
         floors.extend(self.kept(demand, key, current).into_iter().map(Some));
+        let of_targets = self.target_floors(key).into_iter().chain(self.above_utilization_targets(demand));
+        floors.extend(of_targets.map(|floor| Some(floor.explaining_stop(current))));
         // The limit must not push the request below its margin or its own bounds.
         if let Some(request) = self.current.get(demand.request_key) {
             let above = |floor: Proposal| {

@@ -117,10 +117,7 @@ fn an_idle_workload_is_cut_only_on_demand(
     let mut fixture = annotated(BURSTABLE, idle(), holder, "min", min);
     fixture.candidate.is_named = is_named;
     assert_eq!(fixture.values(), want);
-    assert_eq!(
-        fixture.draft().notes.concat().contains("no work in the history, and reserves 2 CPU and 2Gi"),
-        !is_named
-    );
+    assert_eq!(fixture.draft().note_text().contains("no work in the history, and reserves 2 CPU and 2Gi"), !is_named);
 }
 
 #[rstest]

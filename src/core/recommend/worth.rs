@@ -1,6 +1,7 @@
 //! Which changes are worth a review and a canary. The thresholds are judged by the back-test in
 //! docs/internals/recommend-benchmarks.md.
 
+use super::Rule;
 use super::proposal::{MIB, Proposal};
 use crate::core::model::resources::ResourceKey;
 
@@ -29,7 +30,9 @@ impl Existing {
     /// The proposal, or the existing amount with the reason why the change is not made.
     pub(super) fn change_if_worthwhile(&self, proposal: Proposal) -> Proposal {
         let Some(objection) = self.objection(proposal.value) else { return proposal };
-        Proposal { value: self.amount, reason: format!("{objection} ({})", proposal.reason), ..proposal }
+        // A rule that has stopped the cut just short of the amount holds the rest too.
+        let rule = if self.key.is_limit() { proposal.rule } else { proposal.rule.or(Some(Rule::SmallCut)) };
+        Proposal { value: self.amount, rule, reason: format!("{objection} ({})", proposal.reason), ..proposal }
     }
 
     fn objection(&self, proposed: u64) -> Option<String> {

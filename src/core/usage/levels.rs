@@ -124,6 +124,14 @@ impl Pods {
         })
     }
 
+    /// The bucket that has `value` counts as above it.
+    pub(super) fn permille_above(&self, histogram: &UsageQuery, value: u64) -> Option<u64> {
+        let buckets = self.buckets.get(histogram)?;
+        let all = buckets.iter().map(|(.., samples)| samples).sum::<u64>();
+        let above = buckets.iter().filter(|(_, bound, _)| *bound > value).map(|(.., samples)| samples).sum::<u64>();
+        (all > 0).then(|| above.saturating_mul(1000).div_ceil(all))
+    }
+
     /// The level in one part of the period.
     pub(super) fn level(&self, query: &UsageQuery, part: &Range<usize>) -> Option<Level<'_>> {
         let percentiles = || self.values_in(query, part).map(|value| value.value);

@@ -191,7 +191,7 @@ impl WorkloadUsage {
                     usage.pods.add_value(query, pod, batch.intervals.clone(), value);
                 }
             }
-            UsageQuery::Histogram(_) => {
+            UsageQuery::Histogram(_) | UsageQuery::MemoryHistogram => {
                 if let Some((bucket, samples)) = series.labels.le.parse().ok().zip(scaled(1.0)) {
                     usage.pods.add_bucket(query, batch.intervals.start, bucket, samples);
                 }
@@ -353,6 +353,17 @@ impl WorkloadUsage {
             Patterns::of(period, &cpu, std::iter::empty(), level(usage.cpu_query())),
             Patterns::of(period, &usage.memory.values, usage.pods.memory(), level(UsageQuery::MemoryPercentile)),
         ]
+    }
+
+    /// The most thousandths of the pods' time in which the 5-minute peak of the working set was above `bytes`. Requires
+    /// [`UsageQuery::MemoryHistogram`].
+    pub(crate) fn memory_above(&self, container: &str, bytes: u64) -> Option<u64> {
+        let usage = self.containers.get(container)?;
+        if usage.memory.peak()?.value <= bytes {
+            return Some(0);
+        }
+        // A peak after the histogram's last step counts too.
+        Some(usage.pods.permille_above(&UsageQuery::MemoryHistogram, bytes)?.max(1))
     }
 
     /// The time from a container's first data to its last, which is what counts for pods that run on a schedule.

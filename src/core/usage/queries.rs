@@ -136,6 +136,7 @@ impl<'a> QueryWriter<'a> {
             | UsageQuery::Throttling
             | UsageQuery::SteadyThrottling) => self.percentiles(query),
             UsageQuery::Histogram(query) => self.histogram(query),
+            UsageQuery::MemoryHistogram => self.histogram(&UsageQuery::MemoryPercentile),
             UsageQuery::Medians(query) => self.medians(query),
             UsageQuery::UncachedMemory => self.uncached_memory(),
             UsageQuery::MemoryOfUnknownKind => self

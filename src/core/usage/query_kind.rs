@@ -19,7 +19,9 @@ pub enum UsageQuery {
     UncachedPercentile,
     /// For a query of each pod's percentile, the number of all pods' samples by size.
     Histogram(Box<Self>),
-    /// For such a query, each pod's median.
+    /// The `Histogram` of `MemoryPercentile`, where it is not to change a level.
+    MemoryHistogram,
+    /// For a query of each pod's percentile, each pod's median.
     Medians(Box<Self>),
     /// Like `Memory`, without the page cache and shared memory, for the pods that have an RSS series.
     UncachedMemory,
@@ -158,7 +160,11 @@ impl UsageQuery {
             | Self::ThrottlingNow
             | Self::RecentTimeline(_) => vec![at(end)],
             Self::Histogram(query) | Self::Medians(query) => return query.ranges(period),
-            Self::MemoryPercentile | Self::CpuPercentile | Self::CpuSteady | Self::CpuOfJobs => {
+            Self::MemoryPercentile
+            | Self::MemoryHistogram
+            | Self::CpuPercentile
+            | Self::CpuSteady
+            | Self::CpuOfJobs => {
                 vec![(0, last_week), (last_week, end)]
             }
             // These have many steps, for which the server needs memory.

@@ -56,7 +56,7 @@ impl Section {
         Self::table(title, &[])
     }
 
-    const fn table(title: &'static str, columns: &'static [&'static str]) -> Self {
+    pub(crate) const fn table(title: &'static str, columns: &'static [&'static str]) -> Self {
         Self { title, columns, rows: Vec::new(), items: Vec::new(), is_folded: false }
     }
 
@@ -80,7 +80,7 @@ impl Section {
         }
     }
 
-    fn row(&mut self, cells: &[&str]) {
+    pub(crate) fn row(&mut self, cells: &[&str]) {
         self.rows.push(format!("| {} |\n", cells.join(" | ")));
     }
 

@@ -1,18 +1,19 @@
 //! The recommendations as the text of a pull request.
 
-use super::{KEYS, RecommendView, marker, totals};
+use super::{KEYS, RecommendView, balance, findings, marker, rules, totals};
 use crate::render::pull_request::{Section, ValueRow, code, document, total};
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
     let mut risks = Section::list("Risks");
+    let mut evictable = Section::list("Evictable above the new request");
+    let mut targets = Section::folded("HPA targets");
     let mut values = Section::values();
     let mut skipped = Section::folded("Skipped");
     let mut notes = Section::folded("Notes");
-    notes.add("In total", totals::remainder(view).iter().chain(&view.notes));
+    notes.add("In total", totals::manual(view).iter().chain(&view.notes));
     for workload in &view.workloads {
         let name = &code(&view.workload_name(workload));
         for container in &workload.containers {
-            risks.add(name, container.risks.iter().map(|risk| format!("container {} {risk}", container.name)));
             for key in KEYS.into_iter().filter(|key| container.changes().get(*key).is_some()) {
                 let usage = container.usage;
                 let by_hand = if marker(workload, container, key).is_empty() { "" } else { " (manual, see the notes)" };
@@ -28,11 +29,15 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
                 });
             }
         }
-        risks.add(name, workload.next_steps());
+        risks.add(name, findings::risks(workload));
+        evictable.add(name, findings::overcommitted(workload));
+        targets.add(name, workload.alternatives.hpa_targets.iter().map(rules::replacement_text));
         skipped.add(name, &workload.skipped);
-        notes.add(name, super::manual_steps(workload));
-        notes.add(name, view.notes(workload));
+        notes.add(name, findings::manual_steps(workload));
+        notes.add(name, view.note_texts(workload));
     }
     let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
-    document(total(changed, &view.totals.change, view.prices.as_ref()), &[risks, values, skipped, notes])
+    let [namespaces, sums, held] = balance::markdown(view);
+    let sections = [risks, evictable, values, skipped, notes, targets, namespaces, sums, held];
+    document(total(changed, &view.totals.change, view.prices.as_ref()), &sections)
 }

@@ -1,7 +1,10 @@
 //! The output of `recommend`: a table for many workloads, reasons and charts for a single one, JSON, and the comments
 //! in `-o yaml`.
 
+mod balance;
+mod findings;
 mod markdown;
+mod rules;
 mod table;
 mod totals;
 
@@ -13,11 +16,14 @@ use serde_json::{Value, json};
 pub(crate) use self::markdown::markdown;
 pub(crate) use self::table::table;
 use super::term::page::Page;
+use super::term::table::TruncateAt;
 use super::term::text::{self, plural, sanitize};
 use super::usage::charts;
 use crate::core::fleet::RequestsDelta;
-use crate::core::model::resources::{Amounts, ResourceKey};
-use crate::core::recommend::{ContainerRecommendation, SkipReason, Totals, WorkloadRecommendation};
+use crate::core::model::resources::ResourceKey;
+use crate::core::recommend::{
+    Capacity, ContainerRecommendation, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
+};
 use crate::core::report::Prices;
 use crate::core::suggestion::{Hint, Suggestion, hint, new_branch};
 use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
@@ -38,6 +44,8 @@ pub(crate) struct RecommendView {
     pub usage_histories: Vec<UsageHistory>,
     /// Set with `--all-namespaces`, so that each workload is shown with its namespace.
     pub all_namespaces: bool,
+    /// The workloads were named, so no message is folded.
+    pub has_names: bool,
     /// Prometheus was given by flags, which a rollout may need too.
     pub has_prometheus_flags: bool,
     /// The arguments that give the same values again, each with a leading space.
@@ -51,8 +59,8 @@ pub(crate) struct RecommendView {
 const KEYS: [ResourceKey; 4] =
     [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory];
 
-/// The maximum number of workloads named in a note, without `-o wide`.
-const MAX_NAMES: usize = 3;
+/// A screen of 24 lines, less the prompt.
+const SCREEN_LINES: usize = 23;
 
 impl RecommendView {
     fn workload_name(&self, workload: &WorkloadRecommendation) -> String {
@@ -61,7 +69,7 @@ impl RecommendView {
     }
 
     /// A workload's notes, including gaps in its metrics.
-    fn notes(&self, workload: &WorkloadRecommendation) -> Vec<String> {
+    fn notes(&self, workload: &WorkloadRecommendation) -> Vec<Note> {
         let usage = || workload.containers.iter().map(|container| container.usage);
         let shortest_coverage = usage().map(|usage| usage.covered).min();
         let partial_coverage = shortest_coverage
@@ -75,7 +83,15 @@ impl RecommendView {
             container.current.get(ResourceKey::LimitsCpu).is_some() && container.usage.throttled_percent.is_none()
         });
         let unknown_throttling = lacks_throttling.then(|| "Prometheus has no CPU throttling metrics".to_owned());
-        workload.notes.iter().cloned().chain(partial_coverage).chain(unknown_kills).chain(unknown_throttling).collect()
+        let mut notes = workload.notes.clone();
+        notes.extend(NoteKind::PartialData.notes(partial_coverage));
+        notes.extend(NoteKind::NoOomMetrics.notes(unknown_kills));
+        notes.extend(NoteKind::NoThrottlingMetrics.notes(unknown_throttling));
+        notes
+    }
+
+    fn note_texts(&self, workload: &WorkloadRecommendation) -> Vec<String> {
+        self.notes(workload).into_iter().map(|note| note.text).collect()
     }
 }
 
@@ -88,28 +104,30 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "skipped": workload.skipped.as_ref().map(ToString::to_string),
             "ignored": workload.is_ignored(),
             "containers": workload.containers,
-            "notes": view.notes(workload),
+            "notes": view.note_texts(workload),
+            "balance": balance::sums_json(view, &workload.balance),
+            "hpaTargets": workload.alternatives.hpa_targets.iter().map(rules::replacement_json).collect::<Vec<_>>(),
             "requestsDelta": workload.requests_delta,
             "nextSteps": workload.next_steps().collect::<Vec<_>>(),
         })
     };
-    let (Totals { change, not_examined, not_resizable, lower_limits }, workloads) =
-        (&view.totals, view.workloads.iter());
-    let amounts = |amounts: &Amounts| {
-        let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| amounts.get(key).unwrap_or(0));
-        json!({"millicores": millicores, "bytes": bytes})
+    let Totals { change, balance, not_resizable, lower_limits, .. } = &view.totals;
+    let sum = |delta: fn(&WorkloadRecommendation) -> RequestsDelta| {
+        view.workloads.iter().map(delta).fold(RequestsDelta::default(), RequestsDelta::plus)
     };
     json!({
         "history": humantime::format_duration(view.span).to_string(),
         "until": view.until,
-        "total": workloads.fold(RequestsDelta::default(), |total, workload| total.plus(workload.requests_delta)),
+        "total": sum(|workload| workload.requests_delta),
         "requests": {
-            "before": amounts(&change.before),
-            "after": amounts(&change.after),
-            "notExamined": amounts(not_examined),
+            "before": Capacity::from(change.before),
+            "after": Capacity::from(change.after),
+            "notExamined": balance.not_examined,
             "notResizableDelta": not_resizable,
             "lowerLimitsDelta": lower_limits,
+            "overcommitMemoryDelta": sum(|workload| workload.alternatives.overcommit_memory),
         },
+        "balance": balance::json(view),
         "savedEachMonth": view.prices.as_ref().and_then(|prices| prices.saved(change)),
         "currency": view.prices.as_ref().map(|prices| &prices.currency),
         "notes": view.notes,
@@ -125,8 +143,7 @@ pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
         page.table(&table(view, wide, columns));
     }
     page.gap();
-    add_findings(view, wide, &mut page);
-    page.hints("next", next_steps(view));
+    add_summary(view, wide, next_steps(view), &mut page);
     page.into_text()
 }
 
@@ -164,10 +181,10 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
     steps
 }
 
-/// The totals, risks, skipped workloads and notes, for output formats that print only the recommended values.
+/// The messages, the totals and the balance, for output formats that print only the recommended values.
 pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
     let mut page = Page::new(columns).with_flags(&view.flags);
-    add_findings(view, false, &mut page);
+    add_summary(view, false, Vec::new(), &mut page);
     page.into_text()
 }
 
@@ -212,50 +229,30 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
     }
 }
 
-/// How to set the values that have a marker.
-fn manual_steps(workload: &WorkloadRecommendation) -> Vec<String> {
-    let others = workload.containers.iter().filter_map(|container| container.not_resizable.as_ref());
-    let mut steps = others
-        .map(|other| format!("not resizable in place, because {}: {}", other.reason, other.set_with))
-        .collect::<Vec<_>>();
-    if let Some(owner) = &workload.owner
-        && workload.recommendation().is_some()
-    {
-        steps.push(format!("a rollout can try the values, but only {owner} keeps them"));
+/// Everything after the values. Without `wide`, the balance and the next steps fit one screen.
+fn add_summary(view: &RecommendView, wide: bool, next_steps: Vec<Hint>, page: &mut Page) {
+    findings::add(view, wide || view.has_names, page);
+    if let Some(mut namespaces) = balance::namespaces(view) {
+        if !wide {
+            namespaces.fit(page.line_width(), &[(0, TruncateAt::Middle)]);
+        }
+        page.gap();
+        page.table(&namespaces);
+        page.gap();
     }
-    steps
+    totals::add(view, page);
+    page.gap();
+    let max_lines = (!wide).then(|| SCREEN_LINES.saturating_sub(1 + screen_lines(view, &next_steps)));
+    page.table(&balance::text(view, max_lines));
+    page.gap();
+    page.hints("next", next_steps);
 }
 
-fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
-    totals::add(view, page);
-    let (mut risks, mut skipped, mut notes, mut manual) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for workload in &view.workloads {
-        let name = view.workload_name(workload);
-        for container in &workload.containers {
-            risks.extend(
-                container.risks.iter().map(|risk| (name.clone(), format!("container {} {risk}", container.name))),
-            );
-        }
-        risks.extend(workload.next_steps().map(|step| (name.clone(), step.clone())));
-        manual.extend(manual_steps(workload).into_iter().map(|step| (name.clone(), step)));
-        skipped.extend(workload.skipped.iter().map(|reason| (name.clone(), reason.to_string())));
-        notes.extend(view.notes(workload).into_iter().map(|note| (name.clone(), note)));
-    }
-    let is_single = view.workloads.len() == 1;
-    let line = |names: &str, message: &str| {
-        if is_single { message.to_owned() } else { format!("{names}: {message}") }
-    };
-    for (label, entries) in [("* manual", manual), ("at risk", risks), ("skipped", skipped)] {
-        page.messages(label, entries.iter().map(|(name, message)| line(name, message)));
-    }
-    let mut names_by_note = std::collections::BTreeMap::<&str, Vec<&str>>::new();
-    for (name, note) in &notes {
-        names_by_note.entry(note).or_default().push(name);
-    }
-    let max_names = if wide { usize::MAX } else { MAX_NAMES };
-    let notes = names_by_note.into_iter().map(|(note, names)| line(&text::list(names, max_names), note));
-    let unlisted = view.notes.iter().cloned();
-    page.messages("notes", unlisted.chain(notes));
+/// The lines that the hints take on a screen, where the terminal wraps long commands.
+fn screen_lines(view: &RecommendView, hints: &[Hint]) -> usize {
+    let mut page = Page::new(balance::SCREEN_COLUMNS).with_flags(&view.flags);
+    page.hints("next", hints.to_vec());
+    page.into_text().lines().map(|line| text::width(line).div_ceil(balance::SCREEN_COLUMNS)).sum()
 }
 
 /// The comment lines above a workload's YAML document.
@@ -267,7 +264,11 @@ pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) 
             .filter(|(key, _)| container.changes().get(*key) == container.recommended.get(*key));
         lines.extend(in_place.map(|(_, reason)| format!("{}: {reason}", container.name)));
     }
-    lines.extend(view.notes(workload));
+    lines.extend(findings::overcommitted(workload));
+    lines.extend(view.note_texts(workload));
     lines.extend(view.notes.iter().cloned());
     lines.iter().map(|line| sanitize(line).into_owned()).collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -126,6 +126,8 @@ mod tests {
             unrounded: parse_resources(""),
             reasons: std::collections::BTreeMap::new(),
             risks: Vec::new(),
+            bases: std::collections::BTreeMap::new(),
+            overcommit: None,
         };
         let mut workload = WorkloadRecommendation::new(&Candidate::new(testing::workload(""), Vec::new()), None);
         "payments-reconciliation-worker".clone_into(&mut workload.workload.name);
@@ -142,6 +144,7 @@ mod tests {
             prices: None,
             usage_histories: Vec::new(),
             all_namespaces: true,
+            has_names: false,
             has_prometheus_flags: false,
         };
         let table = table(&view, false, line_width);

@@ -1,0 +1,39 @@
+//! A note about a workload, with the kind by which an overview folds it.
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Note {
+    pub kind: NoteKind,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum NoteKind {
+    /// A danger, a mistake in the settings, or a check that was not made. It is never folded.
+    Warning,
+    RecurringPeak,
+    Growth,
+    BusierPod,
+    SlowStart,
+    PageCache,
+    HeapKeepsLimit,
+    FailedCut,
+    Unused,
+    Injected,
+    PodLevelRequest,
+    Unadopted,
+    Preflight,
+    Unmeasured,
+    PartialData,
+    NoOomMetrics,
+    NoThrottlingMetrics,
+}
+
+impl NoteKind {
+    pub(crate) fn note(self, text: impl Into<String>) -> Note {
+        Note { kind: self, text: text.into() }
+    }
+
+    pub(crate) fn notes(self, texts: impl IntoIterator<Item = String>) -> impl Iterator<Item = Note> {
+        texts.into_iter().map(move |text| self.note(text))
+    }
+}

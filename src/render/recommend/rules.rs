@@ -1,0 +1,113 @@
+//! The name of each rule that holds capacity, and how to get that capacity.
+
+use serde_json::{Value, json};
+
+use super::RecommendView;
+use crate::core::fleet::RequestsDelta;
+use crate::core::model::resources::ResourceKey;
+use crate::core::recommend::{Alternatives, Capacity, Holding, Rule, TargetReplacement};
+
+pub(super) const fn name(rule: Rule) -> &'static str {
+    match rule {
+        Rule::EqualLimit => "request = limit",
+        Rule::Guaranteed => "Guaranteed pod",
+        Rule::Operator => "operator",
+        Rule::HpaUtilization => "HPA Utilization",
+        Rule::HpaAverageValue => "HPA AverageValue",
+        Rule::Heap => "heap",
+        Rule::PageCache => "page cache",
+        Rule::HigherUsage => "higher usage",
+        Rule::Starved => "OOM, throttling",
+        Rule::Idle => "idle",
+        Rule::MissingData => "missing data",
+        Rule::PastRun => "past run",
+        Rule::TeamMinimum => "kapr.dev/min",
+        Rule::LimitRange => "LimitRange",
+        Rule::SmallCut => "small cut",
+        Rule::PodRequest => "pod's request",
+        Rule::IneligiblePod => "ineligible pod",
+    }
+}
+
+/// One line of at most 78 columns.
+pub(super) fn next_step(view: &RecommendView, holding: &Holding<'_>) -> String {
+    let freed = |delta: fn(&Alternatives) -> RequestsDelta| {
+        amounts(holding.workloads.iter().map(|held| Capacity::freed_by(delta(&held.workload.alternatives))).sum())
+    };
+    let lower_limits = freed(|one| one.lower_limits).map(|freed| format!("--lower-limits would free another {freed}"));
+    let step = match holding.rule {
+        Rule::EqualLimit => {
+            let overcommit = freed(|one| one.overcommit_memory);
+            overcommit.map(|freed| format!("--overcommit-memory would free another {freed}")).or(lower_limits)
+        }
+        Rule::Guaranteed => lower_limits,
+        Rule::HpaUtilization => {
+            let replacements = view.workloads.iter().flat_map(|workload| &workload.alternatives.hpa_targets);
+            let freed = amounts(replacements.map(|replacement| replacement.frees).sum());
+            freed.map(|freed| format!("the listed AverageValue targets would free {freed}"))
+        }
+        _ => None,
+    };
+    step.unwrap_or_else(|| advice(holding.rule).to_owned())
+}
+
+/// The next step where no flag or other target would free anything.
+const fn advice(rule: Rule) -> &'static str {
+    match rule {
+        Rule::EqualLimit => "other rules hold it too: name a workload with --overcommit-memory to see them",
+        Rule::Guaranteed => "only a Burstable pod can request less than its limit: change the manifest",
+        Rule::Operator => "change the custom resource: name a workload to see the values and the field",
+        Rule::HpaUtilization => "an equal AverageValue target would free nothing: consider a higher target",
+        Rule::HpaAverageValue => "the values leave room for the target: lower it, or lower minReplicas",
+        Rule::Heap => "lower the heap setting first: name a workload to see it",
+        Rule::PageCache => "if the workload needs no cache, try a lower request with `rollout --verify`",
+        Rule::HigherUsage => "usage was higher before the last week or in the last hours: ask again later",
+        Rule::Starved => "usage understates demand: raise the limit, and ask again after two weeks",
+        Rule::Idle => "it may be a standby: to cut it, name it or list the values in kapr.dev/min",
+        Rule::MissingData => "ask again when Prometheus has 6 days of data, up to the present",
+        Rule::PastRun => "a cut failed or the value was raised: name a workload to see until when",
+        Rule::TeamMinimum => "lower or remove the annotation",
+        Rule::LimitRange => "lower its minimum, or raise its maxLimitRequestRatio",
+        Rule::SmallCut => "too small for a review: name a workload to see the values",
+        Rule::PodRequest => "lower the request of the init container, or spec.resources, in the manifest",
+        Rule::IneligiblePod => "a rollout would leave these pods out: name a workload to see why",
+    }
+}
+
+/// `2 CPU and 1Gi memory`. `None` if both are zero.
+fn amounts(capacity: Capacity) -> Option<String> {
+    let present = super::totals::RESOURCES.into_iter().filter(|(key, _)| capacity.get(*key) > 0);
+    let parts = present.map(|(key, name)| format!("{} {name}", key.display(capacity.get(key))));
+    parts.reduce(|first, second| format!("{first} and {second}"))
+}
+
+const fn resource(key: ResourceKey) -> &'static str {
+    if key.is_cpu() { "cpu" } else { "memory" }
+}
+
+pub(super) fn replacement_text(replacement: &TargetReplacement) -> String {
+    let TargetReplacement { hpa, target, average_value, frees } = replacement;
+    let value = target.key.exact(*average_value);
+    let fields = if hpa.scaled_object.is_some() {
+        format!("metricType: AverageValue and metadata.value: \"{value}\"")
+    } else {
+        format!("{{type: AverageValue, averageValue: \"{value}\"}}")
+    };
+    let scope = target.container.as_ref().map(|name| format!(" for container {name}")).unwrap_or_default();
+    let freed = amounts(*frees).unwrap_or_default();
+    let old = format!("the {} target of {}%{scope}", resource(target.key), target.percent);
+    format!("to free {freed}, replace {old} in {hpa} with {fields}")
+}
+
+pub(super) fn replacement_json(replacement: &TargetReplacement) -> Value {
+    let TargetReplacement { hpa, target, average_value, frees } = replacement;
+    json!({
+        "kind": if hpa.scaled_object.is_some() { "ScaledObject" } else { "HorizontalPodAutoscaler" },
+        "name": hpa.scaled_object.as_ref().unwrap_or(&hpa.name),
+        "resource": resource(target.key),
+        "container": target.container,
+        "averageUtilization": target.percent,
+        "averageValue": target.key.exact(*average_value),
+        "frees": frees,
+    })
+}

@@ -1,0 +1,84 @@
+//! The overview of many workloads.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::core::analysis::decimal::Decimal;
+use crate::core::recommend::{Candidate, Rule};
+use crate::core::testing::{self, parse_resources};
+use crate::core::usage::UsageSummary;
+
+/// Ten workloads with long names. Each has a cut, a risk, a note, a warning, and a rule of its own.
+fn overview() -> RecommendView {
+    let rules = [
+        Rule::EqualLimit,
+        Rule::Guaranteed,
+        Rule::Operator,
+        Rule::HpaUtilization,
+        Rule::Heap,
+        Rule::PageCache,
+        Rule::HigherUsage,
+        Rule::Idle,
+        Rule::PastRun,
+        Rule::PodRequest,
+    ];
+    let workloads = rules.into_iter().enumerate().map(|(index, rule)| {
+        let mut workload = WorkloadRecommendation::new(&Candidate::new(testing::workload(""), Vec::new()), None);
+        workload.workload.name = format!("payments-reconciliation-worker-for-the-european-region-{index}");
+        workload.is_synced_from_git = index == 0;
+        workload.containers.push(ContainerRecommendation {
+            name: "app".to_owned(),
+            usage: UsageSummary::default(),
+            current: parse_resources("requests.cpu=2"),
+            recommended: parse_resources("requests.cpu=1"),
+            not_resizable: None,
+            unrounded: parse_resources(""),
+            reasons: BTreeMap::new(),
+            risks: vec!["was OOM-killed".to_owned()],
+            bases: BTreeMap::new(),
+            overcommit: None,
+        });
+        workload.notes = vec![
+            NoteKind::SlowStart.note(format!("detail {index}")),
+            NoteKind::Warning.note(format!("danger {index}")),
+        ];
+        workload.balance.reserved = Capacity { millicores: 123_456, bytes: 750 << 30 };
+        workload.balance.held.insert(rule, workload.balance.reserved);
+        workload
+    });
+    let workloads = workloads.collect::<Vec<_>>();
+    RecommendView {
+        arguments: " -A".to_owned(),
+        prometheus_flags: " --prometheus-url=https://prometheus.monitoring.example.com".to_owned(),
+        flags: ConnectionFlags::default(),
+        span: Duration::ZERO,
+        until: Timestamp::UNIX_EPOCH,
+        totals: Totals::of(&workloads, &BTreeMap::new()),
+        workloads,
+        notes: Vec::new(),
+        prices: Some(Prices { cpu: Some(Decimal::millionths(20_000_000)), memory: None, currency: None }),
+        usage_histories: Vec::new(),
+        all_namespaces: true,
+        has_names: false,
+        has_prometheus_flags: true,
+    }
+}
+
+#[test]
+fn the_balance_and_the_next_steps_fit_one_screen() {
+    let output = text(&overview(), false, 80);
+    let screen = &output[output.find("BALANCE").unwrap()..];
+    let lines = screen.lines().map(|line| text::width(line).div_ceil(80).max(1)).sum::<usize>();
+    assert!(lines <= SCREEN_LINES && screen.contains("other rules") && screen.contains("2469.12"), "{screen}");
+    assert!(!text(&overview(), true, 80).contains("other rules"));
+}
+
+#[test]
+fn notes_are_folded_and_risks_are_not() {
+    let counts = |output: &str| ["detail ", "danger ", "OOM-killed"].map(|part| output.matches(part).count());
+    let folded = text(&overview(), false, usize::MAX);
+    assert!(folded.contains("10 workloads: on a busy node"), "{folded}");
+    assert_eq!(counts(&folded), [0, 10, 10]);
+    assert_eq!(counts(&text(&overview(), true, usize::MAX)), [10; 3]);
+    assert_eq!(counts(&text(&RecommendView { has_names: true, ..overview() }, false, usize::MAX)), [10; 3]);
+}
