@@ -33,6 +33,7 @@ pub(crate) mod name_list;
 pub mod outcome;
 pub mod persist;
 pub mod preflight;
+pub(crate) mod quote;
 pub(crate) mod recommend;
 pub(crate) mod report;
 pub mod respond;

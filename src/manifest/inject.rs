@@ -10,7 +10,8 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{Holder, TeamAnnotations, TeamSettings};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::RecommenderOptions;
-use crate::source::diagnostic::{InputError, quote};
+use crate::core::quote::quote;
+use crate::source::diagnostic::InputError;
 
 /// A recommendation to inject.
 #[derive(Clone, Copy, Debug)]

@@ -17,7 +17,8 @@ use super::embedded::EmbeddedYaml;
 use super::layout::Layout;
 use super::tree::{Document, Node, Quotes, Value, parse};
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::source::diagnostic::{InputError, quote};
+use crate::core::quote::quote;
+use crate::source::diagnostic::InputError;
 use crate::source::text::documents;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

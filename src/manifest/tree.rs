@@ -8,7 +8,8 @@ use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Options, Parser, ScalarStyle, Span, StructureStyle};
 
-use crate::source::diagnostic::{InputError, SourceSpan, escape_unprintable};
+use crate::core::quote::escape_unprintable;
+use crate::source::diagnostic::{InputError, SourceSpan};
 use crate::source::text::{Document as TextDocument, documents};
 
 /// Deeper than any CRD schema; bounds the recursion.

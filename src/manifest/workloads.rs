@@ -6,7 +6,8 @@ use super::edit::reject_alias;
 use super::tree::{Document, Node};
 use crate::core::did_you_mean::nearest;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::source::diagnostic::{InputError, quote};
+use crate::core::quote::quote;
+use crate::source::diagnostic::InputError;
 
 /// A workload in a document.
 #[derive(Clone, Copy, Debug)]

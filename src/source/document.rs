@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
-use super::diagnostic::{Diagnostic, InputError, SourceSpan, quote};
+use super::diagnostic::{Diagnostic, InputError, SourceSpan};
 use super::text::{Document, documents};
 use super::vpa::{self, VpaObject};
 use super::{LoadedRecommendation, Origin, SourceContents, quantity};
@@ -16,6 +16,7 @@ use crate::core::did_you_mean::nearest;
 use crate::core::model::recommendation::{MAX_CONTAINERS, Recommendation, RecommendationError};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::quote::quote;
 use crate::core::run::policy::PolicyPatch;
 
 pub(crate) const API_VERSION: &str = "kapr.dev/v1alpha1";

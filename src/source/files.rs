@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::diagnostic::escape_unprintable;
 use super::url::display_name;
 use super::{SourceError, text};
+use crate::core::quote::escape_unprintable;
 
 /// Maximum input size. It fits a KRR report of 50,000 annotated workloads, and keeps an endless pipe or a wrong file
 /// from exhausting memory.

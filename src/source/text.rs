@@ -11,8 +11,9 @@ use serde_saphyr::{
     with_deserializer_from_str_with_options,
 };
 
-use super::diagnostic::{InputError, SourceSpan, escape_unprintable, quote};
+use super::diagnostic::{InputError, SourceSpan};
 use crate::core::did_you_mean::nearest;
+use crate::core::quote::{escape_unprintable, quote};
 
 /// Maximum nesting depth, well above that of a recommendation in a list.
 const MAX_DEPTH: usize = 64;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use reqwest::{Client, Response, Url, header, redirect};
 
 use super::SourceError;
-use super::diagnostic::escape_unprintable;
 use super::files::{MAX_BYTES, decode};
+use crate::core::quote::escape_unprintable;
 use crate::core::url::{split_scheme, without_credentials};
 
 /// Timeout for the whole download.

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 
-use super::diagnostic::{InputError, quote};
+use super::diagnostic::InputError;
 use super::text::Document;
 use super::{LoadedRecommendation, Origin, UnusableEntry, quantity};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
+use crate::core::quote::quote;
 use crate::core::run::policy::PolicyPatch;
 
 /// The prefix of every `apiVersion` of the VPA.

@@ -8,12 +8,13 @@ pub(crate) mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::diagnostic::{Diagnostic, InputError, escape_unprintable, quote};
+use super::diagnostic::{Diagnostic, InputError};
 use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
+use crate::core::quote::{escape_unprintable, quote};
 use crate::core::run::policy::PolicyPatch;
 
 /// KRR's placeholders for a missing recommendation.
