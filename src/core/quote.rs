@@ -1,5 +1,7 @@
 //! How an error shows a value from the input.
 
+use super::url::without_credentials;
+
 /// Whether a character is unsafe to print: a control, bidirectional or invisible character.
 pub(crate) fn is_unprintable(c: char) -> bool {
     c.is_control()
@@ -20,16 +22,42 @@ pub(crate) fn escape_unprintable(text: &str) -> String {
 /// Maximum length of quoted input.
 const MAX_QUOTED_LEN: usize = 60;
 
-/// Quotes, escapes and truncates input for an error message.
+/// Web pages and spreadsheets write these, and they look like a space.
+pub(crate) const NO_BREAK_SPACES: [char; 3] = ['\u{a0}', '\u{2007}', '\u{202f}'];
+
+/// Quotes the result of [`shorten`], and names a no-break space.
 pub(crate) fn quote(text: &str) -> String {
-    let short = text.chars().take(MAX_QUOTED_LEN).collect::<String>();
-    let ellipsis = if short.len() < text.len() { "..." } else { "" };
-    format!("\"{}{ellipsis}\"", escape_unprintable(&short))
+    let remark = if text.contains(NO_BREAK_SPACES) { " (with a no-break space)" } else { "" };
+    format!("\"{}\"{remark}", shorten(text))
+}
+
+/// Escapes and truncates input, and removes the credentials of a URL in it.
+pub(crate) fn shorten(text: &str) -> String {
+    let public = match text.split_once("://") {
+        Some((start, rest)) => format!("{start}://{}", without_credentials(rest)),
+        None => text.to_owned(),
+    };
+    let mut short = String::new();
+    for c in public.chars().take(MAX_QUOTED_LEN) {
+        if NO_BREAK_SPACES.contains(&c) { short.extend(c.escape_unicode()) } else { short.push(c) }
+    }
+    let ellipsis = if public.chars().count() > MAX_QUOTED_LEN { "..." } else { "" };
+    format!("{}{ellipsis}", escape_unprintable(&short))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_no_break_space_is_shown_and_named() {
+        assert_eq!(quote("1\u{a0}Gi"), r#""1\u{a0}Gi" (with a no-break space)"#);
+    }
+
+    #[test]
+    fn credentials_of_a_url_are_not_shown() {
+        assert_eq!(quote("cpu=https://ann:SECRET@host/a?token=SECRET"), r#""cpu=https://host/a""#);
+    }
 
     #[test]
     fn long_quoted_input_is_truncated() {

@@ -322,7 +322,7 @@ fn the_model_imports_no_feature_and_only_status_imports_the_state_machine() {
             continue;
         };
         for (line, other) in imported_core_modules(source) {
-            if module == "model" && !["model", "digest"].contains(&other) {
+            if module == "model" && !["model", "did_you_mean", "digest", "quote"].contains(&other) {
                 violations.push(source.violation(line, format!("model may not import {other}")));
             }
             if other == "rollout" && module != "rollout" && module != "status" {

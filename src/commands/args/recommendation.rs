@@ -29,6 +29,7 @@ use crate::core::preflight::RunSpec;
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::recommender::{self, Delivery, FitError, FitInputs};
+use crate::core::quote::quote;
 use crate::core::run::policy::{Policy, PolicyPatch};
 use crate::core::standing::Standing;
 use crate::core::suggestion::{Suggestion, hint};
@@ -252,8 +253,10 @@ async fn with_container_names(
 ) -> CommandResult<Vec<String>> {
     let Some(unnamed) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
     let Some(session) = session else {
-        let message =
-            format!("--set {unnamed:?} requires a container name, because this command does not read the cluster");
+        let message = format!(
+            "--set {} requires a container name, because this command does not read the cluster",
+            quote(unnamed)
+        );
         return Err(CommandError::usage(message).hint(format!("for example: --set app={unnamed}")));
     };
     // Fails with a helpful error if the workload does not exist.
@@ -261,7 +264,8 @@ async fn with_container_names(
     let containers = names::containers(&session.connection, workload).await?;
     let [only] = containers.as_slice() else {
         let message = format!(
-            "--set {unnamed:?} names no container, and {workload} has these containers: {}",
+            "--set {} names no container, and {workload} has these containers: {}",
+            quote(unnamed),
             containers.join(", ")
         );
         let first = containers.first().map_or("app", String::as_str);

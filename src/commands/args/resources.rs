@@ -7,6 +7,7 @@ use crate::cluster::resources::names;
 use crate::commands::session::Session;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::quote::quote;
 use crate::error::{CommandError, CommandResult};
 use crate::source::quantity;
 
@@ -55,7 +56,7 @@ impl ResourceFlags {
         let mut resources = Resources::default();
         for (flag, items) in [("requests", &self.requests), ("limits", &self.limits)] {
             for item in items {
-                let invalid = |reason: &str| format!("--{flag} {item:?}: {reason}");
+                let invalid = |reason: &str| format!("--{flag} {}: {reason}", quote(item));
                 let (name, value) = item.split_once('=').ok_or_else(|| invalid("write it as cpu=250m,memory=256Mi"))?;
                 let key = ResourceKey::ALL.into_iter().find(|key| key.path() == format!("{flag}.{name}"));
                 let key = key.ok_or_else(|| invalid("only cpu and memory can be resized in place"))?;
@@ -79,7 +80,10 @@ impl ResourceFlags {
         let is_unmatched = |pattern: &&String| !available.iter().any(|name| matches(pattern, name));
         if let Some(unmatched) = self.containers.iter().find(is_unmatched) {
             let available = available.join(", ");
-            return Err(format!("--containers {unmatched:?} matches no container; the workload has {available}"));
+            return Err(format!(
+                "--containers {} matches no container; the workload has {available}",
+                quote(unmatched)
+            ));
         }
         let is_selected =
             |name: &&String| self.containers.is_empty() || self.containers.iter().any(|pattern| matches(pattern, name));
@@ -108,6 +112,7 @@ mod tests {
     #[case("--requests=cpu=1,cpu=2", r#"--requests "cpu=2": the resource is duplicated"#)]
     #[case("--limits=gpu=1", r#"--limits "gpu=1": only cpu and memory can be resized in place"#)]
     #[case("--limits=250m", r#"--limits "250m": write it as cpu=250m,memory=256Mi"#)]
+    #[case("--limits=\u{a0}", r#"--limits "\u{a0}" (with a no-break space): write it as cpu=250m,memory=256Mi"#)]
     #[case("-c app", "--containers requires --requests or --limits")]
     fn values_use_kubectl_syntax(#[case] line: &str, #[case] expected: &str) {
         assert_eq!(flags(line).resources().map_or_else(|error| error, |resources| resources.to_string()), expected);

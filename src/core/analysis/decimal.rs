@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::core::quote::quote;
+
 const SCALE: i64 = 1_000_000;
 
 /// The most digits on either side of the point, so that all digits together fit an `i128`.
@@ -16,7 +18,7 @@ const MAX_DIGITS: usize = 18;
 pub struct Decimal(i64);
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is not a number such as 0.25 or 25%")]
+#[error("{} is not a number such as 0.25 or 25%", quote(.0))]
 pub struct DecimalError(String);
 
 impl Decimal {

@@ -16,6 +16,7 @@ use super::evaluators::{
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::model::duration_text;
+use crate::core::quote::quote;
 
 const DEFAULT_THRESHOLD: Decimal = Decimal::percent(25);
 
@@ -65,7 +66,7 @@ pub struct EvaluatorSpec {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EvaluatorSpecError {
-    #[error("unknown evaluator {name:?}; valid evaluators: {known}")]
+    #[error("unknown evaluator {}; valid evaluators: {known}", quote(.name))]
     Unknown { name: String, known: String },
     #[error("invalid threshold for {name}: {source}")]
     Threshold { name: String, source: DecimalError },

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::secrets::display_url;
+use crate::core::quote::quote;
 
 /// How to reach Prometheus or a compatible server (Thanos, Mimir, `VictoriaMetrics`).
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -126,7 +127,7 @@ impl LabelNames {
             has_valid_start && bytes.all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte))
         };
         let invalid = [&self.namespace, &self.pod, &self.container].into_iter().find(|name| !is_label(name))?;
-        Some(format!("{invalid:?} is not a valid label name"))
+        Some(format!("{} is not a valid label name", quote(invalid)))
     }
 }
 

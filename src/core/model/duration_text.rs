@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serializer};
 
+use crate::core::quote::quote;
+
 /// Parses a duration without the one-year limit of `policy::parse_duration`.
 pub(crate) fn parse_unbounded(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text)
-        .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))
+        .map_err(|_| format!("{} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m", quote(text)))
 }
 
 /// A duration as the value of a flag: one word, such as `1m20s`.

@@ -8,6 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::core::quote::quote;
+
 /// CPU in thousandths of a core.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Millicores(u64);
@@ -19,15 +21,17 @@ pub struct Bytes(u64);
 /// A quantity parse error. The message quotes the input; the caller adds the field name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum QuantityError {
-    #[error("{0:?} is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi")]
+    #[error("{} is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi", quote(.0))]
     Malformed(String),
     #[error(
-        "{text:?} is not a quantity: unknown unit {unit:?} (units are n u m k M G T P E, Ki Mi Gi Ti Pi Ei, or an exponent such as e3)"
+        "{} is not a quantity: unknown unit {} (units are n u m k M G T P E, Ki Mi Gi Ti Pi Ei, or an exponent such as e3)",
+        quote(.text),
+        quote(.unit)
     )]
     UnknownUnit { text: String, unit: String },
-    #[error("{0:?} is negative: an amount of CPU or memory is zero or more")]
+    #[error("{} is negative: an amount of CPU or memory is zero or more", quote(.0))]
     Negative(String),
-    #[error("{0:?} is too large")]
+    #[error("{} is too large", quote(.0))]
     TooLarge(String),
 }
 

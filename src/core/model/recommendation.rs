@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::resources::{ContainerResources, ResourceKey, Resources};
 use super::workload::WorkloadRef;
+use crate::core::quote::quote;
 
 /// A validated recommendation. Only the keys that it sets are changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -18,9 +19,6 @@ pub(crate) const MAX_CONTAINERS: usize = 256;
 /// The maximum lengths of a DNS-1123 subdomain and label.
 const MAX_SUBDOMAIN_LENGTH: usize = 253;
 const MAX_LABEL_LENGTH: usize = 63;
-
-/// An error quotes at most this many characters of an invalid name.
-const MAX_QUOTED_LENGTH: usize = 80;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecommendationError {
@@ -41,7 +39,8 @@ pub enum RecommendationError {
         limit_value: String,
     },
     #[error(
-        "{what} {name:?} is not a valid name: lower-case letters, digits, '-' and '.' only, at most {max} characters"
+        "{what} {} is not a valid name: lower-case letters, digits, '-' and '.' only, at most {max} characters",
+        quote(.name)
     )]
     BadName { what: &'static str, name: String, max: usize },
 }
@@ -102,6 +101,6 @@ fn check_name(field: &'static str, name: &str, max: usize) -> Result<(), Recomme
     if is_valid_name(name, max) {
         Ok(())
     } else {
-        Err(RecommendationError::BadName { what: field, name: name.chars().take(MAX_QUOTED_LENGTH).collect(), max })
+        Err(RecommendationError::BadName { what: field, name: name.to_owned(), max })
     }
 }

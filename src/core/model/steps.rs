@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::core::quote::quote;
+
 /// `25%` of the eligible pods, or `3` of them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Share {
@@ -21,9 +23,9 @@ pub struct Steps(Vec<Share>);
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ShareError {
-    #[error("{0:?} is not a step: write a percentage such as 25%, or a number of pods such as 3")]
+    #[error("{} is not a step: write a percentage such as 25%, or a number of pods such as 3", quote(.0))]
     Malformed(String),
-    #[error("step {0:?} is out of range: a percentage is 1% to 100%, a number of pods is 1 or more")]
+    #[error("step {} is out of range: a percentage is 1% to 100%, a number of pods is 1 or more", quote(.0))]
     OutOfRange(String),
     #[error("no steps given: specify at least one, such as 10%,25%,50%,100%")]
     Empty,

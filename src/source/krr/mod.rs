@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::diagnostic::{Diagnostic, InputError};
 use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
+use crate::core::digest::MAX_NAME_LEN;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
-use crate::core::quote::{escape_unprintable, quote};
+use crate::core::quote::{escape_unprintable, quote, shorten};
 use crate::core::run::policy::PolicyPatch;
 
 /// KRR's placeholders for a missing recommendation.
@@ -36,6 +37,14 @@ pub(crate) struct Scan {
     pub is_named: bool,
 }
 
+impl Scan {
+    /// Such as `deployment/web`. A name that may be valid stays whole, because `TYPE/NAME` selects by it.
+    fn label(&self) -> String {
+        let name = if self.name.len() > MAX_NAME_LEN { shorten(&self.name) } else { self.name.clone() };
+        format!("{}/{name}", shorten(&self.kind.to_lowercase()))
+    }
+}
+
 /// Parses a KRR report. `None` if the text is not one.
 pub(crate) fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result<Option<SourceContents>, Diagnostic> {
     let scans = match table::read(content) {
@@ -53,7 +62,8 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
     let mut workloads = BTreeMap::<WorkloadRef, (usize, ContainerResources)>::new();
     let mut seen = BTreeSet::new();
     for scan in scans {
-        let (line, label) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
+        let line = scan.line;
+        let label = scan.label();
         let unusable = |text: String| UnusableEntry {
             workload: label.clone(),
             namespace: scan.namespace.clone(),
