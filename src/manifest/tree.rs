@@ -135,10 +135,10 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
         options.set_emit_comments(false);
         for event in Parser::new_from_str_with_options(document.text, options) {
             let (event, span) = event.map_err(|error| {
-                InputError::at(
+                document.explain(InputError::at(
                     document.syntax_error_span(&error),
                     format!("not valid YAML: {}", escape_unprintable(&error.info())),
-                )
+                ))
             })?;
             builder.on_event(event, span, &document)?;
         }

@@ -8,7 +8,8 @@ use super::live::LiveSource;
 use crate::core::model::workload::WorkloadRef;
 use crate::manifest::layout::Layout;
 use crate::source::diagnostic::InputError;
-use crate::source::text::{Document, documents};
+use crate::source::invisible::has_cr_only_line_ends;
+use crate::source::text::documents;
 
 pub(crate) const CONFIG_FILE: &str = ".kapr.yaml";
 
@@ -44,7 +45,10 @@ pub(crate) struct ChartEntry {
 
 impl RepositoryConfig {
     pub(crate) fn read(text: &str) -> Result<Self, InputError> {
-        documents(text).first().map_or_else(|| Ok(Self::default()), Document::read)
+        // With such line ends, the whole file would count as part of its first comment.
+        let text = if has_cr_only_line_ends(text) { text.replace('\r', "\n") } else { text.to_owned() };
+        let Some(document) = documents(&text).first().copied() else { return Ok(Self::default()) };
+        document.read().map_err(|error| document.explain(error))
     }
 
     /// The entry for the workload and environment of `key`, or else one for the workload without an environment.
@@ -87,5 +91,23 @@ impl ChartEntry {
     /// Whether this entry is for the workload of `key` and names no environment.
     fn is_unscoped_entry_for(&self, key: &Self) -> bool {
         self.id() == (&key.namespace, &key.workload, None, None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "# Values.\ncharts:\n- namespace: shop\n  workload: deployment/web\n  valuesFile: values.yaml\n";
+
+    #[test]
+    fn cr_only_line_ends_lose_no_entry() {
+        assert_eq!(RepositoryConfig::read(&TEXT.replace('\n', "\r")).unwrap().charts.len(), 1);
+    }
+
+    #[test]
+    fn a_no_break_space_is_named() {
+        let error = RepositoryConfig::read(&TEXT.replace("workload: ", "workload:\u{a0}")).unwrap_err();
+        assert!(error.text.contains("line 4 has a no-break space"), "{}", error.text);
     }
 }

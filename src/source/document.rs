@@ -104,7 +104,7 @@ pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Sour
     let mut contents = SourceContents::default();
     for document in documents(content) {
         let result = read_document(source, &document, default_namespace, &mut contents);
-        result.map_err(|error| error.in_source(source, content))?;
+        result.map_err(|error| document.explain(error).in_source(source, content))?;
     }
     Ok(contents)
 }

@@ -6,6 +6,7 @@
 pub(crate) mod diagnostic;
 pub mod document;
 mod files;
+pub(crate) mod invisible;
 pub(crate) mod krr;
 pub(crate) mod quantity;
 pub mod set;
@@ -219,9 +220,17 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
     });
     let contents = match contents {
         Err(_) if text::is_text_table(text) => return Err(SourceError::TextTable { name: escape_unprintable(name) }),
-        contents => contents.map_err(Box::new)?,
+        Err(error) => {
+            let of_header = krr::table::header_error(text).map(|cause| cause.in_source(name, text));
+            return Err(SourceError::Document(Box::new(of_header.unwrap_or(error))));
+        }
+        Ok(contents) => contents,
     };
     if contents.recommendations.is_empty() && contents.unusable.is_empty() {
+        if invisible::has_cr_only_line_ends(text) {
+            let error = InputError { span: None, text: invisible::CR_ONLY.to_owned() };
+            return Err(SourceError::Document(Box::new(error.in_source(name, text))));
+        }
         return Err(SourceError::Empty { name: escape_unprintable(name) });
     }
     Ok(contents)

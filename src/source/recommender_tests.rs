@@ -308,3 +308,22 @@ fn a_recommendation_and_a_report_may_share_a_stream(
     // Without a separator, the stream is invalid.
     assert!(!show(&text.replace("---\n", "")).contains("app="));
 }
+
+#[rstest]
+#[case::a_column("Namespace,Name,Container,CPU Requests\na,web,app,1\n", "has no column Type:")]
+#[case::two_columns("Name;Container;CPU Requests\nweb;app;1\n", "has no column Type or Namespace:")]
+#[case::values("Namespace,Name,Type,Container,CPU\na,web,Deployment,app,1\n", "none of the columns CPU Requests")]
+#[case::in_a_cell("Namespace,Name,Type,Container,CPU Limits\na,web,Deployment,app,1\u{a0}m\n", "no-break space")]
+#[case::in_yaml("apiVersion: kapr.dev/v1alpha1\nkind:\u{a0}Recommendation\n", "line 2 has a no-break space")]
+#[case::cr_after_a_title("Report\rNamespace,Name,Type,Container,CPU Limits\ra,web,Deployment,app,1\r", "CR-only")]
+#[case::cr_after_a_comment("# Reasons.\rapiVersion: kapr.dev/v1alpha1\rkind: Recommendation\r", "CR-only")]
+fn an_error_names_its_cause(#[case] text: &str, #[case] want: &str) {
+    let shown = show(text);
+    assert!(shown.contains(want), "{shown}");
+}
+
+#[test]
+fn a_long_name_in_a_report_is_shortened() {
+    let shown = show(&report(&[entry("eu", "shop", &"x".repeat(5000), "1")]));
+    assert!(shown.len() < 400, "{shown}");
+}

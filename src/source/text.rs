@@ -12,6 +12,7 @@ use serde_saphyr::{
 };
 
 use super::diagnostic::{InputError, SourceSpan};
+use super::invisible;
 use crate::core::did_you_mean::nearest;
 use crate::core::quote::{escape_unprintable, quote};
 
@@ -193,6 +194,15 @@ impl Document<'_> {
     pub(crate) fn read_with<'de, S: DeserializeSeed<'de>>(&'de self, seed: S) -> Result<S::Value, InputError> {
         let read = |deserializer: Deserializer<'de, '_>| seed.deserialize(deserializer);
         with_deserializer_from_str_with_options(self.text, options(), read).map_err(|error| self.input_error(&error))
+    }
+
+    /// Adds a cause that the document's author cannot see, if there is one.
+    pub(crate) fn explain(&self, error: InputError) -> InputError {
+        let (lines_before, _) = self.before;
+        match invisible::cause(self.text, lines_before + 1, error.span.map(|span| span.line)) {
+            Some(cause) => InputError { text: format!("{}; {cause}", error.text), ..error },
+            None => error,
+        }
     }
 
     /// Converts a parser location to a position in the whole text.

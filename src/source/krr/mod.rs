@@ -31,7 +31,7 @@ pub(crate) struct Scan {
     pub namespace: String,
     pub name: String,
     pub container: String,
-    /// The recommended values, unparsed.
+    /// The recommended values, unparsed. A table has one for each of its value columns.
     pub values: Vec<(ResourceKey, String)>,
     /// Whether the row names its workload, instead of continuing the previous row.
     pub is_named: bool,
@@ -159,6 +159,9 @@ fn container_values(
     container: &str,
     given: &[(ResourceKey, String)],
 ) -> Result<Resources, String> {
+    if given.is_empty() {
+        return Err(table::no_value_column());
+    }
     let mut values = Resources::default();
     for (key, text) in given {
         let value = parse_value(*key, text).map_err(|why| format!("container {}: {key}: {why}", quote(container)))?;

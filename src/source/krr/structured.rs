@@ -77,7 +77,7 @@ pub(crate) fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
     let Some(start) = line_starts(content).find(|at| starts_report(&content[*at..])) else { return Ok(None) };
     // Fall back to the YAML parser, which accepts the NaN that Python writes in JSON.
     let document = document_from(content, start);
-    let report = document.read::<Report<Spanned<Entry>>>()?;
+    let report = document.read::<Report<Spanned<Entry>>>().map_err(|error| document.explain(error))?;
     let scan = |entry: Spanned<Entry>| entry.value.into_scan(document.span(entry.referenced).line);
     Ok(Some(report.scans.into_iter().map(scan).collect()))
 }
