@@ -6,7 +6,7 @@ use kube::{Api, Client};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::workloads::PAGE_SIZE;
+use super::workloads::{PAGE_SIZE, team_annotations};
 use crate::cluster::cache::pod_watch::list_pods;
 use crate::cluster::wire::convert::{pod_view, template_resources};
 use crate::cluster::wire::partial_pod::{PartialPod, Spec, StringInterner};
@@ -58,7 +58,7 @@ fn cron_job(meta: ObjectMeta, mut object: Value) -> Option<CronJob> {
     let metadata = serde_json::json!(meta);
     let owner = OperatorOwner::of(&metadata).filter(OperatorOwner::decides_template);
     let managed_by = ManagedBy::of(&metadata);
-    let own = TeamAnnotations::of(Holder::Workload, meta.annotations.as_ref());
+    let own = team_annotations(Holder::Workload, &meta).with_job_template(&object["spec"]["jobTemplate"]);
     let annotations = own.or(&TeamAnnotations::of_pod(&template));
     Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template, owner, managed_by, annotations })
 }

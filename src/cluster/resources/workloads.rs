@@ -238,6 +238,10 @@ fn operator_conflicts(meta: &ObjectMeta) -> Vec<ConflictingController> {
     OperatorOwner::of(&json!(meta)).map(ConflictingController::Owner).into_iter().collect()
 }
 
+pub(super) fn team_annotations(holder: Holder, meta: &ObjectMeta) -> TeamAnnotations {
+    TeamAnnotations::of(holder, meta.annotations.as_ref()).with_labels(holder, meta.labels.as_ref())
+}
+
 pub(super) fn is_owned_by(meta: &ObjectMeta, uid: &str) -> bool {
     meta.owner_references.as_deref().unwrap_or_default().iter().any(|o| o.controller == Some(true) && o.uid == uid)
 }
@@ -270,8 +274,8 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
     let template_meta = template.and_then(|template| template.metadata.as_ref());
     let replicas = spec.replicas.or(spec.parallelism);
     let deployer = Deployer::of(&json!(meta));
-    let template_annotations = template_meta.and_then(|meta| meta.annotations.as_ref());
-    let template_annotations = TeamAnnotations::of(Holder::PodTemplate, template_annotations);
+    let template_annotations =
+        template_meta.map(|meta| team_annotations(Holder::PodTemplate, meta)).unwrap_or_default();
     WorkloadView {
         reference: reference.clone(),
         pod_owners: BTreeSet::from([uid.clone()]),
@@ -292,7 +296,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         update_scope: update_scope(object),
         managed_by: deployer.as_ref().map(|deployer| deployer.tool),
         deployer: deployer.map(Box::new),
-        annotations: TeamAnnotations::of(Holder::Workload, meta.annotations.as_ref()).or(&template_annotations),
+        annotations: team_annotations(Holder::Workload, meta).or(&template_annotations),
     }
 }
 

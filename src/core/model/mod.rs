@@ -4,6 +4,7 @@ pub(crate) mod containers;
 pub mod duration_text;
 pub(crate) mod effective_resources;
 pub(crate) mod hpa;
+mod ignored_key;
 mod implied_requests;
 pub mod ineligible;
 pub(crate) mod managed_by;

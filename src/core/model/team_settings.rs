@@ -10,8 +10,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::ignored_key::{IgnoredKey, KeyKind, Place};
 use super::quantity::{Bytes, Millicores};
 use super::resources::{ContainerResources, ResourceKey, Resources, Setting};
+use crate::core::quote::{NO_BREAK_SPACES, quote};
 
 const MIB: u64 = 1 << 20;
 
@@ -19,6 +21,7 @@ const IGNORE: &str = "kapr.dev/ignore";
 const MIN: &str = "kapr.dev/min";
 const REQUEST_MARGIN: &str = "kapr.dev/request-margin";
 const LIMIT_MARGIN: &str = "kapr.dev/limit-margin";
+pub(super) const SETTINGS: [&str; 4] = [IGNORE, MIN, REQUEST_MARGIN, LIMIT_MARGIN];
 
 /// The object that has an annotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,7 +50,13 @@ impl fmt::Display for Origin {
 
 /// The annotations as they were written, in their order of precedence.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct TeamAnnotations(Vec<(Origin, String)>);
+pub struct TeamAnnotations(Vec<Entry>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Entry {
+    Known { origin: Origin, text: String },
+    Ignored(IgnoredKey),
+}
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the annotation {origin} is invalid: {problem}")]
@@ -117,19 +126,39 @@ impl Minimums {
 impl TeamAnnotations {
     /// Keeps kapr's annotations out of all those of `holder`.
     pub(crate) fn of(holder: Holder, annotations: Option<&BTreeMap<String, String>>) -> Self {
-        Self::read(holder, |name| annotations?.get(name).cloned())
+        let known = Self::read(holder, |name| annotations?.get(name).cloned());
+        known.with_ignored(KeyKind::Annotation, Place::On(holder), annotations)
+    }
+
+    /// Notes the labels of `holder` that were meant as annotations.
+    #[must_use]
+    pub(crate) fn with_labels(self, holder: Holder, labels: Option<&BTreeMap<String, String>>) -> Self {
+        self.with_ignored(KeyKind::Label, Place::On(holder), labels)
+    }
+
+    /// Notes the keys on the `jobTemplate` of a `CronJob`, where none has an effect.
+    #[must_use]
+    pub(crate) fn with_job_template(self, template: &serde_json::Value) -> Self {
+        self.with_ignored(KeyKind::Annotation, Place::JobTemplate, metadata_map(template, "annotations").as_ref())
+            .with_ignored(KeyKind::Label, Place::JobTemplate, metadata_map(template, "labels").as_ref())
+    }
+
+    fn with_ignored(mut self, kind: KeyKind, place: Place, map: Option<&BTreeMap<String, String>>) -> Self {
+        let keys = map.into_iter().flat_map(BTreeMap::keys);
+        self.0.extend(keys.filter_map(|key| IgnoredKey::of(key, kind, place)).map(Entry::Ignored));
+        self
     }
 
     /// `lookup` returns the text of an annotation of `holder`.
     pub(crate) fn read(holder: Holder, lookup: impl Fn(&str) -> Option<String>) -> Self {
-        let read = |name| Some((Origin { name, holder }, lookup(name)?));
-        Self([IGNORE, MIN, REQUEST_MARGIN, LIMIT_MARGIN].into_iter().filter_map(read).collect())
+        let read = |name| Some(Entry::Known { origin: Origin { name, holder }, text: lookup(name)? });
+        Self(SETTINGS.into_iter().filter_map(read).collect())
     }
 
     /// Like [`Self::of`], for a pod or a pod template as JSON.
     pub(crate) fn of_pod(pod: &serde_json::Value) -> Self {
-        let annotations = serde_json::from_value(pod["metadata"]["annotations"].clone()).ok();
-        Self::of(Holder::PodTemplate, annotations.as_ref())
+        Self::of(Holder::PodTemplate, metadata_map(pod, "annotations").as_ref())
+            .with_labels(Holder::PodTemplate, metadata_map(pod, "labels").as_ref())
     }
 
     /// Adds annotations of lower precedence.
@@ -160,12 +189,28 @@ impl TeamAnnotations {
         name: &str,
         parse: impl Fn(Origin, &str) -> Result<T, String>,
     ) -> Result<Option<T>, InvalidAnnotation> {
-        let Some((origin, text)) = self.0.iter().find(|(origin, _)| origin.name == name) else { return Ok(None) };
-        parse(*origin, text.trim()).map(Some).map_err(|problem| InvalidAnnotation { origin: *origin, problem })
+        let first = self.0.iter().find(|entry| matches!(entry, Entry::Known { origin, .. } if origin.name == name));
+        let Some(Entry::Known { origin, text }) = first else { return Ok(None) };
+        let text = text.trim();
+        parse(*origin, text).map(Some).map_err(|mut problem| {
+            if text.contains(NO_BREAK_SPACES) {
+                problem = format!("{problem}; the value is {}", quote(text));
+            }
+            InvalidAnnotation { origin: *origin, problem }
+        })
+    }
+
+    /// A sentence for each key that is unknown or misplaced.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let describe = |entry: &Entry| match entry {
+            Entry::Known { .. } => None,
+            Entry::Ignored(key) => Some(key.to_string()),
+        };
+        self.0.iter().filter_map(describe).collect()
     }
 
     /// Values that a person has chosen apply in any case, so what they disregard is only a warning.
-    pub(crate) fn warnings(&self, template: &ContainerResources, values: &ContainerResources) -> Vec<String> {
+    pub(crate) fn disregarded_by(&self, template: &ContainerResources, values: &ContainerResources) -> Vec<String> {
         let settings = match self.parse(template) {
             Ok(settings) => settings,
             Err(invalid) => return vec![invalid.to_string()],
@@ -197,6 +242,10 @@ impl TeamAnnotations {
     }
 }
 
+fn metadata_map(object: &serde_json::Value, field: &str) -> Option<BTreeMap<String, String>> {
+    serde_json::from_value(object["metadata"][field].clone()).ok()
+}
+
 pub(crate) fn parse_percent(text: &str) -> Result<u32, &'static str> {
     let percent = text.strip_suffix('%').unwrap_or(text).parse().ok();
     percent.filter(|percent| *percent <= 1000).ok_or("expected a whole percentage from 0 to 1000, such as 15%")
@@ -210,12 +259,14 @@ fn parse_minimums(origin: Origin, text: &str, template: &ContainerResources) -> 
     let text = text.split(',').map(str::trim).collect::<Vec<_>>().join(",");
     let entries = text.split(|letter: char| letter == ';' || letter.is_whitespace()).filter(|entry| !entry.is_empty());
     for entry in entries {
+        // In `cpu=1,memory=1Gi`, `cpu` is a wrong key rather than a container.
+        let has_prefix = entry.split(',').next().is_some_and(|first| first.matches('=').count() > 1);
         // A container's name has no dot, and a key has one.
         match entry.split_once('=') {
-            Some((name, assignments)) if !name.contains('.') && assignments.contains('=') => {
+            Some((name, assignments)) if !name.contains('.') && has_prefix => {
                 // A namespace's annotation may name the containers of other workloads.
                 if !template.contains_key(name) && origin.holder != Holder::Namespace {
-                    return Err(format!("the workload has no container {name:?}"));
+                    return Err(format!("the workload has no container {}", quote(name)));
                 }
                 assign(named.entry(name.to_owned()).or_default(), assignments)?;
             }
@@ -226,11 +277,20 @@ fn parse_minimums(origin: Origin, text: &str, template: &ContainerResources) -> 
     Ok(template.keys().map(|name| (name.clone(), of_container(name))).collect())
 }
 
+/// What to write instead of an unknown key.
+fn right_form(path: &str) -> &'static str {
+    match path {
+        "cpu" => "write requests.cpu or limits.cpu, as in requests.cpu=500m",
+        "memory" => "write requests.memory or limits.memory, as in requests.memory=1Gi",
+        _ => "write it like app=requests.cpu=500m,requests.memory=1Gi",
+    }
+}
+
 fn assign(values: &mut Resources, assignments: &str) -> Result<(), String> {
     for assignment in assignments.split(',') {
         let (path, quantity) = assignment.split_once('=').unwrap_or((assignment, ""));
         let Some(key) = ResourceKey::ALL.into_iter().find(|key| key.path() == path) else {
-            return Err(format!("unknown key {path:?}: write it like app=requests.cpu=500m,requests.memory=1Gi"));
+            return Err(format!("unknown key {}: {}", quote(path), right_form(path)));
         };
         if values.get(key).is_some() {
             return Err(format!("{key} is duplicated"));
@@ -242,7 +302,7 @@ fn assign(values: &mut Resources, assignments: &str) -> Result<(), String> {
         };
         let amount = amount.map_err(|error| format!("{key}: {error}"))?;
         if !key.is_cpu() && (1..MIB).contains(&amount) {
-            return Err(format!("{key} {quantity:?} is less than 1Mi: write its unit, such as 512Mi"));
+            return Err(format!("{key} {} is less than 1Mi: write its unit, such as 512Mi", quote(quantity)));
         }
         values.set(key, Some(amount));
     }
@@ -273,6 +333,10 @@ mod tests {
     #[rstest]
     #[case(IGNORE, "yes", r#"expected "true" or "false""#)]
     #[case(MIN, "cpu=500m", r#"unknown key "cpu""#)]
+    #[case(MIN, "cpu=500m,memory=1Gi", "as in requests.cpu=500m")]
+    #[case(MIN, "app=memory=1Gi", "as in requests.memory=1Gi")]
+    #[case(MIN, "requests.memory=1\u{a0}Gi", "no-break space")]
+    #[case(MIN, &format!("requests.cpu={}", "9".repeat(500)), r#"9..." is too large"#)]
     #[case(MIN, "ap=requests.cpu=1", r#"no container "ap""#)]
     #[case(MIN, "requests.cpu=lots", "is not a quantity")]
     #[case(MIN, "requests.memory=512", "write its unit")]
@@ -292,9 +356,26 @@ mod tests {
     }
 
     #[test]
+    fn ignored_keys_are_named_and_change_no_setting() {
+        let pod = serde_json::json!({"metadata": {"labels": {"kapr.dev/ignore": "true"}}});
+        let job = serde_json::json!({"metadata": {"annotations": {"kapr.dev/min": "x"}}});
+        let namespace = annotations(Holder::Namespace, &[("kapr.dev/min-cpu", "1")]);
+        let all = TeamAnnotations::of_pod(&pod).with_job_template(&job).or(&namespace);
+        assert_eq!(all.parse(&template()), Ok(TeamSettings::default()));
+        let want = [
+            "the label kapr.dev/ignore of its pod template has no effect: write kapr.dev/ignore as an annotation",
+            "the annotation kapr.dev/min of its jobTemplate has no effect: write kapr.dev/min as an annotation of \
+             the CronJob or its pod template",
+            "the annotation kapr.dev/min-cpu of its namespace has no effect: did you mean kapr.dev/min?",
+        ];
+        assert_eq!(all.warnings(), want);
+    }
+
+    #[test]
     fn explicit_values_get_warnings() {
         let all = annotations(Holder::Namespace, &[(IGNORE, "true"), (MIN, "requests.cpu=500m")]);
-        let warnings = all.warnings(&template(), &containers(&[("app", "requests.cpu=1m"), ("log", "requests.cpu=1")]));
+        let warnings =
+            all.disregarded_by(&template(), &containers(&[("app", "requests.cpu=1m"), ("log", "requests.cpu=1")]));
         assert_eq!(warnings[1..], ["requests.cpu of container app is below the 500m in kapr.dev/min of its namespace"]);
     }
 }

@@ -187,12 +187,12 @@ impl PreflightRunner<'_> {
         Ok((preflight, record_version))
     }
 
-    /// What `spec` disregards of the team's annotations. The values of `recommend` already obey them.
+    /// The team's keys that have no effect, and those that `spec` disregards. `recommend` handles both itself.
     async fn annotation_warnings(&self, workload: &WorkloadView, pods: &[PodView], spec: &RunSpec) -> Vec<String> {
         let namespace = namespaces::annotations(&self.connection.read, &workload.reference.namespace).await;
         let annotations = workload.annotations.clone().or(&namespace.unwrap_or_default());
         let containers = with_injected(&workload.template, pods.iter().filter(|pod| workload.owns(pod)));
-        annotations.warnings(&containers, spec.recommendation.containers())
+        [annotations.warnings(), annotations.disregarded_by(&containers, spec.recommendation.containers())].concat()
     }
 
     /// The checks that depend on the first findings.
