@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+use super::node_default::NODE_DEFAULT;
 use super::{Heap, MaxHeap};
 use crate::core::evidence::caveat::{GapReason, GapSubject};
 use crate::core::evidence::scope::{Gap, OptionalCheck};
@@ -76,7 +77,9 @@ impl HeapCheck {
     fn is_refused(&self, checks: &[Self]) -> bool {
         let is_other_runtime = |other: &Self| {
             let is_known = other.heap.is_certain() && !matches!(other.heap.max, MaxHeap::Unknown(_));
-            is_known && other.container == self.container && other.heap.runtime != self.heap.runtime
+            // A script that runs Node.js without options casts no doubt on another runtime's setting.
+            let is_assumed = other.heap.setting == NODE_DEFAULT;
+            is_known && !is_assumed && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
         let is_lowered = self.before.is_none_or(|before| self.after < before);
         self.verdict() == HeapVerdict::TooSmall

@@ -5,6 +5,7 @@ mod commands;
 mod detection;
 mod environment;
 mod heap_check;
+mod node_default;
 mod settings;
 mod start_limit;
 mod volumes;
@@ -69,9 +70,9 @@ pub struct Heap {
 }
 
 impl Heap {
-    /// Whether this is the JVM's default, assumed because the pod sets no heap option. The image may still set one.
+    /// Whether this is a runtime's default, assumed because the pod sets no heap option. The image may still set one.
     fn is_default(&self) -> bool {
-        self.setting == settings::JVM_DEFAULT
+        [settings::JVM_DEFAULT, node_default::NODE_DEFAULT].contains(&self.setting)
     }
 
     /// Whether the setting is known to be in effect. A start script may ignore a variable such as `JAVA_OPTS`, and

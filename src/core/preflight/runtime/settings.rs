@@ -7,6 +7,7 @@
 //! visible, so each variable with a heap option is tried in that place, and the largest heap counts.
 
 use super::commands::{Command, Variables, program, split};
+use super::node_default::default_heap;
 use super::{Heap, MaxHeap, Runtime, UnknownSource};
 
 /// The variables that the JVM reads before and after its command line.
@@ -293,7 +294,8 @@ fn node(command: &Command, values: &Variables, passed: Vec<RuntimeOption<'_>>, l
         let value = setting.value.and_then(|percentage| Ok(percent_of(limit.ok_or(UnknownSource::Start)?, percentage)));
         Setting { value, ..setting }.heap(Runtime::Node, MaxHeap::OfLimit)
     });
-    apply_unresolved(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes))), unresolved)
+    let explicit = of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes)));
+    apply_unresolved(Runtime::Node, explicit.or_else(|| default_heap(command, limit)), unresolved)
 }
 
 fn go(values: &Variables) -> Option<Heap> {

@@ -259,3 +259,16 @@ fn the_config_map_of_every_variable_is_read() {
 fn options_that_an_image_passes_on(#[case] variables: &[(&str, &str)], #[case] command: &[&str], #[case] want: &str) {
     assert_eq!(detected_in(variables, command), want);
 }
+
+#[rstest]
+#[case::node(&["node", "server.js"], "default: 512Mi of the limit")]
+#[case::behind_an_init(&["tini", "--", "/usr/bin/node", "server.js"], "default: 512Mi of the limit")]
+#[case::npm(&["npm", "start"], "default: 512Mi of the limit")]
+#[case::an_option_wins(&["sh", "-c", "node a.js; node --max-old-space-size=64 b.js"], "--max-old-space-size: 64Mi")]
+#[case::version(&["node", "--version"], "")]
+#[case::a_subcommand(&["csi-driver", "node", "--endpoint=x"], "")]
+#[case::a_value(&["agent", "--mode", "node", "run"], "")]
+#[case::hadoop(&["yarn", "nodemanager"], "")]
+fn node_has_a_default_heap(#[case] command: &[&str], #[case] want: &str) {
+    assert_eq!(detected_in(&[], command), want);
+}
