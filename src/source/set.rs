@@ -65,6 +65,13 @@ pub(crate) fn names_no_container(text: &str) -> bool {
     text.split_once('=').is_some_and(|(prefix, _)| find_key(prefix).is_ok())
 }
 
+/// A hint that adds a container's name to a value. An invalid value is not repeated.
+pub(crate) fn example_for(container: &str, unnamed: &str) -> String {
+    let is_valid = parse(&format!("{container}={unnamed}")).is_ok();
+    let values = if is_valid { unnamed } else { "requests.cpu=250m" };
+    format!("for example: --set {container}={values}")
+}
+
 /// Parses all `--set` values, one per container.
 pub fn parse_all(texts: &[String]) -> Result<ContainerResources, SetError> {
     let mut containers = ContainerResources::new();
@@ -119,6 +126,12 @@ mod tests {
             Ok(all) => all.iter().map(|(name, values)| format!("{name}={values}")).collect::<Vec<_>>().join(" "),
             Err(error) => error.to_string(),
         }
+    }
+
+    #[test]
+    fn an_example_repeats_only_valid_values() {
+        assert_eq!(example_for("app", "limits.cpu=1"), "for example: --set app=limits.cpu=1");
+        assert_eq!(example_for("app", "limits.cpu=x"), "for example: --set app=requests.cpu=250m");
     }
 
     #[test]

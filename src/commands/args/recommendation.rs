@@ -35,7 +35,7 @@ use crate::core::standing::Standing;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{sanitize, shell_quote};
-use crate::source::set::names_no_container;
+use crate::source::set::{example_for, names_no_container};
 use crate::source::{LoadedRecommendation, SourceScope, Sources, document, from_set, load};
 
 /// The source of the recommendations.
@@ -257,7 +257,7 @@ async fn with_container_names(
             "--set {} requires a container name, because this command does not read the cluster",
             quote(unnamed)
         );
-        return Err(CommandError::usage(message).hint(format!("for example: --set app={unnamed}")));
+        return Err(CommandError::usage(message).hint(example_for("app", unnamed)));
     };
     // Fails with a helpful error if the workload does not exist.
     session.workload(workload).await?;
@@ -269,7 +269,7 @@ async fn with_container_names(
             containers.join(", ")
         );
         let first = containers.first().map_or("app", String::as_str);
-        return Err(CommandError::usage(message).hint(format!("for example: --set {first}={unnamed}")));
+        return Err(CommandError::usage(message).hint(example_for(first, unnamed)));
     };
     let with_name = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
     Ok(set.iter().map(with_name).collect())

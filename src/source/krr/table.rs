@@ -19,7 +19,7 @@ const VALUE_COLUMNS: [(ResourceKey, &str); 4] = [
 /// The columns that identify a KRR table.
 const REQUIRED_COLUMNS: [&str; 4] = ["Type", "Namespace", "Name", "Container"];
 
-const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
+const DELIMITERS: [u8; 3] = *b",;\t";
 
 /// A line of this length or more is not tested for being the header row.
 const MAX_HEADER_LEN: usize = 4096;
