@@ -228,6 +228,9 @@ fn summary(injected: &Injected, file: &str) -> String {
     for change in &injected.changes {
         let _ = writeln!(text, "{} {}: {}", change.workload, change.container, change.describe());
     }
+    for warning in &injected.warnings {
+        let _ = writeln!(text, "Warning: {warning}");
+    }
     for SkippedContainer { workload, container, reason } in &injected.skipped {
         let line = reason.span.map_or_else(String::new, |span| format!(" (line {} of {file})", span.line));
         let _ = writeln!(text, "Warning: {workload} {container} is left out: {}{line}", reason.text);

@@ -2,6 +2,8 @@
 //!
 //! Idempotent: equal quantities are left as written. Objects that are not workloads pass through.
 
+use std::collections::BTreeMap;
+
 use super::edit::{self, Edit, Writer, apply};
 use super::tree::{Node, parse};
 use super::workloads::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
@@ -32,6 +34,8 @@ pub(crate) struct Injected {
     /// For each injection, in order, whether its workload was found.
     pub found: Vec<bool>,
     pub skipped: Vec<SkippedContainer>,
+    /// A sentence for each unknown or misplaced `kapr.dev/` key.
+    pub warnings: Vec<String>,
     /// The number of containers that have the recommended values, including those that already had them.
     pub applied: usize,
 }
@@ -119,7 +123,9 @@ fn inject_workload(
         container: container.to_owned(),
         reason,
     };
-    let settings = match team_settings(workload, &present, injection) {
+    let annotations = team_annotations(workload);
+    injected.warnings.extend(annotations.warnings().iter().map(|warning| format!("{reference}: {warning}")));
+    let settings = match team_settings(&annotations, &present, injection) {
         Ok(settings) => settings,
         Err(why) => {
             let names = injection.recommendation.containers().keys();
@@ -198,16 +204,13 @@ fn fitted_values(
 
 /// What the manifest's annotations say about a recommender's values, or why the workload takes none.
 fn team_settings(
-    workload: &WorkloadNode<'_>,
+    annotations: &TeamAnnotations,
     present: &[ContainerNode<'_>],
     injection: &Injection<'_>,
 ) -> Result<TeamSettings, String> {
     if injection.recommender_options.is_none() {
         return Ok(TeamSettings::default());
     }
-    let template = workload.node.get("spec").and_then(|spec| spec.get("template"));
-    let annotations =
-        annotations(Holder::Workload, Some(workload.node)).or(&annotations(Holder::PodTemplate, template));
     let containers = present.iter().map(|container| (container.name.to_owned(), Resources::default())).collect();
     let settings = annotations.parse(&containers).map_err(|invalid| invalid.to_string())?;
     match settings.ignored_by {
@@ -216,16 +219,26 @@ fn team_settings(
     }
 }
 
+fn team_annotations(workload: &WorkloadNode<'_>) -> TeamAnnotations {
+    let template = workload.node.get("spec").and_then(|spec| spec.get("template"));
+    annotations(Holder::Workload, Some(workload.node)).or(&annotations(Holder::PodTemplate, template))
+}
+
 fn annotations(holder: Holder, object: Option<&Node>) -> TeamAnnotations {
-    let map = object.and_then(|object| object.get("metadata")?.get("annotations"));
-    TeamAnnotations::read(holder, |name| Some(map?.get(name)?.text()?.to_owned()))
+    let map = |field: &str| -> Option<BTreeMap<String, String>> {
+        let entries = object?.get("metadata")?.get(field)?.entries().iter();
+        Some(entries.filter_map(|entry| Some((entry.name().to_owned(), entry.value.text()?.to_owned()))).collect())
+    };
+    TeamAnnotations::of(holder, map("annotations").as_ref()).with_labels(holder, map("labels").as_ref())
 }
 
 /// The recommendation with its `fitted_values` for this manifest.
 pub(crate) fn fit_to_manifest(node: WorkloadNode<'_>, injection: &Injection<'_>) -> Result<Recommendation, InputError> {
     let workload = &injection.recommendation.workload;
     let present = containers(&node)?;
-    let settings = team_settings(&node, &present, injection).map_err(|why| InputError::at(node.node.span, why))?;
+    let annotations = team_annotations(&node);
+    let settings =
+        team_settings(&annotations, &present, injection).map_err(|why| InputError::at(node.node.span, why))?;
     let adapted = Recommendation::new(workload.clone(), fitted_values(&present, injection, &settings));
     adapted.map_err(|error| InputError::at(node.node.span, error.to_string()))
 }

@@ -150,7 +150,7 @@ impl TeamAnnotations {
     }
 
     /// `lookup` returns the text of an annotation of `holder`.
-    pub(crate) fn read(holder: Holder, lookup: impl Fn(&str) -> Option<String>) -> Self {
+    fn read(holder: Holder, lookup: impl Fn(&str) -> Option<String>) -> Self {
         let read = |name| Some(Entry::Known { origin: Origin { name, holder }, text: lookup(name)? });
         Self(SETTINGS.into_iter().filter_map(read).collect())
     }

@@ -323,3 +323,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_misplaced_key_is_named_and_skips_nothing() {
+    let text = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web, labels: {kapr.dev/ignore: 'true'}}\n\
+                spec:\n  template:\n    spec:\n      containers:\n      - name: app\n";
+    let recommendation = recommendation(&["app=requests.cpu=1"]);
+    let injection = Injection { recommendation: &recommendation, any_namespace: true, recommender_options: None };
+    let result = inject(text, &[injection]).unwrap();
+    assert_eq!(result.applied, 1);
+    assert!(result.warnings.concat().contains("the label kapr.dev/ignore"), "{:?}", result.warnings);
+}
