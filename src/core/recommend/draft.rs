@@ -48,6 +48,7 @@ impl Candidate {
         if draft.skipped.is_none() {
             draft.notes.extend(NoteKind::Warning.notes(usage.warning.clone()));
         }
+        draft.notes.extend(NoteKind::Warning.notes(self.annotations.warnings()));
         if constraints.options.overcommit_memory {
             for container in &mut draft.containers {
                 let share_above =

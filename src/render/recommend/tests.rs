@@ -69,8 +69,8 @@ fn the_balance_and_the_next_steps_fit_one_screen() {
     let output = text(&overview(), false, 80);
     let screen = &output[output.find("BALANCE").unwrap()..];
     let lines = screen.lines().map(|line| text::width(line).div_ceil(80).max(1)).sum::<usize>();
-    assert!(lines <= SCREEN_LINES && screen.contains("other rules") && screen.contains("2469.12"), "{screen}");
-    assert!(!text(&overview(), true, 80).contains("other rules"));
+    assert!(lines <= SCREEN_LINES && screen.contains("-o wide shows them") && screen.contains("2469.12"), "{screen}");
+    assert!(text(&overview(), true, 80).contains("pod's request  "));
 }
 
 #[test]

@@ -79,13 +79,22 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     deployment/web  100m→25m     512Mi→116Mi  -225m      -1188Mi
     deployment/api  100m→25m     -            -75m       -
 
+    skipped    deployment/new: Prometheus has less than 1d of data
+    notes      2 workloads: the data covers 7d of 14d
+               2 workloads: without kube-state-metrics, OOM kills of deleted pods are unknown
+               -o wide has the names and details
     total      2 of 3 workloads to change
                CPU requests 500m → 200m (-60%)
                memory requests 2560Mi → 1372Mi (-46%)
-               not examined: 100m CPU (20%), 512Mi memory (20%)
-    skipped    deployment/new: Prometheus has less than 1d of data
-    notes      deployment/web, deployment/api: the data covers 7d of 14d
-               deployment/web, deployment/api: without kube-state-metrics, OOM kills of deleted pods are unknown
+
+    BALANCE  RESERVED  USED   MARGIN  FREED   HELD   NOT-EXAMINED
+    CPU      500m      80m    20m     300m    -      100m
+    memory   2560Mi    400Mi  64.3Mi  1188Mi  396Mi  512Mi
+
+    HELD-BY  CPU  MEMORY  LARGEST
+    heap     -    396Mi   api
+      lower the heap setting first: name a workload to see it
+
     next       save the values, and roll them out, with the same Prometheus flags:
                kubectl kapr recommend -n shop -o yaml > recommended.yaml
                kubectl kapr rollout -n shop -f recommended.yaml --verify
