@@ -40,6 +40,13 @@ def deployment(namespace: str, name: str, resources: dict, replicas: int, pod_fi
                      "template": {"metadata": {"labels": {"app": name}}, "spec": pod}}}
 
 
+def cron_job(namespace: str, name: str, resources: dict) -> dict:
+    """It is suspended, so that no pod starts during a measurement."""
+    pod = deployment(namespace, name, resources, 1, {"restartPolicy": "Never"})["spec"]["template"]
+    return {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name, "namespace": namespace},
+            "spec": {"schedule": "0 */6 * * *", "suspend": True, "jobTemplate": {"spec": {"template": pod}}}}
+
+
 def deployment_fields(namespace: str, field: str) -> list[str]:
     return kubectl("get", "deployments", "-n", namespace, f"-o=jsonpath={{.items[*].{field}}}").split()
 
@@ -143,9 +150,9 @@ def values(resources: dict[str, dict[str, str]]) -> dict[str, float]:
     return {f"{kind}.{name}": quantity(value) for kind, section in resources.items() for name, value in section.items()}
 
 
-def run_kapr(url, namespace, *flags):
+def run_kapr(url: str, namespace: str, *flags: str, binary: Optional[str] = None) -> tuple[dict, dict[str, float]]:
     """Returns the values by workload, with the memory "peak", and the usage."""
-    output, usage = measure([required_env("KAPR_BENCH_BINARY"), "recommend", "-n", namespace,
+    output, usage = measure([binary or required_env("KAPR_BENCH_BINARY"), "recommend", "-n", namespace,
                              f"--prometheus-url={url}", "-o=json", *flags])
     return {workload["workload"]["name"]: {**values(container["recommended"]), "peak": container["usage"]["memoryPeak"]}
             for workload in json.loads(output)["workloads"] for container in workload["containers"]}, usage

@@ -1,11 +1,12 @@
-"""Synthetic cAdvisor and kube-state-metrics history for Deployments of two pods.
+"""Synthetic cAdvisor and kube-state-metrics history for Deployments of two pods, and for CronJobs.
 
-Each Deployment was rolled out once, and has one memory peak that lasts for a single scrape."""
+Each Deployment was rolled out once. Each Deployment and CronJob has one memory peak that lasts for a single scrape."""
 
 import functools
 import itertools
 import math
 import random
+from collections.abc import Iterator
 
 import tsdb
 
@@ -15,15 +16,25 @@ HISTORY_HOURS = 14 * 24
 # Samples continue into the future, so that they last for all rounds.
 FUTURE_HOURS = 3
 REPLICAS = 2
+DEPLOYMENTS_PER_CRON_JOB = 10
+RUNS_PER_CRON_JOB = 60
+# The default successfulJobsHistoryLimit. kube-state-metrics exports a finished pod until its Job is deleted.
+KEPT_JOBS = 3
 # Pods share this many usage profiles. Prometheus still stores and decodes a copy for each.
 PROFILES = 16
 MIB = 1 << 20
 PAGE_CACHE = 16 * MIB
 RESOURCES = {"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "2Gi"}}
 
+Series = tuple[dict[str, str], list[tsdb.Chunk]]
+
 
 def workload_name(number):
     return f"service-{number:03}"
+
+
+def cron_job_names(workloads: int) -> list[str]:
+    return [f"report-{number:03}" for number in range(workloads // DEPLOYMENTS_PER_CRON_JOB)]
 
 
 def generated_name(prefix, length, rng):
@@ -49,8 +60,23 @@ def cadvisor_labels(namespace, pod, rng):
             "name": container_id, "id": f"/kubepods/burstable/{container_id}"}
 
 
+def run_samples(cores: float, memory: float, count: int, rng: random.Random) -> dict[str, list[float]]:
+    """The samples of one run of a CronJob, by metric. Runs differ in size."""
+    size = rng.uniform(0.8, 1.2)
+    load = [size * rng.uniform(0.9, 1.1) for _ in range(count)]
+    working_set = [memory * level // 4096 * 4096 for level in load]
+    return {
+        "container_cpu_usage_seconds_total": list(itertools.accumulate(cores * level * SCRAPE_SECONDS for level in load)),
+        "container_cpu_cfs_periods_total": [300 * (sample + 1) for sample in range(count)],
+        "container_cpu_cfs_throttled_periods_total": [0] * count,
+        "container_memory_working_set_bytes": working_set,
+        "container_memory_rss": [value - PAGE_CACHE for value in working_set],
+        "container_memory_cache": [PAGE_CACHE] * count,
+    }
+
+
 class History:
-    """The history of `workloads` Deployments up to `now`. `series` fills `peaks`, in bytes by workload."""
+    """The history of `workloads` Deployments and their share of CronJobs up to `now`. `series` fills `peaks`, in bytes by workload."""
 
     def __init__(self, namespace, workloads, now, running_pods):
         self.running_pods = running_pods
@@ -93,6 +119,32 @@ class History:
         yield {"__name__": "prometheus_tsdb_head_series", "job": "prometheus"}, self.constant(1)
         for number in range(self.workloads):
             yield from self.workload_series(number)
+        for name in cron_job_names(self.workloads):
+            yield from self.cron_job_series(name)
+
+    def cron_job_series(self, name: str) -> Iterator[Series]:
+        """Finished runs of 2 to 20 minutes, which stay within the history for all rounds."""
+        rng = random.Random(name)
+        cores, memory, samples = rng.uniform(0.1, 0.6), rng.uniform(120, 350) * MIB, rng.randint(4, 40)
+        first, peak_run = FUTURE_HOURS + 2 + rng.randrange(5), rng.randrange(RUNS_PER_CRON_JOB)
+        starts = [first + run * (HISTORY_HOURS - first) // RUNS_PER_CRON_JOB for run in range(RUNS_PER_CRON_JOB)]
+        deletions = starts[KEPT_JOBS:] + [self.hours] * KEPT_JOBS
+        for run, (start, deleted) in enumerate(zip(starts, deletions)):
+            job = f"{name}-{(self.first_hour + start) * 60}"
+            pod, metrics = generated_name(job, 5, rng), run_samples(cores, memory, samples, rng)
+            if run == peak_run:
+                self.peaks[name] = int(memory * rng.uniform(1.5, 2))
+                metrics["container_memory_working_set_bytes"][rng.randrange(samples)] = self.peaks[name]
+            labels = cadvisor_labels(self.namespace, pod, rng)
+            for metric, values in metrics.items():
+                yield {"__name__": metric, **labels}, [self.chunk(start, values)]
+            common = {"job": "kube-state-metrics", "namespace": self.namespace}
+            zeros, ones = (self.constant(value)[start:deleted] for value in (0, 1))
+            yield {"__name__": "kube_job_owner", "job_name": job, "owner_kind": "CronJob", "owner_name": name, **common}, ones
+            yield {"__name__": "kube_pod_owner", "pod": pod, "owner_kind": "Job", "owner_name": job, **common}, ones
+            yield {"__name__": "kube_pod_container_status_restarts_total", "pod": pod, "container": "app", **common}, zeros
+            running = self.chunk(start, [1] * samples + [0] * (SAMPLES_PER_HOUR - samples))
+            yield {"__name__": "kube_pod_status_phase", "pod": pod, "phase": "Running", **common}, [running, *zeros[1:]]
 
     def workload_series(self, number):
         rng, workload = random.Random(number), workload_name(number)
