@@ -17,6 +17,7 @@ mod queries;
 mod query_kind;
 mod reader;
 mod recent;
+mod slices;
 mod summary;
 mod target;
 mod timeline;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::metrics::{ACTIVE_FILE, CACHE, CFS_PERIODS, CPU, MEMORY, OOM_EVENTS, RSS, THROTTLED_CFS_PERIODS};
+use super::query_kind::Scope;
 use super::{Batch, CPU_RATE_WINDOW, HEAVY_THROTTLING, Period, RECENT, UsageQuery, UsageTarget};
 use crate::core::analysis::pod_names::escape_regex;
 use crate::core::analysis::selector::{extra_matchers, label, quoted};
@@ -98,7 +99,13 @@ impl<'a> QueryWriter<'a> {
         let pod_label = quoted(pod);
         let label_names = LabelNames { namespace: label(namespace), pod: label(pod), container: label(container) };
         let LabelNames { namespace, pod, container } = &label_names;
-        let pod_matchers = format!("{namespace}{operator}{namespaces},{pod}=~{pod_regex}{extra}");
+        let named = match &batch.scope {
+            Scope::All | Scope::SliceOf(_) => String::new(),
+            Scope::Pods(names) => {
+                format!(",{pod}=~{}", quoted(&any_of(names.iter().cloned().map(String::from).collect())))
+            }
+        };
+        let pod_matchers = format!("{namespace}{operator}{namespaces},{pod}=~{pod_regex}{named}{extra}");
         let matchers = format!("{pod_matchers},{container}!=\"\"");
         Self { batch, targets, period, label_names, pod_label, pod_regex, pod_matchers, matchers }
     }

@@ -105,6 +105,16 @@ pub struct Batch {
     /// Indices of the reader's targets. Their pod names have the same suffix pattern.
     pub(super) targets: Vec<usize>,
     pub(super) intervals: Range<usize>,
+    pub(super) scope: Scope,
+}
+
+/// Which pods of its workloads a batch reads.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Scope {
+    All,
+    /// All, for a part of the intervals of the sliced batch with this index.
+    SliceOf(usize),
+    Pods(Vec<Box<str>>),
 }
 
 pub(super) const MILLICORES_PER_CORE: f64 = 1e3;

@@ -8,6 +8,8 @@ use jiff::Timestamp;
 use super::clusters::selector_of_own;
 use super::follow_ups::follow_ups;
 use super::queries::QueryWriter;
+use super::query_kind::Scope;
+use super::slices::Slices;
 use super::{Batch, Period, UsageQuery, UsageTarget, WorkloadUsage};
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::PrometheusSource;
@@ -39,13 +41,17 @@ pub struct UsageReader<'a> {
     usage: Vec<WorkloadUsage>,
     /// The indices of the targets that could not be read even in the smallest parts.
     failed: BTreeSet<usize>,
+    /// For each target, the number of its pods' containers in the period.
+    series_counts: Vec<usize>,
+    slices: Slices,
 }
 
 impl<'a> UsageReader<'a> {
     pub fn new(targets: &'a [UsageTarget], source: &'a PrometheusSource, period: Period) -> Self {
         let usage = vec![WorkloadUsage::new(period); targets.len()];
         let (pending, queued, failed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-        let mut reader = Self { targets, source, period, pending, queued, usage, failed };
+        let (series_counts, slices) = (vec![0; targets.len()], Slices::default());
+        let mut reader = Self { targets, source, period, pending, queued, usage, failed, series_counts, slices };
         reader.enqueue(targets.iter().map(|target| target.queries.clone()).collect());
         reader
     }
@@ -73,18 +79,32 @@ impl<'a> UsageReader<'a> {
                 capacity = capacity.saturating_sub(weight);
             }
             for intervals in query.ranges(&self.period) {
-                let batch = |targets: &Vec<usize>| Batch {
-                    query: query.clone(),
-                    targets: targets.clone(),
-                    intervals: intervals.clone(),
-                };
-                self.pending.extend(batches.iter().map(batch));
+                for members in &batches {
+                    let series = members.iter().map(|index| self.series_counts[*index]).sum();
+                    let batch = Batch {
+                        query: query.clone(),
+                        targets: members.clone(),
+                        intervals: intervals.clone(),
+                        scope: Scope::All,
+                    };
+                    self.pending.extend(self.slices.divide(batch, series, &self.period));
+                }
             }
         }
     }
 
     /// Queues the queries that the results call for, once all earlier ones are recorded. Returns whether there are any.
     pub(crate) fn queue_follow_ups(&mut self) -> bool {
+        let mut remaining = self.slices.join(&mut self.usage);
+        remaining.retain_mut(|batch| {
+            batch.targets.retain(|index| !self.failed.contains(index));
+            !batch.targets.is_empty()
+        });
+        // The follow-ups depend on the percentiles of all pods.
+        if !remaining.is_empty() {
+            self.pending.extend(remaining);
+            return true;
+        }
         let queries = self.targets.iter().zip(&self.usage).enumerate().map(|(index, (target, usage))| {
             if self.failed.contains(&index) { Vec::new() } else { follow_ups(target, usage) }
         });
@@ -96,6 +116,7 @@ impl<'a> UsageReader<'a> {
                 query,
                 targets: vec![0],
                 intervals: index..index + 1,
+                scope: Scope::All,
             }));
         }
         !self.pending.is_empty()
@@ -146,11 +167,18 @@ impl<'a> UsageReader<'a> {
                 let is_for_workload = matches!(batch.query, UsageQuery::MemoryPeakTime { .. })
                     || (*series.labels.namespace == target.namespace && *series.labels.workload == target.names.stem);
                 if is_for_workload {
-                    usage.add(batch, series, result.points.get(position).map_or(&[], Vec::as_slice));
+                    if let Scope::SliceOf(whole) = batch.scope {
+                        self.slices.hold(whole, batch, *index, series);
+                    } else {
+                        usage.add(batch, series, result.points.get(position).map_or(&[], Vec::as_slice));
+                    }
                     usage.has_running_pod |= batch.query == UsageQuery::RunningPods
                         || target.running.iter().any(|(_, name)| *name == series.labels.pod);
                     labels.push(&series.labels);
                 }
+            }
+            if batch.query == UsageQuery::MemoryByPod {
+                self.series_counts[*index] = self.series_counts[*index].max(labels.len());
             }
             if let Some(selector) = selector_of_own(target, &labels, batch.query == UsageQuery::CurrentSeries) {
                 let reason =

@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use rstest::rstest;
 
+use super::query_kind::Scope;
 use super::*;
 use crate::core::analysis::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use crate::core::analysis::source::PrometheusSource;
@@ -295,6 +296,55 @@ fn another_clusters_history_shows_no_risks() {
     };
     let draft = Candidate::new(workload, vec![testing::pod(&containers)]).recommend(&usage, &constraints);
     assert!(draft.containers.is_empty() && draft.skipped.unwrap().to_string().contains("another cluster"));
+}
+
+fn pod_result(pod: &str, at: i64, value: f64) -> QueryResult {
+    let mut one = result(&[("shop", "w0", "")], &[(at, value)]);
+    one.series[0].labels.pod = pod.into();
+    one
+}
+
+/// The batches after the first ones for a workload with `runs` finished pods, and its usage. `answer` gets those of
+/// `CpuOfJobs`, each with its expression.
+fn read_jobs(runs: usize, answer: impl Fn(&Batch, &str) -> QueryResult) -> (Vec<Batch>, WorkloadUsage) {
+    let (mut targets, source) = (targets(2, 0, &UsageQuery::MemoryByPod), PrometheusSource::default());
+    targets[0].queries_if_measured = vec![UsageQuery::CpuOfJobs];
+    let (mut reader, mut sent) = (UsageReader::new(&targets, &source, period(14)), Vec::new());
+    let pods = (0..runs).map(|run| pod_result(&format!("run-{run}"), 990 * HOUR, 1.0));
+    let memory = pods.fold(QueryResult::default(), QueryResult::merge);
+    while let Some(batch) = reader.next_batch() {
+        reader.record(&batch, &memory);
+    }
+    while let Some(batch) = reader.next_batch().or_else(|| reader.queue_follow_ups().then(|| reader.next_batch())?) {
+        if batch.query == UsageQuery::CpuOfJobs {
+            let (expression, _) = reader.query(&batch);
+            reader.record(&batch, &answer(&batch, &expression));
+        }
+        sent.push(batch);
+    }
+    (sent, reader.finish().remove(0))
+}
+
+#[rstest]
+#[case::few(199, 2)]
+#[case::many(200, 14)]
+fn many_finished_pods_are_read_day_by_day(#[case] runs: usize, #[case] queries: usize) {
+    let (sent, usage) = read_jobs(runs, |batch, _| {
+        if batch.intervals.contains(&324) { pod_result("run-0", NOW, 0.5) } else { QueryResult::default() }
+    });
+    assert!(sent.iter().rev().flat_map(|batch| batch.intervals.clone()).eq(0..336));
+    assert_eq!((sent.len(), usage.summary("app").cpu_p95), (queries, Some(500)));
+}
+
+#[test]
+fn a_pod_in_several_slices_gets_the_percentile_of_its_whole_run() {
+    let (sent, usage) = read_jobs(200, |batch, expression| match (&batch.scope, batch.intervals.start) {
+        (Scope::SliceOf(_), 288) => pod_result("run-0", NOW, 0.9),
+        (Scope::SliceOf(_), 312) => pod_result("run-0", NOW, 0.1),
+        (Scope::Pods(_), 168) if expression.contains(r#",pod=~"run-0","#) => pod_result("run-0", NOW, 0.2),
+        _ => QueryResult::default(),
+    });
+    assert_eq!((sent.len(), usage.summary("app").cpu_p95), (15, Some(200)));
 }
 
 fn read_one(query: &UsageQuery, value: f64) -> WorkloadUsage {
