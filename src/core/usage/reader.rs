@@ -44,6 +44,8 @@ pub struct UsageReader<'a> {
     /// For each target, the number of its pods' containers in the period.
     series_counts: Vec<usize>,
     slices: Slices,
+    /// The indices of the targets that have no new result since their follow-ups were last determined.
+    unchanged: BTreeSet<usize>,
 }
 
 impl<'a> UsageReader<'a> {
@@ -51,7 +53,18 @@ impl<'a> UsageReader<'a> {
         let usage = vec![WorkloadUsage::new(period); targets.len()];
         let (pending, queued, failed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         let (series_counts, slices) = (vec![0; targets.len()], Slices::default());
-        let mut reader = Self { targets, source, period, pending, queued, usage, failed, series_counts, slices };
+        let mut reader = Self {
+            targets,
+            source,
+            period,
+            pending,
+            queued,
+            usage,
+            failed,
+            series_counts,
+            slices,
+            unchanged: BTreeSet::new(),
+        };
         reader.enqueue(targets.iter().map(|target| target.queries.clone()).collect());
         reader
     }
@@ -106,9 +119,11 @@ impl<'a> UsageReader<'a> {
             return true;
         }
         let queries = self.targets.iter().zip(&self.usage).enumerate().map(|(index, (target, usage))| {
-            if self.failed.contains(&index) { Vec::new() } else { follow_ups(target, usage) }
+            let is_settled = self.failed.contains(&index) || self.unchanged.contains(&index);
+            if is_settled { Vec::new() } else { follow_ups(target, usage) }
         });
         self.enqueue(queries.collect());
+        self.unchanged.extend(0..self.targets.len());
         // Finding the peak's time takes one query per container, so it is done only when reading a single workload.
         if let [usage] = &self.usage[..] {
             let new = usage.peak_time_queries().filter(|(query, _)| self.queued.insert((query.clone(), 0)));
@@ -159,6 +174,7 @@ impl<'a> UsageReader<'a> {
             self.mark_incomplete(batch, &format!("Prometheus returned a partial result: {warning}"));
         }
         for index in &batch.targets {
+            self.unchanged.remove(index);
             let target = &self.targets[*index];
             let usage = &mut self.usage[*index];
             let mut labels = Vec::new();
