@@ -119,7 +119,7 @@ impl fmt::Display for UnreachableTarget {
         let (limit, threshold) = key.display_pair(self.limit, self.threshold);
         write!(
             f,
-            "{by} adds pods only above {threshold} per pod, which {key}={limit} of container {container:?} prevents: raise the limit or lower the target"
+            "{by} adds pods only above {threshold}, which {key}={limit} of container {container:?} may prevent: raise the limit or lower the target"
         )
     }
 }
@@ -149,10 +149,6 @@ impl UtilizationTarget {
         request.saturating_mul(self.percent) / 100
     }
 
-    fn at_request(&self, request: u64) -> AverageValueTarget {
-        AverageValueTarget { key: self.key, container: self.container.clone(), amount: self.amount_at(request) }
-    }
-
     /// The target that scales these pods in the same way. `None` if a request is missing, so that this one does nothing.
     pub(crate) fn as_average_value(&self, pods: &[PodView]) -> Option<AverageValueTarget> {
         let request = |pod: &PodView| match (&self.container, pod.pod_level.get(self.key)) {
@@ -160,7 +156,8 @@ impl UtilizationTarget {
             (only, _) => measured(pod, only.as_deref()).map(|(_, view)| view.desired.get(self.key)).sum(),
         };
         let total = pods.iter().try_fold(0_u64, |total, pod| Some(total.saturating_add(request(pod)?)))?;
-        Some(self.at_request(total.checked_div(pods.len() as u64)?)).filter(|target| target.amount > 0)
+        let amount = self.amount_at(total.checked_div(pods.len() as u64)?);
+        (amount > 0).then(|| AverageValueTarget { key: self.key, container: self.container.clone(), amount })
     }
 
     /// The pod's total request as the controller computes it, without init containers.
@@ -187,33 +184,34 @@ impl Hpa {
     }
 
     /// The targets that the pod cannot exceed with these values. The load is taken to fall on the container with the
-    /// largest request, while the others use their requests.
+    /// largest request. It must exceed an absolute target alone, and of a utilization target its own part.
     pub(crate) fn unreachable_targets(
         &self,
         pod: &PodView,
         resources_of: impl Fn(&str, &ContainerView) -> Resources,
     ) -> Vec<UnreachableTarget> {
-        let relative = self.targets.iter().map(|target| target.at_request(target.total_request(pod, &resources_of)));
-        let unreachable = relative.chain(self.average_values.iter().cloned()).filter_map(|target| {
-            let containers = || measured(pod, target.container.as_deref());
+        let check = |request_key, only: Option<&str>, target_at: &dyn Fn(u64) -> u64| {
             let (main, view) =
-                containers().max_by_key(|(_, view)| (view.desired.get(target.key), Reverse(view.position)))?;
-            let key = limit_of(target.key);
-            let limit = resources_of(main, view).without_zero_limits().get(key)?;
-            let others = containers().filter(|(name, _)| *name != main);
-            let reachable = others
-                .filter_map(|(name, view)| resources_of(name, view).get(target.key))
-                .fold(limit, u64::saturating_add);
-            let threshold = self.scale_up_threshold(target.amount);
-            (reachable <= threshold).then(|| UnreachableTarget {
+                measured(pod, only).max_by_key(|(_, view)| (view.desired.get(request_key), Reverse(view.position)))?;
+            let values = resources_of(main, view).without_zero_limits();
+            let key = limit_of(request_key);
+            let limit = values.get(key)?;
+            let threshold = self.scale_up_threshold(target_at(values.get(request_key).unwrap_or(limit)));
+            (limit <= threshold).then(|| UnreachableTarget {
                 by: self.to_string(),
                 container: main.to_owned(),
                 key,
                 limit,
                 threshold,
             })
-        });
-        unreachable.collect()
+        };
+        let relative = self
+            .targets
+            .iter()
+            .filter_map(|one| check(one.key, one.container.as_deref(), &|request| one.amount_at(request)));
+        let absolute =
+            self.average_values.iter().filter_map(|one| check(one.key, one.container.as_deref(), &|_| one.amount));
+        relative.chain(absolute).collect()
     }
 
     /// Whether this target, rather than another metric, can account for the current replicas.
@@ -356,8 +354,8 @@ mod tests {
     }
 
     #[rstest]
-    #[case::at_the_tolerance("limits.cpu=720m", None, Some(770))]
-    #[case::above_it("limits.cpu=721m", None, None)]
+    #[case::at_the_tolerance("limits.cpu=770m", None, Some(770))]
+    #[case::above_it("limits.cpu=771m", None, None)]
     #[case::its_own_tolerance("limits.cpu=900m", Some(500), Some(1050))]
     #[case::no_limit("limits.memory=1Gi", None, None)]
     fn a_limit_can_keep_a_pod_from_the_target(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::candidate::Controller;
 use super::draft::Summaries;
-use super::{Candidate, Capacity, Constraints, Options, Rule, WorkloadRecommendation};
+use super::{Candidate, Capacity, Constraints, Options, WorkloadRecommendation};
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
 use crate::core::model::pod::{ContainerView, PodView};
@@ -58,7 +58,7 @@ impl Candidate {
         if self.resizable().is_none() {
             return alternatives;
         }
-        if draft.balance.held.contains_key(&Rule::EqualLimit) {
+        if !options.overcommit_memory && self.can_overcommit() {
             alternatives.overcommit_memory = delta_with(self, Options { overcommit_memory: true, ..options });
         }
         for hpa in self.hpas() {

@@ -40,17 +40,19 @@ pub(super) fn floors(
                 return Proposal::new(
                     u64::MAX,
                     format!("not lowered: {hpa} scales on it, and the total usage is unknown"),
-                );
+                )
+                .by(Rule::MissingData);
             };
             let reason =
                 format!("keeps the peak below the {}% target of {hpa} at minReplicas {replicas}", target.percent);
-            let floor = Proposal::rounded(key, needed.saturating_add(shortfall).max(1), reason);
+            let floor =
+                Proposal::rounded(key, needed.saturating_add(shortfall).max(1), reason).by(Rule::HpaUtilization);
             if requests[name].get(key).is_some_and(|request| floor.value > request) {
                 return Proposal { reason: format!("not lowered: {hpa} would add pods sooner"), ..floor };
             }
             floor
         };
-        measured().map(|(name, _)| (name.clone(), key, floor(name).by(Rule::HpaUtilization))).collect::<Vec<_>>()
+        measured().map(|(name, _)| (name.clone(), key, floor(name))).collect::<Vec<_>>()
     };
     hpa.targets.iter().flat_map(of_target).collect()
 }
@@ -114,7 +116,7 @@ pub(super) fn average_value_floors(
         // The busiest container keeps it, and the others only what that one lacks.
         let mut lacking = target.amount.div_ceil(2);
         for (name, values) in measured {
-            let request = Proposal::rounded(key, lacking, format!("the pod keeps half of {label}"));
+            let request = Proposal::rounded(key, lacking, format!("toward half of {label}"));
             floors.push((name.clone(), key, request.by(Rule::HpaAverageValue)));
             lacking = lacking.saturating_sub(values.get(key).unwrap_or(0));
             // The load may fall on any one container.

@@ -39,6 +39,7 @@ fn totals_count_what_was_not_examined() {
 #[rstest]
 #[case(EQUAL_MEMORY, usage(), Rule::EqualLimit)]
 #[case(GUARANTEED, usage(), Rule::Guaranteed)]
+#[case(EQUAL_MEMORY, UsageSummary { cpu_busiest: Some(1), ..usage() }, Rule::Idle)]
 #[case("requests.cpu=150m", usage(), Rule::SmallCut)]
 #[case("requests.cpu=1", UsageSummary { cpu_recent: None, ..usage() }, Rule::MissingData)]
 #[case("requests.cpu=1", UsageSummary { cpu_busiest: Some(1), ..usage() }, Rule::Idle)]

@@ -219,8 +219,7 @@ impl Candidate {
         let is_autoscaled = |key| self.hpas().flat_map(|hpa| &hpa.targets).any(|target| target.key == key);
         // For a Guaranteed pod, the output says what the flag would free.
         let may_lower_cpu_limit = self.is_guaranteed() || (options.lower_limits && is_set(ResourceKey::LimitsCpu));
-        let may_overcommit =
-            options.overcommit_memory && !self.is_guaranteed() && current.values().any(has_equal_memory);
+        let may_overcommit = options.overcommit_memory && self.can_overcommit();
         let queries = [
             (UsageQuery::MemoryByPod, true),
             (UsageQuery::MemoryPercentile, true),
@@ -284,6 +283,11 @@ impl Candidate {
 
     pub(super) fn is_guaranteed(&self) -> bool {
         self.pods.first().map_or_else(|| qos_class(self.current().values()), |pod| pod.qos) == QosClass::Guaranteed
+    }
+
+    /// Whether `--overcommit-memory` applies to a container.
+    pub(super) fn can_overcommit(&self) -> bool {
+        !self.is_guaranteed() && self.current().values().any(has_equal_memory)
     }
 
     /// The container `name` in each pod that has it.

@@ -34,18 +34,20 @@ pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patt
         let show = |value: u64| if key.is_cpu() { key.display(value) } else { mebibytes(value) };
         let differs = |high: u64, low: u64| high.saturating_sub(low) >= min_noted_difference(key);
         let resource = if key.is_cpu() { "CPU" } else { "memory" };
+        // Too little memory ends a pod.
+        let kind = |for_cpu| if key.is_cpu() { for_cpu } else { NoteKind::Warning };
         if let Some((peak, request)) = recurring_peak.zip(container.changes().get(key))
             && peak > request.saturating_mul(2)
             && differs(peak, request)
         {
             let (peak, risk) = (show(peak), if key.is_cpu() { "slowed down" } else { "evicted" });
-            notes.push(NoteKind::RecurringPeak.note(format!(
+            notes.push(kind(NoteKind::RecurringPeak).note(format!(
                 "container {name} has a recurring {resource} peak of {peak}, over twice the new request: on a full node it may be {risk}"
             )));
         }
         if let Some(Growth { from, to, within }) = growth.filter(|growth| differs(growth.to, growth.from)) {
             let (from, to, within) = (show(from), show(to), short_duration(within));
-            notes.push(NoteKind::Growth.note(format!(
+            notes.push(kind(NoteKind::Growth).note(format!(
                 "the {resource} usage of container {name} grows steadily, from {from} to {to} in {within}: the values do not cover further growth"
             )));
         }

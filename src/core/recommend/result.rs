@@ -256,8 +256,13 @@ fn pod_warnings(report: &PreflightReport) -> BTreeSet<Note> {
     let left_out =
         report.plan.ineligible().next().map(|(pod, reason)| format!("pod {} is not resized: {reason}", pod.name));
     let note = |warning: &PodWarning| {
-        let is_danger =
-            matches!(warning, PodWarning::Hpa { .. } | PodWarning::HpaUnreachable(_) | PodWarning::OomCrashLoop { .. });
+        let is_danger = matches!(
+            warning,
+            PodWarning::Hpa { .. }
+                | PodWarning::HpaUnreachable(_)
+                | PodWarning::OomCrashLoop { .. }
+                | PodWarning::VpaInitial { .. }
+        );
         let kind = if is_danger { NoteKind::Warning } else { NoteKind::Preflight };
         kind.note(warning.to_string())
     };

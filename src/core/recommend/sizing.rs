@@ -104,10 +104,9 @@ impl Sizing<'_> {
             let parts = new_limit > current_limit && self.autoscaler_floor(&demand).is_some() && !self.is_guaranteed;
             let request = match (self.current.get(demand.request_key), &limit) {
                 (None, _) => self.missing_request(&demand, new_limit),
-                (Some(_), Some(limit)) if self.follows_limit(&demand) && !parts => {
-                    let tie = if self.is_guaranteed { Rule::Guaranteed } else { Rule::EqualLimit };
-                    Proposal { reason: "stays equal to the limit".to_owned(), ..limit.clone() }
-                        .by(limit.rule.unwrap_or(tie))
+                (Some(current), Some(limit)) if self.follows_limit(&demand) && !parts => {
+                    let rule = limit.rule.unwrap_or_else(|| self.rule_of_tied_request(&demand, current, limit.value));
+                    Proposal { reason: "stays equal to the limit".to_owned(), ..limit.clone() }.by(rule)
                 }
                 (Some(current), _) => self.request(&demand, current, new_limit),
             };
@@ -123,6 +122,16 @@ impl Sizing<'_> {
         let is_equal = self.current.get(demand.request_key) == self.current.get(demand.limit_key);
         let may_part = demand.limit_key.is_cpu() || self.options.overcommit_memory;
         is_equal && (self.is_guaranteed || !may_part)
+    }
+
+    /// The tie to the limit, unless another rule would keep the request as high without it.
+    fn rule_of_tied_request(&self, demand: &Demand, current: u64, limit: u64) -> Rule {
+        let untied = self.request(demand, current, None);
+        match untied.rule {
+            Some(rule) if untied.value >= limit.min(current) => rule,
+            _ if self.is_guaranteed => Rule::Guaranteed,
+            _ => Rule::EqualLimit,
+        }
     }
 
     /// `None` for a limit.

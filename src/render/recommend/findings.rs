@@ -4,18 +4,18 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::RecommendView;
-use super::rules::replacement_text;
+use super::rules::{replacement_fields, replacement_text};
 use crate::core::model::resources::ResourceKey;
 use crate::core::name_list::name_list;
 use crate::core::recommend::{NoteKind, WorkloadRecommendation};
 use crate::render::term::page::Page;
 use crate::render::term::text::plural;
 
-/// An overview names this many workloads for one message, and has the manual steps of this many.
+/// An overview has the manual steps of this many workloads, and names this many of a list that exceeds a line.
 const MAX_NAMES: usize = 3;
 
-/// With details, a message is repeated after this many names, because a page cuts long lines.
-const NAMES_PER_LINE: usize = 8;
+/// A page cuts longer lines, so with details a message is repeated for further names.
+const NAMES_PER_LINE: usize = 10;
 
 /// The workloads that have each message.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl Messages {
     fn lines(&self, view: &RecommendView, has_details: bool) -> Vec<String> {
         let mut lines = Vec::new();
         for (message, names) in &self.0 {
-            if has_details {
+            if has_details || names.len() <= NAMES_PER_LINE {
                 lines.extend(names.chunks(NAMES_PER_LINE).map(|names| line(view, &names.join(", "), message)));
             } else {
                 lines.push(line(view, &name_list(names, MAX_NAMES), message));
@@ -104,8 +104,8 @@ fn notes(view: &RecommendView, has_details: bool) -> Vec<String> {
 const fn summary(kind: NoteKind) -> Option<&'static str> {
     Some(match kind {
         NoteKind::Warning => return None,
-        NoteKind::RecurringPeak => "a recurring peak is over twice the new request",
-        NoteKind::Growth => "usage grows steadily, which the values do not cover",
+        NoteKind::RecurringPeak => "a recurring CPU peak is over twice the new request",
+        NoteKind::Growth => "CPU usage grows steadily",
         NoteKind::BusierPod => "one busy pod decides a request for all",
         NoteKind::SlowStart => "on a busy node, a container may start slowly",
         NoteKind::PageCache => "page cache affects a memory value",
@@ -128,7 +128,9 @@ fn replacements(view: &RecommendView) -> Vec<String> {
     let all = view.workloads.iter().flat_map(|of| of.alternatives.hpa_targets.iter().map(move |one| (of, one)));
     let mut all = all.collect::<Vec<_>>();
     all.sort_by_key(|(_, replacement)| Reverse(replacement.frees.weight()));
-    all.into_iter().map(|(workload, one)| line(view, &view.workload_name(workload), &replacement_text(one))).collect()
+    let lines =
+        |(workload, one)| [line(view, &view.workload_name(workload), &replacement_text(one)), replacement_fields(one)];
+    all.into_iter().flat_map(lines).collect()
 }
 
 pub(super) fn risks(workload: &WorkloadRecommendation) -> Vec<String> {

@@ -1,12 +1,12 @@
 //! The recommendations as the text of a pull request.
 
 use super::{KEYS, RecommendView, balance, findings, marker, rules, totals};
-use crate::render::pull_request::{Section, ValueRow, code, document, total};
+use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
     let mut risks = Section::list("Risks");
     let mut evictable = Section::list("Evictable above the new request");
-    let mut targets = Section::folded("HPA targets");
+    let mut targets = Section::table("HPA targets", &["Workload", "Step"]);
     let mut values = Section::values();
     let mut skipped = Section::folded("Skipped");
     let mut notes = Section::folded("Notes");
@@ -31,7 +31,10 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
         }
         risks.add(name, findings::risks(workload));
         evictable.add(name, findings::overcommitted(workload));
-        targets.add(name, workload.alternatives.hpa_targets.iter().map(rules::replacement_text));
+        for replacement in &workload.alternatives.hpa_targets {
+            let step = [prose(&rules::replacement_text(replacement)), code(&rules::replacement_fields(replacement))];
+            targets.row(&[name, &step.join(" ")]);
+        }
         skipped.add(name, &workload.skipped);
         notes.add(name, findings::manual_steps(workload));
         notes.add(name, view.note_texts(workload));

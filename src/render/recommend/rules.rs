@@ -34,17 +34,18 @@ pub(super) fn next_step(view: &RecommendView, holding: &Holding<'_>) -> String {
     let freed = |delta: fn(&Alternatives) -> RequestsDelta| {
         amounts(holding.workloads.iter().map(|held| Capacity::freed_by(delta(&held.workload.alternatives))).sum())
     };
-    let lower_limits = freed(|one| one.lower_limits).map(|freed| format!("--lower-limits would free another {freed}"));
+    let lower_limits =
+        freed(|one| one.lower_limits).map(|freed| format!("--lower-limits would free another {freed} of it"));
     let step = match holding.rule {
-        Rule::EqualLimit => {
+        Rule::EqualLimit | Rule::Heap => {
             let overcommit = freed(|one| one.overcommit_memory);
-            overcommit.map(|freed| format!("--overcommit-memory would free another {freed}")).or(lower_limits)
+            overcommit.map(|freed| format!("--overcommit-memory would free another {freed} of it")).or(lower_limits)
         }
         Rule::Guaranteed => lower_limits,
         Rule::HpaUtilization => {
             let replacements = view.workloads.iter().flat_map(|workload| &workload.alternatives.hpa_targets);
             let freed = amounts(replacements.map(|replacement| replacement.frees).sum());
-            freed.map(|freed| format!("the listed AverageValue targets would free {freed}"))
+            freed.map(|freed| format!("before a rollout, replace the HPA targets above to free {freed}"))
         }
         _ => None,
     };
@@ -57,9 +58,9 @@ const fn advice(rule: Rule) -> &'static str {
         Rule::EqualLimit => "other rules hold it too: name a workload with --overcommit-memory to see them",
         Rule::Guaranteed => "only a Burstable pod can request less than its limit: change the manifest",
         Rule::Operator => "change the custom resource: name a workload to see the values and the field",
-        Rule::HpaUtilization => "an equal AverageValue target would free nothing: consider a higher target",
-        Rule::HpaAverageValue => "the values leave room for the target: lower it, or lower minReplicas",
-        Rule::Heap => "lower the heap setting first: name a workload to see it",
+        Rule::HpaUtilization => "an AverageValue target alone does not free it: name a workload to see why",
+        Rule::HpaAverageValue => "the values leave room for the target: lower the target first",
+        Rule::Heap => "set a smaller heap first, as with -Xmx or --max-old-space-size",
         Rule::PageCache => "if the workload needs no cache, try a lower request with `rollout --verify`",
         Rule::HigherUsage => "usage was higher before the last week or in the last hours: ask again later",
         Rule::Starved => "usage understates demand: raise the limit, and ask again after two weeks",
@@ -85,18 +86,21 @@ const fn resource(key: ResourceKey) -> &'static str {
     if key.is_cpu() { "cpu" } else { "memory" }
 }
 
+/// The sentence before [`replacement_fields`].
 pub(super) fn replacement_text(replacement: &TargetReplacement) -> String {
-    let TargetReplacement { hpa, target, average_value, frees } = replacement;
-    let value = target.key.exact(*average_value);
-    let fields = if hpa.scaled_object.is_some() {
-        format!("metricType: AverageValue and metadata.value: \"{value}\"")
-    } else {
-        format!("{{type: AverageValue, averageValue: \"{value}\"}}")
-    };
+    let TargetReplacement { hpa, target, frees, .. } = replacement;
     let scope = target.container.as_ref().map(|name| format!(" for container {name}")).unwrap_or_default();
     let freed = amounts(*frees).unwrap_or_default();
-    let old = format!("the {} target of {}%{scope}", resource(target.key), target.percent);
-    format!("to free {freed}, replace {old} in {hpa} with {fields}")
+    format!("to free {freed}, replace the {} target of {}%{scope} in {hpa} with", resource(target.key), target.percent)
+}
+
+pub(super) fn replacement_fields(replacement: &TargetReplacement) -> String {
+    let value = replacement.target.key.exact(replacement.average_value);
+    if replacement.hpa.scaled_object.is_some() {
+        format!("metricType: AverageValue, and metadata.value: \"{value}\"")
+    } else {
+        format!("target: {{type: AverageValue, averageValue: \"{value}\"}}")
+    }
 }
 
 pub(super) fn replacement_json(replacement: &TargetReplacement) -> Value {

@@ -93,7 +93,7 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
 
     HELD-BY  CPU  MEMORY  LARGEST
     heap     -    396Mi   api
-      lower the heap setting first: name a workload to see it
+      set a smaller heap first, as with -Xmx or --max-old-space-size
 
     next       save the values, and roll them out, with the same Prometheus flags:
                kubectl kapr recommend -n shop -o yaml > recommended.yaml

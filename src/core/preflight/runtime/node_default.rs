@@ -31,8 +31,9 @@ pub(super) fn default_heap(command: &Command, limit: Option<u64>) -> Option<Heap
 fn starts_node(words: &[String]) -> bool {
     let Some(start) = words.iter().position(|word| PROGRAMS.contains(&program(word))) else { return false };
     let is_option_value = words[..start].last().is_some_and(|word| word.starts_with('-') && word != "--");
-    let script = words[start + 1..].iter().find(|word| !word.starts_with('-'));
-    !is_option_value && script.is_some_and(|script| !HADOOP_SERVERS.contains(&script.as_str()))
+    let Some(script) = words[start + 1..].iter().find(|word| !word.starts_with('-')) else { return false };
+    let is_javascript = matches!(script.rsplit_once('.'), Some((_, "js" | "mjs" | "cjs")));
+    is_javascript || (!is_option_value && !HADOOP_SERVERS.contains(&script.as_str()))
 }
 
 fn max_heap(limit: u64) -> MaxHeap {
@@ -50,6 +51,11 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+
+    #[test]
+    fn node_is_found_after_the_flag_of_a_wrapper() {
+        assert!(starts_node(&["tini", "-g", "node", "server.js"].map(str::to_owned)));
+    }
 
     #[rstest]
     #[case(GIB / 8, MaxHeap::Bytes(MIN_HEAP))]
