@@ -15,6 +15,7 @@ pub mod hook;
 mod http_client;
 pub mod manifest;
 pub mod metrics;
+mod program;
 pub mod render;
 pub mod repository;
 pub mod sandbox;
@@ -27,19 +28,31 @@ use std::sync::Arc;
 use crate::commands::environment::ProcessEnvironment;
 use crate::core::exit::Exit;
 
+/// The main thread has only 1 MiB on Windows, and a debug build needs three. Unused pages cost no memory.
+const STACK_SIZE: usize = 16 << 20;
+
 /// Runs the command line of this process, or answers a shell completion request.
 pub fn main() -> ExitCode {
+    match std::thread::Builder::new().name("command".to_owned()).stack_size(STACK_SIZE).spawn(run) {
+        Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        Err(error) => cannot_start(&error),
+    }
+}
+
+fn cannot_start(error: &std::io::Error) -> ExitCode {
+    commands::session::write_stderr(&format!("error: cannot start: {error}\n"));
+    ExitCode::from(Exit::Unexpected.code())
+}
+
+fn run() -> ExitCode {
     commands::completion::complete_if_requested(commands::command);
     // Fails only if the embedding program has already installed a provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     #[cfg(unix)]
     raise_open_file_limit();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_SIZE).enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => {
-            commands::session::write_stderr(&format!("error: cannot start: {error}\n"));
-            return ExitCode::from(Exit::Unexpected.code());
-        }
+        Err(error) => return cannot_start(&error),
     };
     let code = runtime.block_on(commands::run(std::env::args_os().collect(), Arc::new(ProcessEnvironment)));
     // Do not wait for abandoned requests.

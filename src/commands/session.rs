@@ -254,7 +254,7 @@ impl Session {
             term: term.as_deref(),
             no_color: environment::current().variable("NO_COLOR").is_some(),
             logs_to_stderr: output.verbosity_level() > 0,
-            is_windows: cfg!(windows),
+            has_ansi_console: anstyle_query::windows::enable_ansi_colors() == Some(true),
         };
         let format = if output.output == OutputFormat::Json { OutputFlag::Json } else { OutputFlag::Text };
         resolve(environment, output.progress, format, output.color)

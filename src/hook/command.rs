@@ -10,9 +10,11 @@ use tokio::process::Child;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::group::ProcessGroup;
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult, KubeconfigSource};
 use crate::core::respond::task::HookOutcome;
+use crate::program;
 
 /// `EX_TEMPFAIL` from sysexits.h.
 const EX_TEMPFAIL: i32 = 75;
@@ -38,14 +40,13 @@ impl Hook for Command {
         output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
     ) -> HookResult {
-        let (mut child, _kubeconfig_file) = match self.start(input) {
+        let Started { mut child, group, _kubeconfig_file } = match self.start(input) {
             Ok(started) => started,
             Err(error) => {
                 let message = format!("the command could not be started: {error}");
                 return HookResult { outcome: HookOutcome::Retry, message };
             }
         };
-        let group = ProcessGroup::of(&child);
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
         // Only stdout is reported to the cluster; stderr is `local_only`.
         let mut reading = Box::pin(async {
@@ -55,9 +56,7 @@ impl Hook for Command {
         let mut stopping = Box::pin(async {
             let _ = stop.await;
             let _ = stopped_at.set(Instant::now());
-            group.signal(StopSignal::Term);
-            tokio::time::sleep(GRACE_PERIOD).await;
-            group.signal(StopSignal::Kill);
+            group.stop(GRACE_PERIOD).await;
             std::future::pending::<()>().await;
         });
         // `Some` once both streams have ended, with the last line on stderr if there was one.
@@ -81,31 +80,37 @@ impl Hook for Command {
             last_stderr
         };
         let (_, last_stderr) = tokio::join!(group_exited, read_output);
-        hook_result(status, last_stderr)
+        hook_result(status, &group, last_stderr)
     }
 }
 
+struct Started {
+    child: Child,
+    group: ProcessGroup,
+    /// Deleted on drop.
+    _kubeconfig_file: Option<TempPath>,
+}
+
 impl Command {
-    fn start(&self, input: &HookInput) -> std::io::Result<(Child, Option<TempPath>)> {
-        let (shell, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
-        let mut command = tokio::process::Command::new(shell);
-        command.arg(flag).arg(&self.line).envs(input.variables());
+    fn start(&self, input: &HookInput) -> std::io::Result<Started> {
+        let mut command = tokio::process::Command::from(program::shell(&self.line));
+        command.envs(input.variables());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        // Keep the terminal's Ctrl-C from reaching the command; kapr decides when to stop it.
-        #[cfg(unix)]
-        command.process_group(0);
+        // kapr decides when to stop it.
+        program::shield_from_interrupt(command.as_std_mut());
         let file = self.kubeconfig.as_ref().map(|source| source().apply(&mut command));
         let file = file.transpose()?.flatten();
-        Ok((command.spawn()?, file))
+        let child = command.spawn()?;
+        Ok(Started { group: ProcessGroup::of(&child)?, child, _kubeconfig_file: file })
     }
 }
 
 /// Maps the exit status to a result. `last_stderr` is the last line on stderr.
-fn hook_result(status: std::io::Result<ExitStatus>, last_stderr: Option<String>) -> HookResult {
+fn hook_result(status: std::io::Result<ExitStatus>, group: &ProcessGroup, last_stderr: Option<String>) -> HookResult {
     let (outcome, summary) = match status {
+        Ok(status) if group.was_killed(status) => (HookOutcome::Retry, format!("the command was killed: {status}")),
         Ok(status) if status.success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
         Ok(status) if status.code() == Some(EX_TEMPFAIL) => (HookOutcome::Retry, "temporary failure".to_owned()),
-        Ok(status) if status.code().is_none() => (HookOutcome::Retry, format!("the command was killed: {status}")),
         Ok(status) => (HookOutcome::Declined, format!("declined with {status}")),
         Err(error) => (HookOutcome::Retry, format!("cannot get the command's exit status: {error}")),
     };
@@ -132,59 +137,5 @@ async fn forward_lines(
         if count == 0 {
             return last;
         }
-    }
-}
-
-#[derive(Clone, Copy)]
-enum StopSignal {
-    Term,
-    Kill,
-}
-
-/// The command's process group, killed on drop.
-struct ProcessGroup {
-    #[cfg(unix)]
-    leader: Option<rustix::process::Pid>,
-}
-
-impl ProcessGroup {
-    #[cfg(unix)]
-    fn of(child: &Child) -> Self {
-        let id = child.id().and_then(|id| i32::try_from(id).ok());
-        Self { leader: id.and_then(rustix::process::Pid::from_raw) }
-    }
-
-    #[cfg(not(unix))]
-    fn of(_: &Child) -> Self {
-        Self {}
-    }
-
-    /// Waits until the group is empty.
-    #[cfg_attr(not(unix), expect(clippy::unused_async, reason = "only Unix has process groups"))]
-    async fn wait_empty(&self) {
-        #[cfg(unix)]
-        while self.leader.is_some_and(|leader| rustix::process::test_kill_process_group(leader).is_ok()) {
-            // There is no notification for an empty process group, so poll.
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-
-    #[cfg_attr(not(unix), expect(clippy::unused_self, reason = "only Unix has process groups"))]
-    fn signal(&self, signal: StopSignal) {
-        #[cfg(unix)]
-        if let Some(leader) = self.leader {
-            use rustix::process::{Signal, kill_process_group};
-            let signal = if matches!(signal, StopSignal::Kill) { Signal::KILL } else { Signal::TERM };
-            // An error means that the group is empty.
-            let _ = kill_process_group(leader, signal);
-        }
-        #[cfg(not(unix))]
-        let _ = signal;
-    }
-}
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        self.signal(StopSignal::Kill);
     }
 }

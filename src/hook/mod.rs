@@ -1,6 +1,9 @@
 //! Responder hooks: a local command or an HTTP endpoint. Hooks have no cluster access or eviction logic.
 
 mod command;
+#[cfg_attr(unix, path = "group_unix.rs")]
+#[cfg_attr(windows, path = "group_windows.rs")]
+mod group;
 mod http;
 mod kubeconfig;
 mod lines;

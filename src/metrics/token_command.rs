@@ -65,9 +65,8 @@ pub(super) fn secrets(command: &str) -> Vec<String> {
 
 /// An error has neither the command nor its output, because each may contain a secret.
 async fn run(command: &str) -> Result<String, String> {
-    let (shell, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
-    let mut process = tokio::process::Command::new(shell);
-    process.arg(flag).arg(command).stdin(Stdio::null()).kill_on_drop(true);
+    let mut process = tokio::process::Command::from(crate::program::shell(command));
+    process.stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(TIMEOUT, process.output()).await;
     let output = output.map_err(|_| format!("did not finish in {}s", TIMEOUT.as_secs()))?;
     let output = output.map_err(|error| format!("could not start: {error}"))?;

@@ -1,5 +1,6 @@
 //! A wrapper around the `git` program, so that the user's author, signing and hook settings apply.
 
+use crate::program;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -120,7 +121,7 @@ impl Git {
         files: impl Iterator<Item = &str>,
         stdin_text: &str,
     ) -> Result<String, GitError> {
-        let mut command = Command::new("git");
+        let mut command = Command::from(program::command("git"));
         command.arg("-C").arg(&self.root).arg(subcommand).args(options);
         // File names must not be read as globs. `GIT_LITERAL_PATHSPECS` prevents that too, but hooks would inherit it.
         let files = files.map(|file| format!(":(literal){file}")).collect::<Vec<_>>();
@@ -133,9 +134,8 @@ impl Git {
         }
         // Only `add` and `commit` receive Ctrl-C, because they may wait for a hook, a filter or a passphrase. The rest
         // must finish: a killed query would look like a git failure, and cleanup after a commit depends on them.
-        #[cfg(unix)]
         if !["add", "commit"].contains(&subcommand) {
-            command.process_group(0);
+            program::shield_from_interrupt(command.as_std_mut());
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(GitError::Spawn)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use super::files::child;
 use super::git::{Git, GitError, split_nul};
+use crate::program;
 
 const LINK_MODE: &str = "120000";
 const SUBMODULE_MODE: &str = "160000";
@@ -44,7 +45,7 @@ impl Tree {
 impl Blob {
     /// The contents as a checkout would have them, which decrypts a file of git-crypt. Blocks.
     pub(crate) fn read(&self, root: &Path, path: &str) -> io::Result<Vec<u8>> {
-        let mut command = std::process::Command::new("git");
+        let mut command = program::command("git");
         command.arg("-C").arg(root.join(&self.submodule)).arg("cat-file");
         let inner_path = path.strip_prefix(&child(&self.submodule, "")).unwrap_or(path);
         if self.is_link {
@@ -82,7 +83,7 @@ pub(super) fn read_all(root: &Path, blobs: &BTreeMap<&str, &Blob>) -> io::Result
     stdin.rewind()?;
     // git reports the size from before the filters, so a random line separates the files.
     let separator = format!("kapr-{:x}", RandomState::new().hash_one(root));
-    let mut command = std::process::Command::new("git");
+    let mut command = program::command("git");
     command.arg("-C").arg(root).args(["cat-file", "--filters", &format!("--batch={separator}")]);
     let output = command.stdin(stdin).output()?;
     let pattern = regex::bytes::Regex::new(&format!("{separator}\n")).map_err(io::Error::other)?;

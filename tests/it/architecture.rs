@@ -11,13 +11,14 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("source", &["core", "http_client"]),
     // Shares the diagnostics of `source`.
     ("manifest", &["core", "source"]),
-    ("repository", &["core", "manifest", "source"]),
-    ("cluster", &["core", "http_client"]),
+    ("repository", &["core", "manifest", "source", "program"]),
+    ("cluster", &["core", "http_client", "program"]),
     // `store` and `metrics` use the connection from `cluster`.
     ("store", &["core", "cluster"]),
-    ("metrics", &["core", "cluster", "http_client"]),
-    ("hook", &["core", "http_client"]),
+    ("metrics", &["core", "cluster", "http_client", "program"]),
+    ("hook", &["core", "http_client", "program"]),
     ("http_client", &[]),
+    ("program", &[]),
     ("engine", &["core", "cluster", "store", "metrics", "hook", "clock"]),
     // Shares no code with the product, so that it cannot share its mistakes.
     ("sandbox", &[]),
@@ -37,6 +38,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "error",
             "hook",
             "repository",
+            "program",
             "sandbox",
         ],
     ),

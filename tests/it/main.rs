@@ -20,6 +20,7 @@ mod hook;
 #[cfg(test)]
 mod krew;
 #[cfg(test)]
+#[cfg(unix)]
 mod kubeconfigs;
 #[cfg(test)]
 mod kubelet_statuses;

@@ -115,7 +115,8 @@ async fn run(
 
 fn build_command(exec: &ExecConfig, interactive: bool) -> Result<Command, String> {
     let program = exec.command.as_deref().filter(|program| !program.is_empty());
-    let mut command = Command::new(program.ok_or("its credential plugin has no command")?);
+    let program = program.ok_or("its credential plugin has no command")?;
+    let mut command = Command::from(crate::program::command(program));
     command.args(exec.args.iter().flatten());
     for variable in exec.env.iter().flatten() {
         if let (Some(name), Some(value)) = (variable.get("name"), variable.get("value")) {

@@ -6,6 +6,7 @@
 mod process;
 #[cfg(unix)]
 mod recording;
+mod windows_home;
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};

@@ -50,7 +50,8 @@ impl Environment for ProcessEnvironment {
     }
 
     fn home(&self) -> Option<PathBuf> {
-        std::env::home_dir()
+        let like_kubectl = if cfg!(windows) { super::windows_home::find(|name| self.variable(name)) } else { None };
+        like_kubectl.or_else(std::env::home_dir)
     }
 
     fn identity(&self) -> ProcessIdentity {
@@ -75,9 +76,19 @@ impl Environment for ProcessEnvironment {
         Ok(stream::select_all(numbers.map(listen).collect::<io::Result<Vec<_>>>()?).boxed())
     }
 
-    #[cfg(not(unix))]
+    /// After its console is closed, Windows gives a process about five seconds.
+    #[cfg(windows)]
     fn signals(&self) -> io::Result<BoxStream<'static, i32>> {
-        Ok(stream::repeat(()).then(|()| tokio::signal::ctrl_c()).map(|_| SIGINT).boxed())
+        use tokio::signal::windows;
+        let mut ctrl_c = windows::ctrl_c()?;
+        let mut ctrl_break = windows::ctrl_break()?;
+        let mut close = windows::ctrl_close()?;
+        let events = [
+            stream::poll_fn(move |context| ctrl_c.poll_recv(context)).boxed(),
+            stream::poll_fn(move |context| ctrl_break.poll_recv(context)).boxed(),
+            stream::poll_fn(move |context| close.poll_recv(context)).boxed(),
+        ];
+        Ok(stream::select_all(events).map(|()| SIGINT).boxed())
     }
 
     fn transport(&self) -> Option<Transport> {
@@ -110,7 +121,7 @@ impl Environment for ProcessEnvironment {
 }
 
 fn command_for(program: &str, arguments: &[String], stdout: Stream) -> tokio::process::Command {
-    let mut command = tokio::process::Command::new(program);
+    let mut command = tokio::process::Command::from(crate::program::command(program));
     command.args(arguments);
     if stdout == Stream::Stderr {
         command.stdout(io::stderr());
@@ -125,6 +136,6 @@ fn is_sighup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     match status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok()) {
         Some(mask) => mask & 1 != 0,
-        None => std::process::Command::new("sh").args(["-c", "kill -HUP $$"]).status().is_ok_and(|end| end.success()),
+        None => crate::program::shell("kill -HUP $$").status().is_ok_and(|end| end.success()),
     }
 }

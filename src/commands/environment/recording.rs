@@ -26,7 +26,7 @@ impl Recorder {
     /// Also returns the pipe to write to. `None` without `tee` or a temporary directory.
     fn start(destination: Stdio) -> Option<(Self, Stdio)> {
         let copy = tempfile::tempfile().ok()?;
-        let mut command = Command::new("tee");
+        let mut command = Command::from(crate::program::command("tee"));
         command.args(["-a", "/dev/stderr"]).stdin(Stdio::piped()).stdout(destination).stderr(copy.try_clone().ok()?);
         // Ctrl-C must not end it before the program.
         let mut tee = command.process_group(0).spawn().ok()?;

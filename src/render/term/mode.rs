@@ -16,8 +16,8 @@ pub(crate) struct TerminalEnv<'a> {
     pub no_color: bool,
     /// Logs also go to stderr (`-v`), where they would corrupt a live view.
     pub logs_to_stderr: bool,
-    /// Windows has no `TERM`, but its terminals support escape sequences.
-    pub is_windows: bool,
+    /// A Windows console, which sets no `TERM`, has agreed to interpret ANSI sequences.
+    pub has_ansi_console: bool,
 }
 
 /// `--progress`.
@@ -95,7 +95,7 @@ pub(crate) fn resolve(env: TerminalEnv<'_>, progress: ProgressFlag, output: Outp
     let supports_escapes = match env.term {
         Some("dumb" | "") => false,
         Some(_) => true,
-        None => env.is_windows,
+        None => env.has_ansi_console,
     };
     let live = env.stderr_is_tty && supports_escapes && !env.is_ci && !env.logs_to_stderr;
     let default_progress = match output {
@@ -125,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    /// Letters: `o` stdout and `e` stderr are terminals, `c` CI, `n` `NO_COLOR`, `v` logs, `w` Windows.
+    /// Letters: `o` stdout and `e` stderr are terminals, `c` CI, `n` `NO_COLOR`, `v` logs, `w` a Windows console.
     fn terminal_env<'a>(letters: &str, term: &'a str) -> TerminalEnv<'a> {
         TerminalEnv {
             stdout_is_tty: letters.contains('o'),
@@ -133,7 +133,7 @@ mod tests {
             is_ci: letters.contains('c'),
             no_color: letters.contains('n'),
             logs_to_stderr: letters.contains('v'),
-            is_windows: letters.contains('w'),
+            has_ansi_console: letters.contains('w'),
             term: (term != "unset").then_some(term),
         }
     }

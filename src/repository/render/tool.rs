@@ -82,11 +82,11 @@ impl ToolError {
 
 impl Tools {
     pub fn kubectl(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
-        self.run("kubectl", Command::new(&self.kubectl), directory, args)
+        self.run("kubectl", crate::program::command(&self.kubectl), directory, args)
     }
 
     pub fn helm(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
-        let mut command = Command::new(&self.helm);
+        let mut command = crate::program::command(&self.helm);
         // Disable plugins, which Helm could otherwise run as downloaders.
         command.env("HELM_PLUGINS", directory.join("no-plugins"));
         self.run("helm", command, directory, args)
@@ -94,7 +94,7 @@ impl Tools {
 
     /// Runs git in a scratch repository, with the user's configuration and credentials.
     pub(super) fn git(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
-        let mut command = Command::new("git");
+        let mut command = crate::program::command("git");
         // In a hook, these name the user's repository.
         command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
         command.args(["-c", "core.hooksPath=/dev/null"]);
