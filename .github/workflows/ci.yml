@@ -78,6 +78,9 @@ jobs:
     name: ${{ matrix.os }}/${{ matrix.arch }}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
+    env:
+      # Windows does not come with vcruntime140.dll.
+      CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
     steps:
     - uses: actions/checkout@v5
     # ring has a little C, which needs musl's headers.

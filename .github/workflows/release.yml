@@ -7,6 +7,10 @@ on:
 
 permissions: {contents: read}
 
+env:
+  # Pinned, so that the compiler does not depend on the image of a runner.
+  RUSTUP_TOOLCHAIN: 1.95.0
+
 jobs:
   version:
     runs-on: ubuntu-24.04
@@ -14,6 +18,7 @@ jobs:
       image: ${{ steps.version.outputs.image }}
     steps:
     - uses: actions/checkout@v5
+    - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
     - name: Compare the tag with the crate version
       id: version
       run: |
@@ -31,23 +36,43 @@ jobs:
         include:
         - {os: linux, arch: amd64, target: x86_64-unknown-linux-musl, runner: ubuntu-24.04}
         - {os: linux, arch: arm64, target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm}
+        # This runner is arm64, so the binary runs under Rosetta.
         - {os: darwin, arch: amd64, target: x86_64-apple-darwin, runner: macos-15}
         - {os: darwin, arch: arm64, target: aarch64-apple-darwin, runner: macos-15}
         - {os: windows, arch: amd64, target: x86_64-pc-windows-msvc, runner: windows-2022}
     runs-on: ${{ matrix.runner }}
+    defaults:
+      run: {shell: bash}
+    env:
+      BINARY: target/${{ matrix.target }}/dist/kubectl-kapr${{ matrix.os == 'windows' && '.exe' || '' }}
+      # Windows does not come with vcruntime140.dll.
+      CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
     steps:
     - uses: actions/checkout@v5
     # ring has a little C, which needs musl's headers.
     - if: matrix.os == 'linux'
       run: sudo apt-get update -q && sudo apt-get install -y -q musl-tools
-    - run: rustup target add ${{ matrix.target }}
+    - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update --target ${{ matrix.target }}
     - run: cargo build --profile dist --locked --target ${{ matrix.target }}
       env:
         KAPR_RELEASE_IMAGE: ${{ needs.version.outputs.image }}
+    - name: Run the binary
+      timeout-minutes: 5
+      run: |
+        "$BINARY" --version | grep -F "${GITHUB_REF_NAME#v}"
+        "$BINARY" demo
+    # The runner has the DLL, so the demo would pass either way.
+    - name: Check that the C runtime is linked statically
+      if: matrix.os == 'windows'
+      run: |
+        if grep -qai 'vcruntime140[.]dll' "$BINARY"; then
+          echo "::error::the binary needs vcruntime140.dll"
+          exit 1
+        fi
     - uses: actions/upload-artifact@v7
       with:
         name: ${{ matrix.os }}_${{ matrix.arch }}
-        path: target/${{ matrix.target }}/dist/kubectl-kapr${{ matrix.os == 'windows' && '.exe' || '' }}
+        path: ${{ env.BINARY }}
 
   publish:
     needs: [version, build]
