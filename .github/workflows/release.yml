@@ -101,6 +101,19 @@ jobs:
     - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes archives/*
       env:
         GH_TOKEN: ${{ github.token }}
-    # Downloads the published archives to hash them, so it runs last.
-    - uses: rajatjindal/krew-release-bot@v0.0.51
+
+  # The bot is a third party's, so it gets no write access. It downloads the published archives to hash them.
+  krew:
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions: {contents: read}
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - uses: actions/checkout@v5
+      with: {repository: kubernetes-sigs/krew-index, path: krew-index, persist-credentials: false}
+    - if: hashFiles('krew-index/plugins/kapr.yaml') == ''
+      run: echo "::notice::krew-index does not have kapr yet, so submit plugins/kapr.yaml by hand"
+    - if: hashFiles('krew-index/plugins/kapr.yaml') != ''
+      uses: rajatjindal/krew-release-bot@v0.0.51
       with: {krew_template_file: krew-manifest.yaml}
