@@ -1,5 +1,6 @@
 # Runs `.ci/run --full` every night. Its cluster tests need root and the cluster scripts: set the repository variables
 # KAPR_FULL_RUNNER (the label of a runner that has them) and KAPR_KUBE_DIR. Without them, the run warns of what it skipped.
+# The runs under Wine and qemu (.ci/platforms) need root and micromamba on that runner.
 name: full
 on:
   schedule:
@@ -11,7 +12,7 @@ permissions: {contents: read}
 jobs:
   full:
     runs-on: ${{ vars.KAPR_FULL_RUNNER || 'ubuntu-24.04' }}
-    timeout-minutes: 120
+    timeout-minutes: 150
     steps:
     - uses: actions/checkout@v5
     # Pinned, because each release adds pedantic lints.
