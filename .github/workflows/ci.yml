@@ -25,6 +25,8 @@ jobs:
     - run: cargo clippy --locked --workspace --all-targets -- -D warnings
     - run: cargo doc --locked --no-deps
       env: {RUSTDOCFLAGS: -D warnings}
+    - uses: mamba-org/setup-micromamba@v2
+    - run: .ci/scripts
 
   minimum-rust:
     runs-on: ubuntu-24.04

@@ -19,6 +19,7 @@ jobs:
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup override set 1.95
     - uses: taiki-e/install-action@v2
       with: {tool: "cargo-nextest,cargo-deny"}
+    - uses: mamba-org/setup-micromamba@v2
     - uses: azure/setup-kubectl@v4
       with: {version: v1.37.0}
     - uses: azure/setup-helm@v4
