@@ -2,6 +2,8 @@
 //!
 //! Each `sh` block of the tutorial is a step, and the `text` block after it is its output. A line `…` there stands for
 //! any number of lines. `UPDATE_EXPECTED=1` rewrites the outputs that differ.
+//!
+//! A line `<!-- exit code 3 -->` above a block says that its last command must fail with that code.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader};
@@ -60,6 +62,8 @@ fn normalize(line: &str) -> String {
 
 struct Step {
     script: String,
+    /// The exit code of the last command, unless that succeeds.
+    exit_code: Option<u8>,
     /// Where the tutorial shows the output, if it does.
     shown: Option<Range<usize>>,
 }
@@ -69,10 +73,15 @@ fn tutorial_path() -> PathBuf {
 }
 
 fn steps(tutorial: &str) -> Vec<Step> {
-    let blocks = Regex::new(r"```sh\n([^`]*)```\n(?:\n```text\n((?s:.*?))```\n)?").unwrap();
+    let blocks =
+        Regex::new(r"(?:<!-- exit code (\d+) -->\n)?```sh\n([^`]*)```\n(?:\n```text\n((?s:.*?))```\n)?").unwrap();
     let steps = blocks
         .captures_iter(tutorial)
-        .map(|block| Step { script: block[1].to_owned(), shown: block.get(2).map(|shown| shown.range()) })
+        .map(|block| Step {
+            script: block[2].to_owned(),
+            exit_code: block.get(1).map(|code| code.as_str().parse().unwrap()),
+            shown: block.get(3).map(|shown| shown.range()),
+        })
         .collect::<Vec<_>>();
     assert_eq!(steps.len(), tutorial.matches("```sh").count(), "a command has a backtick");
     for step in &steps {
@@ -162,11 +171,11 @@ fn run(directory: &TestDir, steps: &[Step]) -> Vec<String> {
     let mut log = BufReader::new(sandbox.0.stderr.take().unwrap()).lines().map(Result::unwrap);
     let mut outputs = vec![log.find(|line| line.starts_with("serving on")).expect("the sandbox did not start")];
 
-    let exit_code = Regex::new(r"# exit code (\d+)").unwrap();
     let mut script = String::new();
     for (index, step) in steps.iter().enumerate().skip(1) {
-        let commands = exit_code.replace_all(&step.script, "&& exit 1 || [ $$? = $1 ]");
-        writeln!(script, "{{\n{commands}}} > \"$HOME/output-{index}\" 2>&1").unwrap();
+        let commands = step.script.trim_end();
+        let check = step.exit_code.map(|code| format!(" && exit 1 || [ $? = {code} ]")).unwrap_or_default();
+        writeln!(script, "{{\n{commands}{check}\n}} > \"$HOME/output-{index}\" 2>&1").unwrap();
     }
     let status = shell(directory, &script).status().unwrap();
     let read_output = |index| std::fs::read_to_string(directory.dir.path().join(format!("output-{index}"))).ok();
@@ -221,6 +230,50 @@ fn the_tutorial_runs_each_next_step_that_it_shows() {
         }
     }
     assert!(count > 0, "the tutorial shows no next step");
+}
+
+/// The lines with a comment in the indented, unlabeled and shell blocks of a page.
+fn commented_commands(page: &str) -> Vec<&str> {
+    let mut language = None;
+    let mut found = Vec::new();
+    for line in page.lines() {
+        if let Some(label) = line.trim_start().strip_prefix("```") {
+            language = language.is_none().then_some(label);
+            continue;
+        }
+        let is_indented_block = language.is_none() && line.starts_with("    ");
+        let is_shell = is_indented_block || matches!(language, Some("" | "sh" | "bash" | "shell" | "console"));
+        if is_shell && line.split_whitespace().any(|word| word.starts_with('#')) {
+            found.push(line);
+        }
+    }
+    found
+}
+
+#[test]
+fn only_comments_in_shell_blocks_count() {
+    let page = "# Title\n\n    ls # one\n\n```yaml\n    a: b # fine\n```\n\n```sh\n# two\necho '#'\n```\n\n## End\n";
+    assert_eq!(commented_commands(page), ["    ls # one", "# two"]);
+}
+
+/// An unconfigured zsh passes a pasted comment to the command as arguments.
+#[test]
+fn no_shell_block_has_a_comment() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut pages = vec![root.join("README.md"), root.join("SECURITY.md")];
+    for directory in ["docs", "docs/guides", "docs/reference", "docs/internals"] {
+        pages.extend(std::fs::read_dir(root.join(directory)).unwrap().map(|entry| entry.unwrap().path()));
+    }
+    pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
+    for page in pages {
+        let text = std::fs::read_to_string(&page).unwrap();
+        let mut found = commented_commands(&text);
+        if page.ends_with("reference/cli.md") {
+            // As in kubectl's help, each example has a caption on a line of its own.
+            found.retain(|line| !line.trim_start().starts_with('#'));
+        }
+        assert!(found.is_empty(), "{} has comments in commands:\n{}", page.display(), found.join("\n"));
+    }
 }
 
 #[test]
