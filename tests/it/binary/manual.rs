@@ -232,7 +232,7 @@ fn the_tutorial_runs_each_next_step_that_it_shows() {
     assert!(count > 0, "the tutorial shows no next step");
 }
 
-/// The lines with a comment in the indented, unlabeled and shell blocks of a page.
+/// The lines with a comment in the indented, unlabeled and shell blocks of a page. A shebang is no comment.
 fn commented_commands(page: &str) -> Vec<&str> {
     let mut language = None;
     let mut found = Vec::new();
@@ -243,7 +243,7 @@ fn commented_commands(page: &str) -> Vec<&str> {
         }
         let is_indented_block = language.is_none() && line.starts_with("    ");
         let is_shell = is_indented_block || matches!(language, Some("" | "sh" | "bash" | "shell" | "console"));
-        if is_shell && line.split_whitespace().any(|word| word.starts_with('#')) {
+        if is_shell && line.split_whitespace().any(|word| word.starts_with('#') && !word.starts_with("#!")) {
             found.push(line);
         }
     }
