@@ -15,6 +15,7 @@ use crate::core::respond::task::HookOutcome;
 use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::CommandResult;
 use crate::hook::{Hook, HookInput, HookLine, HookResult};
+use crate::render::term::shell::Shell;
 use crate::sandbox::{Behavior, Lifecycle, SandboxConfig};
 
 const WEB: &str = r"
@@ -75,13 +76,16 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let behavior = Behavior { stop_delay: Duration::from_secs(1), ..Behavior::default() };
     let config = SandboxConfig { lifecycle: Lifecycle::Controllers, behavior, ..SandboxConfig::default() };
     let cluster = DemoCluster::open(config, WEB, REPLICAS, "deployment/web").await?;
-    write_stderr(
+    // On Windows, `respond` runs its command with cmd.
+    let backup = if cfg!(windows) { "backup %KAPR_POD_NAME%" } else { r#"./backup "$KAPR_POD_NAME""# };
+    let intro = format!(
         "\nThis demo evicts three pods. Their template lists two responders that run \
          first: a backup, then a traffic drain. A PodDisruptionBudget keeps two pods available.\n\n\
          On a real cluster you would type:\n\n    kubectl kapr evict deployment/web -n shop\n\n\
          and the responders would run somewhere else:\n\n    \
-         kubectl kapr respond -n shop --name backup.acme.io/web \\\n        --exec './backup \"$KAPR_POD_NAME\"'\n\n",
+         kubectl kapr respond -n shop --name backup.acme.io/web \\\n        --exec '{backup}'\n\n"
     );
+    write_stderr(&Shell::NATIVE.continue_lines(&intro));
     let session = cluster.session(output).await?;
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let eviction = async {

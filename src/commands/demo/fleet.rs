@@ -11,6 +11,7 @@ use crate::commands::session::write_stderr;
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
 use crate::error::CommandResult;
+use crate::render::term::shell::Shell;
 use crate::sandbox::SandboxConfig;
 
 const WORKLOADS: usize = 12;
@@ -21,11 +22,11 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let (manifest, recommendations, pod_count) = generate_fleet();
     let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, pod_count, "12 deployments").await?;
     let file = cluster.write_file("report.yaml", &recommendations)?;
-    write_stderr(
+    write_stderr(&Shell::NATIVE.continue_lines(
         "\nA recommender reports that twelve deployments request twice the CPU they need. One of them crashes with less.\n\n\
          On a real cluster you would run:\n\n    \
          kubectl kapr rollout -f report.yaml --parallel 4 --max-failed 1 \\\n        --steps 50%,100% --pause 1s --min-ready 3s\n\n",
-    );
+    ));
     let session = cluster.session(output).await?;
     let policy = PolicyFlags {
         steps: "50%,100%".parse().ok(),

@@ -31,6 +31,7 @@ use crate::core::exit::Exit;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::term::shell::Shell;
 use crate::sandbox::{Behavior, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, SandboxServer};
 
 /// Watch a rollout on an embedded cluster; no cluster or network required
@@ -65,10 +66,11 @@ pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult 
 /// Runs a scenario that rolls out one workload.
 async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -> CommandResult {
     let cluster = DemoCluster::for_script(script, scenario).await?;
-    write_stderr(&format!(
+    let intro = format!(
         "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
         script.intro, script.set_value, script.extra_flags
-    ));
+    );
+    write_stderr(&Shell::NATIVE.continue_lines(&intro));
     if scenario.uses_analysis() {
         cluster.wait_for_baseline().await;
     }

@@ -168,7 +168,7 @@ mod tests {
             let Some(examples) = command.get_before_long_help() else { continue };
             let widest = examples.to_string().lines().map(str::len).max();
             assert!(widest <= Some(80), "{examples}");
-            let joined = examples.to_string().replace("\\\n", " ");
+            let joined = examples.to_string().replace("\\\n", " ").replace(" `\n", " ");
             for line in joined.lines().map(str::trim).filter(|line| line.starts_with("kubectl ")) {
                 // Drops any pipe or redirection, and the leading `kubectl`: `kapr` then acts as the program name.
                 let words = line.split(['|', '>']).next().unwrap_or_default().split_whitespace().skip(1);

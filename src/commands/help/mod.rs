@@ -11,6 +11,7 @@ use clap::{Arg, Args as _, Command};
 
 use super::args::formats;
 use super::args::policy::PolicyFlags;
+use crate::render::term::shell::Shell;
 
 /// The help template, with examples before usage and flags.
 const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
@@ -107,6 +108,7 @@ fn output_flag(output: &Arg, path: &str) -> Arg {
 /// Moves the examples before the flags. `-h` shows only the first example.
 fn examples_first(command: Command) -> Command {
     let Some(examples) = command.get_after_help().map(ToString::to_string) else { return command };
+    let examples = Shell::NATIVE.continue_lines(&examples);
     let first = examples.split("\n\n").next().unwrap_or_default().to_owned();
     command.after_help(Resettable::Reset).before_help(first).before_long_help(examples)
 }

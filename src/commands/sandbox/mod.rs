@@ -15,7 +15,7 @@ use crate::commands::environment::{self, Stream};
 use crate::commands::ui::signals;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::term::text::shell_quote;
+use crate::render::term::shell::Shell;
 use crate::sandbox::{Lifecycle, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, Version};
 
 /// Frequent scrapes allow short analysis windows.
@@ -115,7 +115,7 @@ pub(super) fn embedded_error(problem: &str) -> CommandError {
 
 /// The startup message, with commands to try.
 fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool) -> String {
-    let kubeconfig = shell_quote(&kubeconfig.to_string_lossy());
+    let export = Shell::NATIVE.export("KUBECONFIG", &kubeconfig.to_string_lossy());
     let commands = if has_default_workloads {
         "kubectl get pods -n shop\n    kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m --pause 5s\n    \
          kubectl kapr rollout deployment/web -n shop --set limits.memory=160Mi \\\n        \
@@ -123,8 +123,6 @@ fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool
     } else {
         "kubectl get pods -A"
     };
-    format!(
-        "serving on {address} until Ctrl-C; in another terminal:\n\n    export KUBECONFIG={kubeconfig}\n    \
-         {commands}\n\n"
-    )
+    let commands = Shell::NATIVE.continue_lines(commands);
+    format!("serving on {address} until Ctrl-C; in another terminal:\n\n    {export}\n    {commands}\n\n")
 }

@@ -175,9 +175,6 @@ pub(crate) fn follow_up() -> Suggestion {
 /// The flag that takes a command's values from the current branch.
 pub(crate) const FROM_GIT: &str = " --from git";
 
-/// Makes `gh pr merge` fail if the pull request has moved on from the commit that kapr has checked.
-pub(crate) const MATCH_HEAD: &str = r#" --match-head-commit "$(git rev-parse HEAD)""#;
-
 /// Runs a kapr subcommand on the values that the current branch changes in a namespace.
 pub(crate) fn from_git(verb: &str, namespace: &str) -> Suggestion {
     Suggestion::kapr(verb).in_namespace(namespace).with_flags(FROM_GIT)

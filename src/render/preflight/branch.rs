@@ -4,6 +4,7 @@ use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::Objection;
 use crate::core::suggestion::{Hint, Suggestion, command, from_git, hint};
+use crate::render::term::shell::Shell;
 use crate::render::term::text::shell_quote;
 
 pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> {
@@ -32,13 +33,9 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
         }
         Objection::EmptyUndo { deployed_branch, needs_new_branch: true, run, .. } => {
             let start = shell_quote(deployed_branch);
-            vec![
-                hint![format!(
-                    "start a new branch: git fetch --all && git switch --no-track -c undo-{}-{run} {start}",
-                    workload.name
-                )],
-                hint!["then commit the undo: ", commit],
-            ]
+            let switch = format!("git switch --no-track -c undo-{}-{run} {start}", workload.name);
+            let commands = Shell::NATIVE.chain("git fetch --all", &switch);
+            vec![hint![format!("start a new branch: {commands}")], hint!["then commit the undo: ", commit]]
         }
         Objection::EmptyUndo { needs_new_branch: false, .. } => vec![hint!["to commit the undo: ", commit]],
         Objection::NoPods(_) => {

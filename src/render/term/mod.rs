@@ -3,6 +3,7 @@
 pub(crate) mod live;
 pub(crate) mod mode;
 pub(crate) mod page;
+pub(crate) mod shell;
 pub(crate) mod sink;
 pub(crate) mod style;
 pub(crate) mod table;

@@ -3,6 +3,7 @@
 //! Independent of events and styles.
 
 use crate::core::name_list::name_list;
+use crate::render::term::shell::Shell;
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
@@ -287,12 +288,9 @@ pub(crate) fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
     format!("{} {keyword:<8} {}\n", time(at), truncate(message, MAX_MESSAGE_WIDTH))
 }
 
-/// Quotes a word for the shell if needed. A NUL byte, which no argument can contain, gives an empty result.
+/// Quotes a word for the platform's shell if needed.
 pub(crate) fn shell_quote(word: &str) -> String {
-    let quote = |text| shlex::try_quote(text).unwrap_or_default();
-    // shlex would quote every `--flag=value`.
-    let is_safe = !word.is_empty() && word.split('=').all(|part| part.is_empty() || quote(part) == part);
-    if is_safe { word.to_owned() } else { quote(word).into_owned() }
+    Shell::NATIVE.quote(word)
 }
 
 /// A sentence may start with "git" too.
@@ -406,7 +404,7 @@ mod tests {
     #[case("my cluster", "'my cluster'")]
     #[case("a'; rm -r x", r#""a'; rm -r x""#)]
     fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] expected: &str) {
-        assert_eq!(shell_quote(word), expected);
+        assert_eq!(Shell::Posix.quote(word), expected);
     }
 
     #[test]

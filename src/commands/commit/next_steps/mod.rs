@@ -9,8 +9,9 @@ use super::output::CommitItem;
 use crate::commands::args::recommendation::SourceArgs;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::suggestion::{MATCH_HEAD, Program, Suggestion, from_git};
+use crate::core::suggestion::{Program, Suggestion, from_git};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::term::shell::Shell;
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::forge::can_be_github;
@@ -192,7 +193,8 @@ impl Checkout {
                 shell_quote(&format!("{}/{branch}", self.remote))
             );
             steps.push(format!("If {branch} is protected, move the commits to a branch, and run commit again:"));
-            steps.push(format!("{git} switch -c {} && {reset}", branch_name(items)));
+            let switch = format!("{git} switch -c {}", branch_name(items));
+            steps.push(Shell::NATIVE.chain(&switch, &reset));
         }
         format_steps(&steps)
     }
@@ -208,7 +210,7 @@ impl Checkout {
         let mut steps = vec![
             format!("{git} push {push_args}{branch}"),
             format!("open a pull request{against}; once it is approved:"),
-            format!("{git} switch {branch} && {git} pull --ff-only"),
+            switch_and_pull(git, &branch),
         ];
         let merged_into = base.or(self.default_branch.as_deref());
         steps.extend(self.canary(items));
@@ -238,7 +240,7 @@ impl Checkout {
                 steps.push(format!("Run adopt in {}, so that it can check these commits.", self.shell_path("")));
             }
         }
-        steps.extend(merged_into.map(|base| format!("{git} switch {} && {git} pull --ff-only", shell_quote(base))));
+        steps.extend(merged_into.map(|base| switch_and_pull(git, &shell_quote(base))));
         if items.iter().any(|item| item.needs_adopt) {
             steps.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());
         }
@@ -246,14 +248,16 @@ impl Checkout {
     }
 
     fn merge_step(&self, branch: &str, method: &str) -> DeployStep {
-        let merge = format!("gh pr merge {branch} {method}{MATCH_HEAD}");
+        let head = Shell::NATIVE.output_of("git rev-parse HEAD");
+        // The merge fails if the pull request has moved on from the commit that kapr has checked.
+        let merge = format!("gh pr merge {branch} {method} --match-head-commit {head}");
         if !self.can_be_github {
             DeployStep::Instruction("merge the pull request".to_owned())
         } else if self.current_dir == self.root {
             DeployStep::Command(merge)
         } else {
             // gh has no flag for the directory.
-            DeployStep::Command(format!("sh -c {}", shell_quote(&format!("cd {} && {merge}", self.shell_path("")))))
+            DeployStep::Command(Shell::NATIVE.in_directory(&self.shell_path(""), &merge))
         }
     }
 
@@ -340,6 +344,11 @@ impl Checkout {
         };
         shell_quote(&path.components().as_path().to_string_lossy())
     }
+}
+
+/// `branch` is already quoted.
+fn switch_and_pull(git: &str, branch: &str) -> String {
+    Shell::NATIVE.chain(&format!("{git} switch {branch}"), &format!("{git} pull --ff-only"))
 }
 
 /// A new name for a branch with these commits.
