@@ -467,14 +467,16 @@ impl Run {
     ) -> Result<(), JournalError> {
         self.stopped = None;
         self.analysis = None;
-        // Pods can also be selected during persistence or a rollback, which does not change the stage.
+        // Pods can also be selected during persistence or a rollback, which changes no stage or finished step.
         let is_from_adoption = matches!(self.stage, Stage::Persisting { .. });
         let is_after_steps = is_from_adoption || self.is_rolling_back();
         if !is_after_steps {
             self.stage = Stage::Stepping { step };
         }
         let record = self.step_record(step, at);
-        record.pods = record.pods.saturating_add(pods.len());
+        if !is_after_steps || record.at_target.is_none() {
+            record.pods = record.pods.saturating_add(pods.len());
+        }
         // An approval covers the pods that the step had at the time, not their substitutes.
         if record.passed.is_none() {
             record.approval = None;

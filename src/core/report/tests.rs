@@ -342,3 +342,15 @@ fn a_later_command_does_not_lengthen_the_run(#[case] reopening: Entry, #[case] o
     let entry = report_of(&done().append(append).unwrap(), &unreadable()).history_entry;
     assert_eq!((entry.duration(at(100)).as_secs(), entry.ended), (3, Some(at(90))));
 }
+
+#[test]
+fn pods_selected_by_retried_adoptions_do_not_count_for_the_last_step() {
+    let validated = || ended(RunOutcome::ValidatedWithoutPersistence);
+    let mut entries = vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2)]), at_target(2), validated()];
+    for _ in 0..3 {
+        let adopt = Entry::Adopt { until: None, allow_unhealthy: false };
+        entries.extend([adopt, pods_selected(&[(OLD, 2)]), validated()]);
+    }
+    let report = report_of(&record(entries), &unreadable());
+    assert_eq!(report.history_entry.summary.steps[0].pods, 2);
+}
