@@ -268,4 +268,17 @@ mod tests {
         assert_eq!((&last["kind"], &last["outcome"]), (&"Result".into(), &"ValidatedWithoutPersistence".into()));
         assert_eq!(stderr.text(), "");
     }
+
+    #[test]
+    fn no_notice_follows_the_json_result() {
+        let buffer = SharedBuffer::default();
+        let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())));
+        let notice = Event::Notice { level: crate::core::run::event::Level::Info, message: "stopping".to_owned() };
+        reporter.event(Timestamp::UNIX_EPOCH, &notice);
+        event_fixtures::replay_events(&event_fixtures::rolled_back(), &mut reporter);
+        reporter.event(Timestamp::UNIX_EPOCH, &notice);
+        let output = buffer.text();
+        assert!(output.lines().next().unwrap().contains("stopping"), "{output}");
+        assert!(output.lines().next_back().unwrap().contains(r#""kind":"Result""#), "{output}");
+    }
 }
