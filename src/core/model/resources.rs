@@ -389,12 +389,19 @@ pub(crate) fn contains_values(template: &ContainerResources, target: &ContainerR
 /// Flags to append to a command, each with a leading space: ` --set app=requests.cpu=250m` for each container.
 pub(crate) fn format_set_flags(values: &ContainerResources) -> String {
     let format_container = |(name, resources): (&String, &Resources)| format!(" --set {name}={resources}");
-    values.iter().map(format_container).collect::<Vec<_>>().concat()
+    let with_values = values.iter().filter(|(_, resources)| !resources.is_empty());
+    with_values.map(format_container).collect::<Vec<_>>().concat()
 }
+
+/// Describes a container of [`template_differences`] that has no values.
+pub(crate) const NO_ADDED_VALUES: &str = "none of the added values";
 
 /// Formats the values for a message: `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
 pub(crate) fn format_values(values: &ContainerResources) -> String {
     let format_container = |(name, resources): (&String, &Resources)| {
+        if resources.is_empty() {
+            return format!("{name}: {NO_ADDED_VALUES}");
+        }
         let resources = resources.present().map(|(key, value)| format!("{key} {}", key.display(value)));
         format!("{name}: {}", resources.collect::<Vec<_>>().join(", "))
     };
@@ -413,7 +420,7 @@ pub(crate) fn restrict_to_keys(values: &ContainerResources, keys: &ContainerReso
     out
 }
 
-/// The template values that differ from the target. Keys that the template lacks are omitted.
+/// The template values that differ from the target. Keys that the template lacks are omitted, but not their container.
 pub(crate) fn template_differences(target: &ContainerResources, template: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
     for (name, values) in target {

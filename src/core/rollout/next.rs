@@ -131,7 +131,7 @@ fn after_rollback(
         vec![plan, history, command("allow", workload).operand(&run.started.revision)]
     } else if !run.unrestored_template.is_empty() {
         vec![history, with_values("rollout", &run.unrestored_template).with_flags(" --persist=adopt")]
-    } else if matches!(cause, Cause::Requested { .. }) && !new_pod_values.is_empty() {
+    } else if matches!(cause, Cause::Requested { .. }) && new_pod_values.values().any(|one| !one.is_empty()) {
         // The restored values differ from the template's, so suggest rolling out the template's values.
         vec![history, with_values("rollout", new_pod_values)]
     } else if run.is_adopted_from_manifest() {

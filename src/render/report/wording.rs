@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::figures::{Figure, evaluator_description, key_label};
 use crate::core::final_check::FinalCheck;
-use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, Resources};
 use crate::core::name_list::name_list;
 use crate::core::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
@@ -284,6 +284,9 @@ impl Format {
     fn values_text(self, values: &ContainerResources) -> String {
         let describe = |(name, resources): (&String, &Resources)| {
             let container = if values.len() > 1 { format!("{}: ", self.quote(name)) } else { String::new() };
+            if resources.is_empty() {
+                return format!("{container}{NO_ADDED_VALUES}");
+            }
             let parts = resources.present().map(|(key, value)| format!("{} {}", key_label(key), key.display(value)));
             format!("{container}{}", parts.collect::<Vec<_>>().join(", "))
         };

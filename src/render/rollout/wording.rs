@@ -8,7 +8,7 @@ use super::change;
 use super::state_style::{self, StateStyle};
 use crate::core::final_check::FinalCheck;
 use crate::core::model::resize_errors::shorten_capacity_error;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
+use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, ResourceKey, Resources, format_values};
 use crate::core::model::steps::{Share, describe_uncovered};
 use crate::core::outcome::Outcome;
 use crate::core::run::cause::Cause;
@@ -255,6 +255,7 @@ pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
     });
     let parts = parts.collect::<Vec<_>>();
     match &parts[..] {
+        [] => NO_ADDED_VALUES.to_owned(),
         [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
         _ => parts.concat(),
     }
@@ -446,6 +447,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::model::resources::{format_set_flags, template_differences};
     use crate::core::testing::containers;
 
     #[rstest]
@@ -466,5 +468,14 @@ mod tests {
         let target = containers(&[("app", "requests.cpu=250m")]);
         assert_eq!(rollback_changes(&target, &before, "→"), ["app: requests.cpu 250m → 100m or 150m"]);
         assert_eq!(rollback_changes(&target, std::slice::from_ref(&target), "→"), ["app: requests.cpu 250m"]);
+    }
+
+    #[test]
+    fn a_template_without_an_added_limit_is_described() {
+        let template = containers(&[("app", "requests.cpu=100m")]);
+        let differences = template_differences(&containers(&[("app", "limits.cpu=1")]), &template);
+        assert_eq!(values_in_prose(&differences), "none of the added values");
+        assert_eq!(values(&differences), "app: none of the added values");
+        assert_eq!(format_set_flags(&differences), "");
     }
 }
