@@ -62,11 +62,14 @@ pub(crate) struct PlanSummary {
 impl PlanSummary {
     /// The exit code of the process, which a fleet's result also reports. `exit_code` is the flag.
     pub(crate) const fn exit(self, exit_code: bool, is_unread: bool) -> Exit {
-        match exit_code {
-            true if self.is_refused || is_unread => Exit::Refused,
-            false if is_unread => Exit::PartiallyDone,
-            true if self.has_changes => Exit::ChangesPending,
-            _ => Exit::Done,
+        if exit_code && (self.is_refused || is_unread) {
+            Exit::Refused
+        } else if is_unread {
+            Exit::PartiallyDone
+        } else if exit_code && self.has_changes {
+            Exit::ChangesPending
+        } else {
+            Exit::Done
         }
     }
 }

@@ -363,6 +363,7 @@ fn write_table(report: &Report, flags: &ConnectionFlags, out: &mut dyn Write) ->
 mod tests {
     use super::*;
 
+    #[cfg(unix)]
     #[test]
     fn only_executables_with_our_prefix_shadow() {
         let dir = tempfile::tempdir().unwrap();

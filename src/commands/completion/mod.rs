@@ -164,6 +164,7 @@ mod tests {
         }
     }
 
+    #[cfg(unix)]
     #[test]
     fn the_shim_is_written_replaced_and_removed() {
         use std::os::unix::fs::PermissionsExt as _;
