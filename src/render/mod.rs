@@ -274,11 +274,12 @@ mod tests {
         let buffer = SharedBuffer::default();
         let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())));
         let notice = Event::Notice { level: crate::core::run::event::Level::Info, message: "stopping".to_owned() };
-        reporter.event(Timestamp::UNIX_EPOCH, &notice);
-        event_fixtures::replay_events(&event_fixtures::rolled_back(), &mut reporter);
+        let mut script = event_fixtures::rolled_back();
+        script.emit(notice.clone());
+        event_fixtures::replay_events(&script, &mut reporter);
         reporter.event(Timestamp::UNIX_EPOCH, &notice);
         let output = buffer.text();
-        assert!(output.lines().next().unwrap().contains("stopping"), "{output}");
+        assert!(output.lines().nth_back(1).unwrap().contains("stopping"), "{output}");
         assert!(output.lines().next_back().unwrap().contains(r#""kind":"Result""#), "{output}");
     }
 }

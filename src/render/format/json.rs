@@ -49,12 +49,27 @@ impl JsonEvent for respond::event::Event {
 /// Writes every event in full, with terminal control characters escaped.
 pub(crate) struct Json {
     sink: Sink,
-    ends_with_result: bool,
+    /// Scripts read the result from the last line, so it waits for the notices of the cleanup, such as a signal's.
+    held_result: Option<String>,
+    /// The stream has ended with its result, so a signal has nothing left to stop.
+    is_complete: bool,
 }
 
 impl Json {
     pub(crate) fn new(sink: Sink) -> Self {
-        Self { sink, ends_with_result: false }
+        Self { sink, held_result: None, is_complete: false }
+    }
+
+    fn release_result(&mut self) {
+        if let Some(line) = self.held_result.take() {
+            self.sink.write(&line);
+        }
+    }
+}
+
+impl Drop for Json {
+    fn drop(&mut self) {
+        self.release_result();
     }
 }
 
@@ -68,17 +83,24 @@ struct Line<'a, E> {
 
 impl<E: JsonEvent> Reporter<E> for Json {
     fn event(&mut self, at: Timestamp, event: &E) {
-        // A signal can arrive while the command cleans up, and scripts read the result from the last line.
-        if self.ends_with_result && event.is_notice() {
+        if !event.is_notice() {
+            self.release_result();
+        } else if self.is_complete {
             return;
         }
-        self.ends_with_result = event.is_result();
         let mut line = serde_json::to_string(&Line { at, event }).expect("an event has string keys and finite numbers");
         line.push('\n');
-        self.sink.write(&text::sanitize_json(&line));
+        let line = text::sanitize_json(&line);
+        if event.is_result() {
+            self.held_result = Some(line.into_owned());
+        } else {
+            self.sink.write(&line);
+        }
     }
 
     fn finish(&mut self) -> io::Result<()> {
+        self.is_complete |= self.held_result.is_some();
+        self.release_result();
         self.sink.finish()
     }
 }
