@@ -19,7 +19,11 @@ eventually() { # COMMAND…
     sleep 0.5
   done
 }
-has_ended() { ! pgrep -f "$1" >/dev/null; }
+exits_with() { # CODE COMMAND…
+  local code=0
+  "${@:2}" || code=$?
+  [ $code = "$1" ]
+}
 
 # Rust imports ProcessPrng, which Wine 8 lacks.
 x86_64-w64-mingw32-gcc -shared -o "${exe%/*}/bcryptprimitives.dll" -x c - -ladvapi32 <<'C'
@@ -61,13 +65,15 @@ mkdir bin "Program Files"
 # A second sandbox stands in for work that does not end.
 printf '@"Z:%s" sandbox --write-kubeconfig child-%s\r\n' "${exe//\//\\}" $$ >"Program Files/back up.cmd"
 kapr respond -n shop --name example.com/backup --exec '"Program Files\back up.cmd" "now"' >respond.log 2>&1 &
-kapr evict deployment/web -n shop --timeout 20s --yes && exit 1
-test -s "child-$$"
-eventually has_ended "kubeconfig child-$$"
+kapr evict deployment/web -n shop --timeout 20s --yes &
+evict=$!
+eventually pgrep -f "kubeconfig child-$$"
+exits_with 5 wait $evict
+eventually exits_with 1 pgrep -f "kubeconfig child-$$"
 eventually grep stopped respond.log
 
 echo "--- a deploy command is found through PATHEXT"
 printf '@echo %%1>deployed\r\n@exit /b 1\r\n' >bin/deploy.cmd
-kapr adopt deployment/web -n shop --yes -- deploy "two words" && exit 1
+exits_with 1 kapr adopt deployment/web -n shop --yes -- deploy "two words"
 grep '"two words"' deployed
 echo "tests/wine.sh: passed"
