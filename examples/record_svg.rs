@@ -5,17 +5,13 @@
 //! The README's animation is recorded this way.
 
 use std::error::Error;
-use std::ffi::OsStr;
 use std::fmt::Write as _;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::Read as _;
-use std::os::unix::ffi::OsStrExt as _;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
-use rustix::termios::{Winsize, tcsetwinsize};
 use vt100::{Cell, Color, Parser, Screen};
 
 const MIN_FRAME_DURATION: Duration = Duration::from_millis(900);
@@ -32,6 +28,32 @@ struct Frame {
     seconds: f32,
 }
 
+struct PseudoTerminal {
+    master: File,
+    slave: File,
+}
+
+#[cfg(unix)]
+fn open_terminal(columns: u16, rows: u16) -> Result<PseudoTerminal, Box<dyn Error>> {
+    use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+    use rustix::termios::{Winsize, tcsetwinsize};
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt as _;
+
+    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY)?;
+    grantpt(&master)?;
+    unlockpt(&master)?;
+    tcsetwinsize(&master, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })?;
+    let name = ptsname(&master, Vec::new())?;
+    let slave = File::options().read(true).write(true).open(OsStr::from_bytes(name.to_bytes()))?;
+    Ok(PseudoTerminal { master: master.into(), slave })
+}
+
+#[cfg(not(unix))]
+fn open_terminal(_: u16, _: u16) -> Result<PseudoTerminal, Box<dyn Error>> {
+    Err("recording needs a Unix pseudo-terminal".into())
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
     let (Some(file), Some(columns), Some(rows), Some(program)) = (args.next(), args.next(), args.next(), args.next())
@@ -39,14 +61,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: record_svg FILE COLUMNS ROWS COMMAND…".into());
     };
     let (columns, rows) = (columns.parse()?, rows.parse()?);
-    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY)?;
-    grantpt(&master)?;
-    unlockpt(&master)?;
-    tcsetwinsize(&master, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })?;
-    let name = ptsname(&master, Vec::new())?;
-    let slave = OpenOptions::new().read(true).write(true).open(OsStr::from_bytes(name.to_bytes()))?;
+    let PseudoTerminal { master: mut reader, slave } = open_terminal(columns, rows)?;
     let (sender, output) = channel();
-    let mut reader = File::from(master);
     std::thread::spawn(move || {
         let mut bytes = [0; 4096];
         while let Ok(count @ 1..) = reader.read(&mut bytes) {

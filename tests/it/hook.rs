@@ -1,12 +1,15 @@
 //! Responder hooks, tested with real commands and a local HTTP server.
 
+#[cfg(unix)]
 use std::time::Duration;
 
 use kapr::core::eviction::conditions::Conditions;
 use kapr::core::eviction::objects::{EvictionView, Target, TargetPod};
 use kapr::core::model::pod::PodUid;
 use kapr::core::respond::task::HookOutcome;
-use kapr::hook::{Command, Endpoint, Hook, HookInput, HookResult};
+#[cfg(unix)]
+use kapr::hook::Command;
+use kapr::hook::{Endpoint, Hook, HookInput, HookResult};
 use rstest::rstest;
 use tokio::sync::{mpsc, oneshot};
 use wiremock::matchers::{body_partial_json, method};

@@ -21,7 +21,9 @@ mod eviction;
 mod exec_plugin;
 mod export;
 mod fleet;
+#[cfg(unix)]
 mod from_git;
+#[cfg(unix)]
 mod gate;
 pub(crate) mod gitops;
 #[cfg(unix)]
@@ -35,6 +37,7 @@ mod pod_level;
 mod preflight;
 mod process;
 mod prometheus;
+#[cfg(unix)]
 mod pull_request;
 mod recommend;
 mod report;
