@@ -12,8 +12,8 @@ metrics='(test(/^e2e::analysis::/) or test(/^contract::prometheus/))'
 # These do not disturb each other. .config/nextest.toml still runs the capacity tests one at a time.
 overlapping='test(/^e2e::(capacity::|outage::a_prometheus_outage)/)'
 every_version='test(/^auth_and_rbac::/)'
-# The comparison with kubectl is also ignored, but needs no cluster.
-scope='not test(/^kubeconfigs::/)'
+# These are also ignored, because they need kubectl, but they need no cluster. .ci/run has a stage for them.
+scope='not test(/^(kubeconfigs|binary)::/)'
 if $quick; then
   scope='test(/^(contract|auth_and_rbac)::/)
     or test(/^e2e::(evict::budget|operator_owned|recommenders|rejections|respond|startup|usage|usage_rules)::/)
