@@ -1,6 +1,6 @@
 //! Records a command's terminal output as an animated SVG:
 //!
-//!     cargo run --example record_svg -- docs/run.svg 80 40 kubectl-kapr demo --scenario recommend
+//!     cargo run --example record_svg -- docs/run.svg 80 54 kubectl-kapr demo --scenario recommend
 //!
 //! The README's animation is recorded this way.
 
