@@ -203,3 +203,14 @@ fn json_has_the_sums_as_numbers() {
     assert_eq!(json["workloads"][0]["change"], json["totals"]["change"]);
     assert_eq!((&json["totals"]["unknown"], &json["totals"]["changed"]), (&1.into(), &1.into()));
 }
+
+#[rstest::rstest]
+#[case::reversible(false, "To restore every pod's values")]
+#[case::one_way(true, "except any one-way change")]
+fn only_a_reversible_run_is_promised_a_full_rollback(#[case] allow_one_way: bool, #[case] want: &str) {
+    let mut builder = analyzed_run("web", "cpu-throttling");
+    builder.record.run.as_mut().unwrap().started.policy.allow_one_way = allow_one_way;
+    builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
+    let text = markdown(&report(&builder, "web", ReportScope::Workload));
+    assert!(text.contains(want), "{text}");
+}

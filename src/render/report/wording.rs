@@ -327,6 +327,10 @@ pub(crate) fn undo_advice(run: &RunReport) -> Advice {
         return Advice::new("To restore the values that need attention:", Some(&undo.to_string()));
     }
     let text = match &run.undo {
+        RollbackOption::Command(command) if run.history_entry.summary.started.policy.allow_one_way => {
+            let text = "To restore the values from before this run, except any one-way change, which needs new pods:";
+            return Advice::new(text, Some(command));
+        }
         RollbackOption::Command(command) => {
             return Advice::new("To restore every pod's values from before this run:", Some(command));
         }
