@@ -40,9 +40,11 @@ pub(crate) async fn check_deploy(
         let is_reviewed = |own: &Proposal| is_shallow || proposals.iter().any(|other| other.workload == own.workload);
         let of_files = loaded.iter().map(Proposal::of).filter(is_reviewed).collect::<Vec<_>>();
         proposals.extend(of_files);
-        let problems = check_branch(session, &git, loaded).await?;
+        let tools = Tools::default();
+        let problems = check_branch(session, &git, &tools, loaded).await?;
         let is_on_branch = !problems.is_empty();
-        let problems = if is_on_branch { problems } else { unvalidated(session, &git, &proposals, loaded).await? };
+        let problems =
+            if is_on_branch { problems } else { unvalidated(session, &git, &tools, &proposals, loaded).await? };
         if !problems.is_empty() {
             let suggest = |verb| Suggestion::kapr(verb).with_flags(files);
             let error = CommandError::refused(format!("{REFUSAL}: {}", problems.join("; ")));
@@ -78,7 +80,12 @@ pub(crate) async fn check_deploy(
 
 /// A line for each workload in the namespaces of the files for which the branch has unvalidated values, at HEAD or at
 /// a newer pushed commit. What cannot be read is no reason to refuse.
-async fn check_branch(session: &Session, git: &Git, loaded: &[LoadedRecommendation]) -> CommandResult<Vec<String>> {
+async fn check_branch(
+    session: &Session,
+    git: &Git,
+    tools: &Tools,
+    loaded: &[LoadedRecommendation],
+) -> CommandResult<Vec<String>> {
     let Ok(Some(head)) = git.commit_of("HEAD").await else { return Ok(Vec::new()) };
     let mut workloads = loaded.iter().map(|loaded| loaded.recommendation.workload.clone()).collect::<BTreeSet<_>>();
     for namespace in workloads.iter().map(|workload| workload.namespace.clone()).collect::<BTreeSet<_>>() {
@@ -87,7 +94,7 @@ async fn check_branch(session: &Session, git: &Git, loaded: &[LoadedRecommendati
     let pushed = newer_push(git, &head).await.unwrap_or_default().map(|pushed| (pushed.name(), pushed.commit));
     let mut problems = Vec::new();
     for (name, commit) in [("HEAD".to_owned(), head)].into_iter().chain(pushed) {
-        let reader = BranchReader::open_at(session, git, Tools::default(), commit).await?;
+        let reader = BranchReader::open_at(session, git, tools.clone(), commit).await?;
         let mut survey = Survey::new(Gate::Deploy, false);
         for workload in &workloads {
             unless_stopped(Box::pin(survey.read(session, &reader, workload.clone())).await)?;
@@ -159,6 +166,7 @@ fn merges_without_push(command: &[String]) -> bool {
 async fn unvalidated(
     session: &Session,
     git: &Git,
+    tools: &Tools,
     proposals: &[Proposal],
     loaded: &[LoadedRecommendation],
 ) -> CommandResult<Vec<String>> {
@@ -180,9 +188,8 @@ async fn unvalidated(
             let signals = signals::current()?;
             let planner = match &mut opened {
                 Some(planner) => planner,
-                None => opened.insert(
-                    Planner::open(session, git, PlacementOptions::default(), Tools::default(), &signals).await?,
-                ),
+                None => opened
+                    .insert(Planner::open(session, git, PlacementOptions::default(), tools.clone(), &signals).await?),
             };
             let unproven = present.standing.unproven(&live.template, &proposal.values);
             let left = planner.still_in_git(session, (proposal, live), &unproven, &signals).await?;

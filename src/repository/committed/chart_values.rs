@@ -10,13 +10,13 @@ use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::edit::target::Target;
 use crate::repository::json;
-use crate::repository::render::build::{Build, ChartSource};
+use crate::repository::render::build::{Build, HelmBuild};
 
 /// A chart of which only the values are known. They show a change only where it is clear whose resources they set.
 pub(super) struct UnrenderedChart<'a> {
     pub lookup: Lookup<'a>,
     pub selected: &'a CandidateSource,
-    pub chart: &'a ChartSource,
+    pub helm: &'a HelmBuild,
     pub values: &'a Value,
 }
 
@@ -27,7 +27,7 @@ impl UnrenderedChart<'_> {
         let Some(Rendition { content: Content::ChartValues { values: before, targets }, leaf, .. }) = earlier else {
             return Ok(names.filter_map(|name| Some((name.clone(), self.find(name, self.lookup.desired)?))).collect());
         };
-        if !matches!(leaf, Build::Helm(helm) if helm.chart == *self.chart) {
+        if !matches!(leaf, Build::Helm(helm) if helm.has_chart_of(self.helm)) {
             return Err("another version of the chart may have other defaults".to_owned());
         }
         let mut changed = json::differences(before, self.values);

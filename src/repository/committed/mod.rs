@@ -28,7 +28,7 @@ use super::files::{Edits, Files, Snapshot, is_gotmpl};
 use super::json::{self, JsonPath, string};
 use super::live::{LiveSource, OwnerKind};
 use super::render::build::Build;
-use super::render::helm::{effective_values, user_values};
+use super::render::helm::user_values;
 use super::render::{Output, Renderer};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
@@ -231,7 +231,7 @@ impl Committed {
         let (Some(release), Build::Helm(before)) = (&mut live.release, &earlier.leaf) else { return live };
         remove_keys(&mut release["config"], &earlier.supplied);
         let resolved = earlier.pipeline.resolve(&self.catalog, self.snapshot());
-        if resolved.is_ok_and(|now| matches!(now.leaf, Build::Helm(helm) if helm.chart != before.chart)) {
+        if resolved.is_ok_and(|now| matches!(now.leaf, Build::Helm(helm) if !helm.has_chart_of(before))) {
             release["chart"] = Value::Null;
         }
         live
@@ -266,8 +266,8 @@ impl Committed {
                 None => Content::Rendered(workload.clone()),
             },
             (None, Build::Helm(helm)) => {
-                let values = effective_values(lookup.snapshot, helm, release);
-                let chart = UnrenderedChart { lookup, selected: &selected, chart: &helm.chart, values: &values };
+                let values = self.catalog.renderer.effective_values(lookup.snapshot, helm, release);
+                let chart = UnrenderedChart { lookup, selected: &selected, helm, values: &values };
                 let explain = |problem| format!("{}, and {problem}", unverified.as_deref().unwrap_or_default());
                 let targets = chart.targets(earlier).map_err(explain).map_err(unreadable)?;
                 Content::ChartValues { values, targets }

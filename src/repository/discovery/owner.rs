@@ -11,7 +11,7 @@ use crate::repository::files::{Files, ancestors, base_name, child, folder, is_go
 use crate::repository::json::{self, items, merge_maps, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{
-    Build, ChartSource, GitChart, GitValuesFile, HelmBuild, Manifests, plugin_reason,
+    Build, ChartSource, ChartValuesFile, GitChart, HelmBuild, Manifests, plugin_reason,
 };
 use crate::repository::render::objects;
 
@@ -164,18 +164,8 @@ impl SourceResolver {
         if !self.is_other_repository(url) {
             return ChartSource::Unknown;
         }
-        let mut values_files = Vec::new();
-        let mut position = 0;
-        for file in items(&source["helm"]["valueFiles"]).iter().map(string) {
-            if file.starts_with('$') {
-                position += 1;
-            } else {
-                let directory = if file.starts_with('/') { "" } else { &path };
-                values_files.extend(join(directory, file).map(|path| GitValuesFile { path, position }));
-            }
-        }
         let revision = source["targetRevision"].as_str().filter(|revision| !revision.is_empty()).unwrap_or(HEAD);
-        ChartSource::Git(GitChart { url: url.to_owned(), revision: revision.to_owned(), path, values_files })
+        ChartSource::Git(GitChart { url: url.to_owned(), revision: revision.to_owned(), path })
     }
 
     /// The chart of a `HelmRelease` in another `GitRepository`. `None` for a range of versions.
@@ -193,13 +183,7 @@ impl SourceResolver {
             Some(field) => string(&source["ref"][field]),
             None => "master",
         };
-        let paths = items(&chart["valuesFiles"]).iter().filter_map(|file| join("", string(file)));
-        Some(GitChart {
-            url: url.to_owned(),
-            revision: revision.to_owned(),
-            path: join("", string(&chart["chart"]))?,
-            values_files: paths.map(|path| GitValuesFile { path, position: 0 }).collect(),
-        })
+        Some(GitChart { url: url.to_owned(), revision: revision.to_owned(), path: join("", string(&chart["chart"]))? })
     }
 
     fn flux_kustomization_build(&self, files: &Files, spec: &Value, siblings: &[Value]) -> Option<Build> {
@@ -232,9 +216,11 @@ impl SourceResolver {
             values: json!({}),
             ..HelmBuild::default()
         };
+        let paths = items(&spec["chart"]["spec"]["valuesFiles"]).iter().filter_map(|file| join("", string(file)));
         if matches!(helm.chart, ChartSource::Local(_)) {
-            helm.files =
-                items(&spec["chart"]["spec"]["valuesFiles"]).iter().filter_map(|file| join("", string(file))).collect();
+            helm.files = paths.collect();
+        } else {
+            helm.chart_files = paths.map(|path| ChartValuesFile { path, position: 0 }).collect();
         }
         for reference in items(&spec["valuesFrom"]) {
             let is_referenced = |object: &&Value| object["kind"] == "ConfigMap" && refers_to(reference, object);
@@ -292,13 +278,23 @@ pub(crate) fn override_files(files: &Files, owner: &Value, directory: &str) -> V
 
 fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
     let helm = &source["helm"];
-    let file = |file: &Value| match (string(file), &chart) {
-        (file, ChartSource::Git(_)) if !file.starts_with('$') => None,
+    let mut files = Vec::new();
+    let mut chart_files = Vec::new();
+    for file in items(&helm["valueFiles"]).iter().map(string) {
         // `$ref/path` and `/path` start at the root of a repository.
-        (file, _) if file.starts_with(['$', '/']) => join("", file.split_once('/')?.1),
-        (file, ChartSource::Local(directory)) => join(directory, file),
-        _ => None,
-    };
+        let from_root = file.split_once('/').and_then(|(_, path)| join("", path));
+        let in_source = |directory: &str| if file.starts_with('/') { from_root.clone() } else { join(directory, file) };
+        let with_chart = |path| ChartValuesFile { path, position: files.len() };
+        match &chart {
+            _ if file.starts_with('$') => files.extend(from_root),
+            ChartSource::Local(directory) => files.extend(in_source(directory)),
+            ChartSource::Git(chart) => chart_files.extend(in_source(&chart.path).map(with_chart)),
+            ChartSource::Remote { .. } => chart_files.extend(in_source("").map(with_chart)),
+            ChartSource::Unknown if file.starts_with('/') => files.extend(from_root),
+            ChartSource::Unknown => {}
+        }
+    }
+
     let mut values = json!({});
     match &helm["valuesObject"] {
         Value::Null => merge_maps(&mut values, &json_documents(string(&helm["values"]))),
@@ -315,7 +311,8 @@ fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
         release_name: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
         namespace: owner["spec"]["destination"]["namespace"].as_str().unwrap_or("default").to_owned(),
         uses_release_values: false,
-        files: items(&helm["valueFiles"]).iter().filter_map(file).collect(),
+        files,
+        chart_files,
         values,
         parameters: items(&helm["parameters"]).iter().map(parameter).collect(),
         chart,

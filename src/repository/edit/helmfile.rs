@@ -12,7 +12,7 @@ use crate::repository::discovery::helmfile::{self, Layer, Release};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::files::{Snapshot, base_name, child};
 use crate::repository::json::{self, JsonPath, key, string};
-use crate::repository::render::build::{Build, ChartSource, HelmBuild, HelmfileRelease};
+use crate::repository::render::build::{Build, ChartSource, HelmfileRelease};
 use crate::source::diagnostic::InputError;
 
 /// Locations for the key at `path` in the values of a release, highest precedence first.
@@ -114,7 +114,7 @@ pub(super) fn affected_releases<'a>(
     let (catalog, old_tree) = (lookup.catalog, lookup.snapshot);
     let is_chart_file = !catalog.helmfiles.inputs.contains(file) || catalog.files.is_default_values(file);
     let reads_in_chart = |release: &Release| {
-        let chart = Build::Helm(HelmBuild { chart: release.chart.clone(), ..HelmBuild::default() });
+        let chart = Build::of_chart(release.chart.clone());
         is_chart_file && matches!(release.chart, ChartSource::Local(_)) && catalog.inputs(&chart).files.contains(file)
     };
     let reads_in_manifests = |release: &Release| {

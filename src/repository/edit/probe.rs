@@ -2,26 +2,20 @@
 //! the render shows which marker reaches the container.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 
-use regex::Regex;
 use serde_json::{Value, json};
 
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::manifest::path::{Segment, Shape, dotted, segments};
+use crate::manifest::path::{Segment, Shape, dotted};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::json::{self, JsonPath, key, last_key};
 use crate::repository::render::build::{Build, HelmBuild};
-use crate::repository::render::helm::{effective_values, template_texts};
 
 /// The first marker, in millicores or MiB. No real chart has such a default.
 const FIRST_MARKER: usize = 70_001;
 
 /// The most candidates that are rendered one by one if a chart rejects them together.
 const MAX_SINGLE_PROBES: usize = 12;
-
-static VALUES_REFERENCE: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\.Values((?:\.\w+)+)").expect("the pattern is valid"));
 
 /// A values path, and whether it holds a resources block or a single CPU or memory quantity.
 type Candidate = (JsonPath, Shape);
@@ -30,12 +24,11 @@ type Candidate = (JsonPath, Shape);
 /// candidates, then only those that the chart declares, then those one by one.
 pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desired: &Resources) -> Vec<Candidate> {
     let release = lookup.live.release.as_ref();
-    let values = effective_values(lookup.snapshot, helm, release);
-    let inputs = lookup.catalog.inputs(&Build::Helm(helm.clone()));
+    let renderer = &lookup.catalog.renderer;
+    let Ok(unpacked) = renderer.chart(lookup.snapshot, &helm.chart, release) else { return Vec::new() };
+    let values = renderer.effective_values(lookup.snapshot, helm, release);
     let mut declared = candidates_in_values(&values);
-    declared.extend(
-        template_texts(lookup.snapshot, &inputs.ordered, release).iter().flat_map(|text| candidates_in_template(text)),
-    );
+    declared.extend(unpacked.chart.references.iter().filter_map(|path| candidate_behind_reference(path)));
     declared.retain(|(path, shape)| *shape != Shape::Resources || is_map_or_absent(&values, path));
     let with_conventional = declared
         .iter()
@@ -134,20 +127,18 @@ fn candidates_in_values(values: &Value) -> BTreeSet<Candidate> {
     candidates
 }
 
-/// The keys that a template reads, which need not have a default.
-fn candidates_in_template(template: &str) -> Vec<Candidate> {
-    let candidate = |reference: &str| {
-        let path = segments(reference);
-        let is_section = |depth: usize| ["requests", "limits"].contains(&last_key(&path[..=depth]));
-        match (1..path.len()).find(|depth| is_section(*depth)) {
-            Some(depth) => Some((path[..depth].to_vec(), Shape::Resources)),
-            None if is_block_name(last_key(&path)) => Some((path, Shape::Resources)),
-            None => named_resource(&path)
-                .filter(|_| mentions_request_or_limit(&path))
-                .map(|key| (path, Shape::Quantity(key))),
-        }
-    };
-    VALUES_REFERENCE.captures_iter(template).filter_map(|captures| candidate(&captures[1])).collect()
+/// For a key that a template reads, which need not have a default.
+fn candidate_behind_reference(path: &[Segment]) -> Option<Candidate> {
+    let is_section = |depth: &usize| ["requests", "limits"].contains(&last_key(&path[..=*depth]));
+    if let Some(depth) = (1..path.len()).find(is_section) {
+        Some((path[..depth].to_vec(), Shape::Resources))
+    } else if is_block_name(last_key(path)) {
+        Some((path.to_vec(), Shape::Resources))
+    } else if mentions_request_or_limit(path) {
+        Some((path.to_vec(), Shape::Quantity(named_resource(path)?)))
+    } else {
+        None
+    }
 }
 
 /// By convention, `resources` is at the top level, beside an `image`, or in the entry that the workload is named after.

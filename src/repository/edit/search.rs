@@ -24,7 +24,6 @@ use crate::repository::files::{Edits, Snapshot, is_gotmpl, is_kustomization};
 use crate::repository::json;
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, plugin_reason};
-use crate::repository::render::helm::effective_values;
 
 /// The most locations that are tried for one container.
 const MAX_LOCATIONS: usize = 24;
@@ -80,7 +79,9 @@ pub(crate) fn place(
     let unverified = unverified.or(selected.unverified_reason.as_deref()).map(str::to_owned);
     // The rendered workload, or the values of a chart that cannot be rendered.
     let object = match (&selected.rendered, &leaf) {
-        (None, Build::Helm(helm)) => effective_values(lookup.snapshot, helm, lookup.live.release.as_ref()),
+        (None, Build::Helm(helm)) => {
+            lookup.catalog.renderer.effective_values(lookup.snapshot, helm, lookup.live.release.as_ref())
+        }
         (rendered, _) => rendered.clone().unwrap_or_default(),
     };
     let path_of = |name: &String| {

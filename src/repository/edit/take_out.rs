@@ -16,7 +16,6 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, base_name, is_kustomization};
 use crate::repository::json::{self, JsonPath};
 use crate::repository::render::build::Build;
-use crate::repository::render::helm::effective_values;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TakeOut {
@@ -147,8 +146,8 @@ impl Remover<'_> {
         let mut objects = output.objects.clone();
         let (mut own, pattern) = match (&self.selected.rendered, &leaf, &self.selected.resolved.leaf) {
             (None, Build::Helm(now), Build::Helm(first)) => {
-                let release = live.release.as_ref();
-                (effective_values(snapshot, now, release), Some(effective_values(self.lookup.snapshot, first, release)))
+                let values = |snapshot, helm| catalog.renderer.effective_values(snapshot, helm, live.release.as_ref());
+                (values(snapshot, now), Some(values(self.lookup.snapshot, first)))
             }
             _ => (objects.remove(self.lookup.workload_index(&objects)?), None),
         };

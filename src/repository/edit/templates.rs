@@ -10,7 +10,6 @@ use crate::repository::files::child;
 use crate::repository::json::{self, key};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
-use crate::repository::render::helm::template_texts;
 
 /// The indexes of the literal blocks in a template that equal `current`.
 fn matching_blocks(text: &str, current: &Resources) -> Vec<usize> {
@@ -19,11 +18,12 @@ fn matching_blocks(text: &str, current: &Resources) -> Vec<usize> {
     matching.map(|(index, _)| index).collect()
 }
 
-/// Whether a template of the build's chart, local or stored in the release, has these resources as literals.
+/// Whether a template of the build's chart has these resources as literals.
 pub(crate) fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) -> bool {
-    let inputs = lookup.catalog.inputs(build);
-    let texts = template_texts(lookup.snapshot, &inputs.ordered, lookup.live.release.as_ref());
-    matches!(build, Build::Helm(_)) && texts.iter().any(|text| !matching_blocks(text, current).is_empty())
+    let Build::Helm(helm) = build else { return false };
+    let unpacked = lookup.catalog.renderer.chart(lookup.snapshot, &helm.chart, lookup.live.release.as_ref());
+    unpacked
+        .is_ok_and(|unpacked| unpacked.chart.templates.iter().any(|text| !matching_blocks(text, current).is_empty()))
 }
 
 /// Locations of the literal blocks in a local chart's templates that equal a container's `current` resources.

@@ -19,7 +19,7 @@ use crate::repository::json;
 use crate::repository::json::JsonPath;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
-use crate::repository::render::helm::{effective_values, user_values};
+use crate::repository::render::helm::user_values;
 
 pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
@@ -66,7 +66,8 @@ impl Verifier<'_> {
     fn render_leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
         let release = self.lookup.live.release.as_ref();
         if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
-            return (Arc::new(Output::complete(vec![effective_values(snapshot, helm, release)])), Some(0));
+            let values = self.lookup.catalog.renderer.effective_values(snapshot, helm, release);
+            return (Arc::new(Output::complete(vec![values])), Some(0));
         }
         let output = self.lookup.catalog.renderer.render(snapshot, build, release);
         let position = self.lookup.workload_index(&output.objects);
@@ -305,7 +306,7 @@ impl Verifier<'_> {
             return Ok(false);
         }
         if let Build::Helm(helm) = old_build {
-            let chart = catalog.inputs(&Build::Helm(HelmBuild { chart: helm.chart.clone(), ..HelmBuild::default() }));
+            let chart = catalog.inputs(&Build::of_chart(helm.chart.clone()));
             let is_layer = |file: &&str| helm.files.iter().any(|layer| layer == file) && !chart.files.contains(*file);
             // A later layer overrides the edit.
             if edited.iter().filter(|file| inputs.files.contains(**file)).all(is_layer)

@@ -48,6 +48,8 @@ pub struct HelmBuild {
     pub uses_release_values: bool,
     /// Values files, lowest precedence first. They need not exist.
     pub files: Vec<String>,
+    /// The values files that come with a chart from outside the work tree, lowest precedence first.
+    pub chart_files: Vec<ChartValuesFile>,
     /// Inline values, which override the files.
     pub values: Value,
     /// `--set` values, which override everything.
@@ -89,6 +91,11 @@ pub(crate) fn plugin_reason(path: &str) -> String {
 }
 
 impl HelmBuild {
+    /// Whether both have the same chart, and take the same values files from it.
+    pub(crate) fn has_chart_of(&self, other: &Self) -> bool {
+        self.chart == other.chart && self.chart_files == other.chart_files
+    }
+
     /// The inline values with the parameters set.
     pub(crate) fn inline_values(&self) -> Value {
         let mut values = Value::Object(self.values.as_object().cloned().unwrap_or_default());
@@ -118,13 +125,11 @@ pub struct GitChart {
     pub url: String,
     pub revision: String,
     pub path: String,
-    /// The values files that are in that repository too, lowest precedence first.
-    pub values_files: Vec<GitValuesFile>,
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct GitValuesFile {
-    /// Relative to the root of the chart's repository.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChartValuesFile {
+    /// Relative to the chart's directory or, for a [`GitChart`], to the root of its repository.
     pub path: String,
     /// The number of the build's own `files` that it overrides.
     pub position: usize,
@@ -135,6 +140,11 @@ impl Build {
     pub(crate) fn of_file(file: &str) -> Self {
         let path = if is_kustomization(file) { folder(file) } else { file }.to_owned();
         Self::Manifests(Manifests { path, entries: vec![file.to_owned()], ..Manifests::default() })
+    }
+
+    /// A chart without any values, whose inputs are the chart's own files.
+    pub(crate) fn of_chart(chart: ChartSource) -> Self {
+        Self::Helm(HelmBuild { chart, ..HelmBuild::default() })
     }
 
     pub(crate) fn helmfile(&self) -> Option<&HelmfileRelease> {
@@ -294,8 +304,6 @@ pub(crate) fn values_variants<'a>(files: &'a Files, chart: &str) -> Vec<&'a str>
 
 pub(crate) struct Dependency {
     pub name: String,
-    /// The key of its values in the parent chart.
-    pub alias: String,
     pub source: ChartSource,
 }
 
@@ -311,7 +319,7 @@ pub(crate) fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
         let version = string(&entry["version"]).to_owned();
         let remote = || ChartSource::Remote { repository: repository.to_owned(), name: name.clone(), version };
         let source = local.filter(|path| files.is_chart(files.resolve(path))).map_or_else(remote, ChartSource::Local);
-        Dependency { alias: entry["alias"].as_str().unwrap_or(&name).to_owned(), name, source }
+        Dependency { name, source }
     };
     documents.iter().flat_map(|document| items(&document["dependencies"])).map(dependency).collect()
 }

@@ -1,11 +1,18 @@
-//! Downloads of charts into the scratch directory, with the user's own helm and git and their logins.
+//! Downloads of charts, once for each command, with the user's own helm and git and their logins.
 
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde_json::Value;
+use tempfile::TempDir;
 
-use super::Renderer;
+use super::archive::{self, Allowance};
 use super::build::{ChartSource, GitChart};
+use super::memo::Memo;
+use super::tool::{ToolError, Tools};
+use super::{private_directory, write};
 use crate::manifest::path::json_documents;
 use crate::repository::discovery::owner::repository_name;
 use crate::repository::json::{items, string};
@@ -13,24 +20,44 @@ use crate::repository::json::{items, string};
 /// Keeps helm from changing the user's cache of repository indexes.
 const OWN_CACHE: &str = "--repository-cache=cache";
 
-impl Renderer {
-    /// The archive of a chart, or the clone of its git repository. The error is why there is none.
-    pub(super) fn download(&self, source: &ChartSource) -> Result<PathBuf, String> {
+const UNKNOWN_REPOSITORY: &str = "helm does not know its repository; add that with `helm repo add`";
+
+/// The downloads of a command, or why they have failed. Dropping it removes them.
+#[derive(Debug, Default)]
+pub struct Downloads(Memo<ChartSource, Result<Arc<Kept>, String>>);
+
+#[derive(Debug)]
+struct Kept {
+    download: Download,
+    _directory: TempDir,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Download {
+    /// The directory of the chart.
+    pub chart: PathBuf,
+    /// The same or, for a chart in a git repository, the clone.
+    pub root: PathBuf,
+    /// The archive. A chart in a git repository has none.
+    pub archive: PathBuf,
+}
+
+impl Tools {
+    /// The error is why the chart is not available.
+    pub(super) fn download(&self, source: &ChartSource) -> Result<Download, String> {
         match source {
-            ChartSource::Remote { name, .. } if self.tools.is_offline => {
+            ChartSource::Remote { name, .. } if self.is_offline => {
                 Err(format!("chart {name} is remote, and --offline is set"))
             }
-            ChartSource::Remote { repository, name, version } => self.once(source.clone(), |directory| {
+            ChartSource::Remote { repository, name, version } => self.once(source, |directory| {
                 self.pull(directory, repository, name, version)
-                    .ok_or_else(|| format!("helm could not download chart {name}"))
+                    .map_err(|error| format!("helm could not download chart {name}: {}", failure(&error)))?;
+                unpack(directory).map_err(|reason| format!("chart {name} cannot be unpacked: {reason}"))
             }),
-            ChartSource::Git(chart) if self.tools.is_offline => {
+            ChartSource::Git(chart) if self.is_offline => {
                 Err(format!("the chart is in repository {}, and --offline is set", repository_name(&chart.url)))
             }
-            ChartSource::Git(chart) => {
-                let key = ChartSource::Git(GitChart { values_files: Vec::new(), ..chart.clone() });
-                self.once(key, |directory| self.clone_chart(directory, chart))
-            }
+            ChartSource::Git(chart) => self.once(source, |directory| self.clone_chart(directory, chart)),
             ChartSource::Local(_) | ChartSource::Unknown => {
                 Err("the chart is not in this repository or in a readable release Secret".to_owned())
             }
@@ -40,42 +67,46 @@ impl Renderer {
     /// Runs a download in a new directory, unless its result is known.
     fn once(
         &self,
-        key: ChartSource,
-        download: impl FnOnce(&Path) -> Result<PathBuf, String>,
-    ) -> Result<PathBuf, String> {
-        let in_new_directory = || {
-            let directory =
-                tempfile::tempdir_in(self.scratch.path()).map_err(|error| format!("cannot download: {error}"))?;
-            download(&directory.keep())
-        };
-        self.downloads.borrow_mut().entry(key).or_insert_with(in_new_directory).clone()
+        source: &ChartSource,
+        download: impl FnOnce(&Path) -> Result<Download, String>,
+    ) -> Result<Download, String> {
+        let kept = self.downloads.0.get_or_compute(source.clone(), || {
+            let directory = private_directory().map_err(|error| format!("cannot download: {error}"))?;
+            let download = download(directory.path())?;
+            Ok(Arc::new(Kept { download, _directory: directory }))
+        });
+        Ok(kept?.download.clone())
     }
 
-    fn pull(&self, directory: &Path, repository: &str, name: &str, version: &str) -> Option<PathBuf> {
-        let version = format!("--version={version}");
-        let helm = |args: &[&str]| self.tools.helm(directory, args).ok();
+    fn pull(&self, directory: &Path, repository: &str, name: &str, version: &str) -> Result<(), ToolError> {
+        let helm = |args: &[&str]| self.helm_download(directory, args).map(drop);
+        let version_flag = format!("--version={version}");
+        if repository.starts_with("oci://") {
+            return helm(&["pull", &version_flag, "--", &format!("{}/{name}", repository.trim_end_matches('/'))]);
+        }
+
         // Helm uses the login of `helm repo add` only for a chart that is named through that repository.
-        let with_login = || {
-            let added = added_name(&helm(&["repo", "list", "--output=json"])?, repository)?;
+        let listed = self.helm(directory, &["repo", "list", "--output=json"]).unwrap_or_default();
+        let with_login = added_name(&listed, repository).map(|added| {
             helm(&["repo", "update", OWN_CACHE, "--", &added])?;
-            helm(&["pull", &version, OWN_CACHE, "--", &format!("{added}/{name}")])
-        };
-        match repository.split_once("://") {
-            Some(("oci", _)) => {
-                helm(&["pull", &version, "--", &format!("{}/{name}", repository.trim_end_matches('/'))])
-            }
-            Some(("http" | "https", _)) => {
-                with_login().or_else(|| helm(&["pull", &version, &format!("--repo={repository}"), "--", name]))
-            }
-            _ => with_login(),
-        }?;
-        directory.read_dir().ok()?.flatten().map(|entry| entry.path()).find(|path| path.is_file())
+            helm(&["pull", &version_flag, OWN_CACHE, "--", &format!("{added}/{name}")])
+        });
+
+        let is_url = repository.starts_with("http://") || repository.starts_with("https://");
+        let without_login = || helm(&["pull", &version_flag, &format!("--repo={repository}"), "--", name]);
+        match with_login {
+            // The login may have expired, for a repository that needs none.
+            Some(Err(error)) if is_url => without_login().map_err(|_| error),
+            Some(result) => result,
+            None if is_url => without_login(),
+            None => Err(ToolError::InvalidInput("helm pull".to_owned(), UNKNOWN_REPOSITORY)),
+        }
     }
 
-    fn clone_chart(&self, directory: &Path, chart: &GitChart) -> Result<PathBuf, String> {
-        let GitChart { url, revision, path, .. } = chart;
+    fn clone_chart(&self, directory: &Path, chart: &GitChart) -> Result<Download, String> {
+        let GitChart { url, revision, path } = chart;
         let name = repository_name(url);
-        let git = |args: &[&str]| self.tools.git(directory, args).ok();
+        let git = |args: &[&str]| self.git(directory, args).ok();
         let fetch_revision = || {
             git(&["fetch", "--quiet", "--depth=1", "--", url, revision])?;
             git(&["checkout", "--quiet", "FETCH_HEAD", "--"])
@@ -96,11 +127,38 @@ impl Renderer {
         if json_documents(&metadata).iter().any(|metadata| !items(&metadata["dependencies"]).is_empty()) {
             // `build` keeps the locked versions, but needs `helm repo add`. If both fail, the dependencies may be vendored.
             let target = chart_directory.to_string_lossy();
-            let get = |verb| self.tools.helm(directory, &["dependency", verb, OWN_CACHE, "--", &target]);
+            let get = |verb| self.helm(directory, &["dependency", verb, OWN_CACHE, "--", &target]);
             let _ = get("build").or_else(|_| get("update"));
         }
-        Ok(directory.to_owned())
+        Ok(Download { root: directory.to_owned(), chart: chart_directory, ..Download::default() })
     }
+}
+
+/// The cause of a failed download, and the next step.
+fn failure(error: &ToolError) -> String {
+    match error {
+        ToolError::InvalidInput(_, cause) => (*cause).to_owned(),
+        ToolError::Stopped(_) => "it timed out or was interrupted; check the network and the proxy".to_owned(),
+        ToolError::Failed(_, status) => format!("{status}; run `helm pull` for it to see the error"),
+        ToolError::Missing(_) | ToolError::Io(_) => error.to_string(),
+    }
+}
+
+/// Unpacks the archive that helm has left in a directory.
+fn unpack(directory: &Path) -> Result<Download, String> {
+    let describe = |error: io::Error| error.to_string();
+    let mut paths = directory.read_dir().map_err(describe)?.flatten().map(|entry| entry.path());
+    let archive = paths.find(|path| path.is_file()).ok_or("helm has saved no archive")?;
+    let contents = archive::read(File::open(&archive).map_err(describe)?, &mut Allowance::default());
+    let mut contents = contents.map_err(|error| error.to_string())?;
+
+    // It has been applied when the chart was packed, and would now apply to the subcharts too.
+    contents.remove(".helmignore");
+    let chart = directory.join("chart");
+    for (path, bytes) in &contents {
+        write(&chart.join(path), bytes).map_err(describe)?;
+    }
+    Ok(Download { root: chart.clone(), chart, archive })
 }
 
 /// The name under which `helm repo list` has a repository. A dependency may give that as `@NAME` or `alias:NAME`.

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,16 +12,22 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 mod approximate;
+pub(super) mod archive;
 pub(crate) mod build;
+mod chart;
 mod confine;
 mod download;
 pub(crate) mod helm;
+mod memo;
 pub(crate) mod tool;
+mod unpack;
 
 use self::approximate::approximate;
-use self::build::{Build, ChartSource, Inputs, Manifests, plugin_reason};
+use self::build::{Build, Inputs, Manifests, plugin_reason};
 use self::confine::Obstacle;
+use self::memo::Memo;
 use self::tool::{ToolError, Tools};
+use self::unpack::Unpacked;
 use super::files::{Files, Snapshot, folder, is_kustomization};
 use super::json::{items, string, substitute};
 use crate::manifest::path::json_documents;
@@ -55,24 +61,25 @@ pub struct Renderer {
     tools: Tools,
     scratch: TempDir,
     /// The cached inputs of each build.
-    inputs: RefCell<BTreeMap<String, Arc<Inputs>>>,
+    inputs: Memo<String, Arc<Inputs>>,
     /// The cached outputs, by a hash of the build, the release and the edits to the inputs.
     outputs: RefCell<BTreeMap<u64, Arc<Output>>>,
-    /// Downloaded chart archives and clones, or why the download failed.
-    downloads: RefCell<BTreeMap<ChartSource, Result<PathBuf, String>>>,
+    /// The charts in the scratch directory, by a hash of their source and the edits to their files.
+    charts: Memo<u64, Result<Arc<Unpacked>, Output>>,
     /// See `take_transient_failure`.
     transient_failure: RefCell<Option<String>>,
 }
 
 impl Renderer {
     pub fn new(tools: Tools) -> io::Result<Self> {
-        let mut builder = tempfile::Builder::new();
-        // The scratch directory may hold the values of a Helm release, which can be secret.
-        #[cfg(unix)]
-        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-        let scratch = builder.prefix("kapr-render-").tempdir()?;
-        let (inputs, outputs, downloads, transient_failure) = Default::default();
-        Ok(Self { tools, scratch, inputs, outputs, downloads, transient_failure })
+        Ok(Self {
+            tools,
+            scratch: private_directory()?,
+            inputs: Memo::default(),
+            outputs: RefCell::default(),
+            charts: Memo::default(),
+            transient_failure: RefCell::default(),
+        })
     }
 
     /// The number of times that kubectl or helm has rendered.
@@ -85,7 +92,7 @@ impl Renderer {
             Build::Helm(helm) => format!("{:?}{:?}{:?}", helm.chart, helm.files, helm.helmfile),
             other => format!("{other:?}"),
         };
-        self.inputs.borrow_mut().entry(key).or_insert_with(|| Arc::new(Inputs::of(files, build))).clone()
+        self.inputs.get_or_compute(key, || Arc::new(Inputs::of(files, build)))
     }
 
     /// The inputs in order, followed by the patch files that the snapshot's edits create beside their kustomizations.
@@ -125,6 +132,7 @@ impl Renderer {
         let mut outputs = self.outputs.borrow_mut();
         if outputs.len() > MAX_CACHED {
             outputs.clear();
+            self.charts.clear();
         }
     }
 
@@ -197,6 +205,14 @@ impl Renderer {
         }
         Ok(directory)
     }
+}
+
+/// A scratch directory. It may hold the values of a Helm release or a private chart, which can be secret.
+fn private_directory() -> io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.prefix("kapr-render-").tempdir()
 }
 
 /// Copies a file or directory, replacing a symbolic link with the contents of its target.

@@ -8,13 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use super::download::Downloads;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) const TOO_OLD: &str = "the program is too old";
 
+type Causes = [(&'static str, &'static str)];
+
 /// Phrases in a renderer's error, and the cause that is reported for each. The error itself is never shown: it can quote
 /// secret literals, values and URLs with credentials.
-const CAUSES: [(&str, &str); 9] = [
+const CAUSES: &Causes = &[
     ("unknown flag", TOO_OLD),
     ("loading KV pairs", "a ConfigMap or Secret generator has an invalid or missing source"),
     ("no such file or directory", "a file is missing or not tracked"),
@@ -24,6 +28,31 @@ const CAUSES: [(&str, &str); 9] = [
     ("specifications of the schema", "the values do not match the chart's schema"),
     ("execution error at", "a template rejects the values"),
     ("yaml: ", "invalid YAML"),
+];
+
+const NEEDS_LOGIN: &str = "401 Unauthorized; log in with `helm repo add` or `helm registry login`";
+const FORBIDDEN: &str = "403 Forbidden; check its address, and log in with `helm repo add` or `helm registry login`";
+const NOT_FOUND: &str = "404 Not Found; check its repository, name and version";
+const RATE_LIMITED: &str = "429 Too Many Requests; retry later, or log in for a higher rate limit";
+const UNREACHABLE: &str = "the server is not reachable; check the network and the proxy";
+
+/// The same for a download, with the next step.
+const DOWNLOAD_CAUSES: &Causes = &[
+    ("401 Unauthorized", NEEDS_LOGIN),
+    ("status code 401", NEEDS_LOGIN),
+    ("credential not found", NEEDS_LOGIN),
+    ("403 Forbidden", FORBIDDEN),
+    ("status code 403", FORBIDDEN),
+    ("429 Too Many Requests", RATE_LIMITED),
+    ("status code 429", RATE_LIMITED),
+    (" : 404 ", NOT_FOUND),
+    ("status code 404", NOT_FOUND),
+    (": not found", NOT_FOUND),
+    ("not found in", "its repository has no such chart or version; check both"),
+    ("no chart version found", "its repository has no such version; check that"),
+    ("x509: ", "the server's certificate is not trusted; set SSL_CERT_FILE, or pass --ca-file to `helm repo add`"),
+    ("dial tcp", UNREACHABLE),
+    ("proxyconnect", UNREACHABLE),
 ];
 
 #[derive(Clone, Debug)]
@@ -40,6 +69,7 @@ pub struct Tools {
     pub cancelled: Arc<AtomicBool>,
     /// The number of renders so far.
     pub runs: Arc<AtomicUsize>,
+    pub downloads: Arc<Downloads>,
 }
 
 impl Default for Tools {
@@ -53,6 +83,7 @@ impl Default for Tools {
             is_untrusted: false,
             cancelled: Arc::default(),
             runs: Arc::default(),
+            downloads: Arc::default(),
         }
     }
 }
@@ -82,14 +113,22 @@ impl ToolError {
 
 impl Tools {
     pub fn kubectl(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
-        self.run("kubectl", crate::program::command(&self.kubectl), directory, args)
+        self.run("kubectl", crate::program::command(&self.kubectl), directory, args, CAUSES)
     }
 
     pub fn helm(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
+        self.run("helm", self.helm_command(directory), directory, args, CAUSES)
+    }
+
+    pub(super) fn helm_download(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
+        self.run("helm", self.helm_command(directory), directory, args, DOWNLOAD_CAUSES)
+    }
+
+    fn helm_command(&self, directory: &Path) -> Command {
         let mut command = crate::program::command(&self.helm);
         // Disable plugins, which Helm could otherwise run as downloaders.
         command.env("HELM_PLUGINS", directory.join("no-plugins"));
-        self.run("helm", command, directory, args)
+        command
     }
 
     /// Runs git in a scratch repository, with the user's configuration and credentials.
@@ -98,7 +137,7 @@ impl Tools {
         // In a hook, these name the user's repository.
         command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
         command.args(["-c", "core.hooksPath=/dev/null"]);
-        self.run("git", command, directory, args)
+        self.run("git", command, directory, args, CAUSES)
     }
 
     fn run(
@@ -107,6 +146,7 @@ impl Tools {
         mut command: Command,
         directory: &Path,
         args: &[&str],
+        causes: &Causes,
     ) -> Result<String, ToolError> {
         let invocation = format!("{name} {}", args.first().copied().unwrap_or_default());
         if self.cancelled.load(Ordering::Relaxed) {
@@ -143,7 +183,7 @@ impl Tools {
         if status.success() {
             return Ok(text);
         }
-        Err(match CAUSES.into_iter().find(|(phrase, _)| text.contains(phrase)) {
+        Err(match causes.iter().find(|(phrase, _)| text.contains(phrase)) {
             Some((_, cause)) => ToolError::InvalidInput(invocation, cause),
             None => ToolError::Failed(invocation, status),
         })

@@ -12,6 +12,7 @@ mod own_layer;
 mod owned_scripts;
 mod owners;
 mod placement;
+mod remote_charts;
 mod render_cache;
 mod without_tools;
 

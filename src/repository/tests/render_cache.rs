@@ -4,7 +4,9 @@
 use rstest::rstest;
 
 use super::*;
-use crate::repository::render::build::{Build, ChartSource, HelmBuild, HelmfileEnvironment, HelmfileRelease};
+use crate::repository::render::build::{
+    Build, ChartSource, ChartValuesFile, HelmBuild, HelmfileEnvironment, HelmfileRelease,
+};
 
 const FILES: [(&str, &str); 8] = [
     ("chart/Chart.yaml", "name: web\ndependencies: [{name: common, repository: 'file://../common'}]\n"),
@@ -46,6 +48,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
         namespace: "shop".to_owned(),
         uses_release_values: true,
         files: vec!["chart/values-prod.yaml".to_owned(), "env/eu.yaml".to_owned()],
+        chart_files: Vec::new(),
         values: json!({"replicas": 1}),
         parameters: [("tag".to_owned(), json!("v1"))].into(),
         helmfile: None,
@@ -69,6 +72,10 @@ fn every_field_of_the_build_is_in_the_key() {
     assert!(renders_again_after(|input| input.helm.uses_release_values = false));
     assert!(renders_again_after(|input| input.helm.files.reverse()));
     assert!(renders_again_after(|input| input.helm.files[0] = "chart/values-dev.yaml".to_owned()));
+    assert!(renders_again_after(|input| input
+        .helm
+        .chart_files
+        .push(ChartValuesFile { path: "a".into(), position: 0 })));
     assert!(renders_again_after(|input| input.helm.values["replicas"] = json!(2)));
     assert!(renders_again_after(|input| input.helm.parameters.extend([("tag".to_owned(), json!("v2"))])));
     let environment = HelmfileEnvironment { root: "helmfile.yaml".into(), name: "prod".into(), variable: None };

@@ -1,0 +1,98 @@
+//! Charts that the real helm downloads from a chart repository on loopback.
+
+use rstest::rstest;
+use wiremock::matchers::path;
+use wiremock::{Mock, MockServer, ResponseTemplate};
+
+use super::helm::template;
+use super::*;
+use crate::manifest::path::segments;
+use crate::repository::render::archive::tests::pack;
+
+const ARCHIVE: &str = "/web-1.0.0.tgz";
+
+const SERVER_BLOCK: &str = "{{ toJson .Values.server.resources }}";
+
+async fn answer(server: &MockServer, at: &str, response: ResponseTemplate) {
+    Mock::given(path(at)).respond_with(response).mount(server).await;
+}
+
+async fn serve(archive: ResponseTemplate) -> MockServer {
+    let server = MockServer::start().await;
+    let entry = json!({"apiVersion": "v2", "name": "web", "version": "1.0.0", "urls": [server.uri() + ARCHIVE]});
+    let index = json!({"apiVersion": "v1", "entries": {"web": [entry]}});
+    answer(&server, "/index.yaml", ResponseTemplate::new(200).set_body_json(index)).await;
+    answer(&server, ARCHIVE, archive).await;
+    server
+}
+
+/// The chart `web` with these further files.
+fn archive(files: &[(&str, &str)]) -> ResponseTemplate {
+    let metadata = ("web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n");
+    let files = files.iter().chain([&metadata]).map(|(path, text)| (*path, text.as_bytes()));
+    ResponseTemplate::new(200).set_body_bytes(pack(&files.collect::<Vec<_>>()))
+}
+
+/// An Application that installs the chart with these values files. `prod.yaml` sets no resources.
+fn installation(server: &MockServer, values_files: &str) -> WorkTree {
+    let sources = format!(
+        "[{{repoURL: '{}', chart: web, targetRevision: 1.0.0, helm: {{valueFiles: [{values_files}]}}}}, \
+         {{repoURL: x/shop, ref: own}}]",
+        server.uri()
+    );
+    let owner = application("web", &sources).replace("source:", "sources:");
+    let mut tree = WorkTree::new(&[("argo.yaml", &owner), ("prod.yaml", "zone: a\n")]).argo("web");
+    tree.tools.is_offline = false;
+    tree
+}
+
+async fn requests(server: &MockServer, at: &str) -> usize {
+    server.received_requests().await.unwrap().iter().filter(|request| request.url.path() == at).count()
+}
+
+#[rstest]
+#[case::default("web", "server: {resources: {}}", "server")]
+#[case::only_in_a_template("web", "server: {port: 80}", "server")]
+#[case::subchart("web/charts/api", "server: {port: 80}", "api.server")]
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn the_key_is_found_in_a_downloaded_chart(#[case] chart: &str, #[case] defaults: &str, #[case] want: &str) {
+    let server = serve(archive(&[
+        ("web/charts/api/Chart.yaml", "apiVersion: v2\nname: api\nversion: 1.0.0\n"),
+        (&format!("{chart}/values.yaml"), defaults),
+        (&format!("{chart}/templates/web.yaml"), &template(SERVER_BLOCK)),
+    ]))
+    .await;
+
+    let placement = installation(&server, "$own/prod.yaml").edit(&["prod.yaml"]);
+    let values = json_documents(&placement.files["prod.yaml"]).remove(0);
+    assert_eq!(*json::get(&values, &segments(want)), json!({"resources": {"requests": {"cpu": "250m"}}}));
+    assert_eq!(placement.unverified, None);
+    assert_eq!(requests(&server, ARCHIVE).await, 1, "two renderers share the download");
+}
+
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn a_values_file_of_the_chart_applies() {
+    let server = serve(archive(&[
+        ("web/large.yaml", "server: {resources: {requests: {cpu: 2}}}"),
+        ("web/templates/web.yaml", &template(SERVER_BLOCK)),
+    ]))
+    .await;
+
+    let placement = installation(&server, "large.yaml, $own/prod.yaml").edit(&["prod.yaml"]);
+    assert_eq!(placement.changes[0].describe(), "requests.cpu 2 -> 250m");
+}
+
+#[rstest]
+#[case(401, "401 Unauthorized; log in")]
+#[case(403, "403 Forbidden; check its address")]
+#[case(404, "404 Not Found; check its repository")]
+#[case(429, "429 Too Many Requests; retry later")]
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn a_failed_download_names_its_cause(#[case] status: u16, #[case] want: &str) {
+    let server = serve(ResponseTemplate::new(status)).await;
+    let refusal = installation(&server, "$own/prod.yaml").refusal();
+    assert!(refusal.contains(&format!("helm could not download chart web: {want}")), "{refusal}");
+}
