@@ -1,5 +1,6 @@
 //! Discovery of what a cluster has: its version, API groups, `pods/resize` and namespaces.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use k8s_openapi::api::core::v1::Namespace;
@@ -76,6 +77,25 @@ pub(crate) async fn served_versions(client: &kube::Client, group: &str) -> Resul
     let others = served_group.versions.into_iter().map(|version| version.version);
     let others = others.filter(|version| Some(version) != preferred.as_ref()).collect::<Vec<_>>();
     Ok(preferred.into_iter().chain(others).collect())
+}
+
+/// Every served version and kind, as Helm names them: `apps/v1` and `apps/v1/Deployment`.
+pub async fn api_versions(client: &kube::Client) -> Result<BTreeSet<String>, OperationError> {
+    let lists = tokio::try_join!(client.list_core_api_versions_aggregated(), client.list_api_groups_aggregated());
+    let (core, others) = lists.map_err(|error| OperationError::new("discover API versions", &error))?;
+
+    let mut names = BTreeSet::new();
+    for group in core.items.into_iter().chain(others.items) {
+        let group_name = group.metadata.and_then(|metadata| metadata.name).unwrap_or_default();
+        for version in group.versions {
+            let name = version.version.unwrap_or_default();
+            let api_version = if group_name.is_empty() { name } else { format!("{group_name}/{name}") };
+            let kinds = version.resources.into_iter().filter_map(|resource| resource.response_kind?.kind);
+            names.extend(kinds.filter(|kind| !kind.is_empty()).map(|kind| format!("{api_version}/{kind}")));
+            names.insert(api_version);
+        }
+    }
+    Ok(names)
 }
 
 /// Whether the namespace exists. `None` if the user cannot read it.

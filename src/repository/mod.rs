@@ -38,6 +38,7 @@ use self::error::PlacementError;
 use self::files::{Edits, Files, Snapshot};
 use self::live::LiveSource;
 pub use self::render::Renderer;
+pub use self::render::capabilities::Capabilities;
 pub use self::render::tool::Tools;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;

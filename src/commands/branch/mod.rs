@@ -16,6 +16,7 @@ use clap::{Args, ValueHint};
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::Survey;
 use super::args::global::DEFAULT_HEADING;
+use super::commit::planner::tools_for;
 use super::session::Session;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
@@ -55,12 +56,8 @@ impl GitArgs {
         let git = Git::open(&directory).await.map_err(|error| {
             CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
         })?;
-        let reader = BranchReader::open(
-            session,
-            &git,
-            Tools { is_offline: self.offline, is_untrusted: true, ..Tools::default() },
-        )
-        .await?;
+        let tools = Tools { is_offline: self.offline, is_untrusted: true, ..tools_for(session).await };
+        let reader = BranchReader::open(session, &git, tools).await?;
         Ok((git, reader))
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::planner::Planner;
+use super::planner::{Planner, tools_for};
 use super::proposal::Proposal;
 use crate::commands::branch::{BranchReader, Survey, workloads_in};
 use crate::commands::session::{Session, warn};
@@ -40,7 +40,7 @@ pub(crate) async fn check_deploy(
         let is_reviewed = |own: &Proposal| is_shallow || proposals.iter().any(|other| other.workload == own.workload);
         let of_files = loaded.iter().map(Proposal::of).filter(is_reviewed).collect::<Vec<_>>();
         proposals.extend(of_files);
-        let tools = Tools::default();
+        let tools = tools_for(session).await;
         let problems = check_branch(session, &git, &tools, loaded).await?;
         let is_on_branch = !problems.is_empty();
         let problems =

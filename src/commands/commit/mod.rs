@@ -24,7 +24,7 @@ use clap::{Args, ValueHint};
 use self::choice::Chooser;
 use self::next_steps::{Checkout, Committed};
 use self::output::CommitItem;
-use self::planner::Planner;
+use self::planner::{Planner, tools_for};
 use self::review::Proposed;
 use self::selection::{plan_edits, select, select_proposed};
 use super::args::formats;
@@ -140,9 +140,9 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     if selected.is_empty() && some_not_loaded {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
+    let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..tools_for(session).await };
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let signals = signals::current()?;
-    let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..Tools::default() };
     let reader =
         BranchReader::open_at(session, &git, tools.clone(), "HEAD".to_owned()).await?.with_options(options.clone());
     let opening = Planner::open(session, &git, options, tools, &signals);

@@ -1,6 +1,7 @@
 //! The planning phase of `commit`: reads each workload's owner from the cluster, then searches for the edit on a
 //! blocking thread. Also the helpers that let a signal interrupt `commit`.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use serde_json::Value;
 
 use super::output::CommitItem;
 use super::proposal::Proposal;
-use crate::cluster::gitops;
+use crate::cluster::{discovery, gitops};
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::signals::Signals;
 use crate::core::model::recommendation::Recommendation;
@@ -21,7 +22,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
-use crate::repository::{Advice, Placement, PlacementOptions, Renderer, Repository, TakeOut, Tools};
+use crate::repository::{Advice, Capabilities, Placement, PlacementOptions, Renderer, Repository, TakeOut, Tools};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -43,6 +44,16 @@ pub(crate) struct Refusal {
 
 pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
     CommandError::from_message(ErrorKind::from_signal(signal), message)
+}
+
+/// The renderers, with what charts may ask about the session's cluster.
+pub(crate) async fn tools_for(session: &Session) -> Tools {
+    let api_versions = discovery::api_versions(&session.connection.read).await.unwrap_or_else(|error| {
+        session.warn(&[format!("charts are rendered without the cluster's API versions: {error}")]);
+        BTreeSet::new()
+    });
+    let capabilities = Capabilities { kube_version: Some(session.version.git_version.clone()), api_versions };
+    Tools { capabilities: Arc::new(capabilities), ..Tools::default() }
 }
 
 /// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.

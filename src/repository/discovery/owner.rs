@@ -13,6 +13,7 @@ use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{
     Build, ChartSource, ChartValuesFile, GitChart, HelmBuild, Manifests, plugin_reason,
 };
+use crate::repository::render::capabilities::Capabilities;
 use crate::repository::render::objects;
 
 /// Resolves the source references of owners.
@@ -307,15 +308,21 @@ fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
         let value = typed.filter(|_| parameter["forceString"] != true).unwrap_or_else(|| parameter["value"].clone());
         (string(&parameter["name"]).to_owned(), value)
     };
+    let capabilities = Capabilities {
+        kube_version: helm["kubeVersion"].as_str().map(str::to_owned),
+        api_versions: items(&helm["apiVersions"]).iter().map(|version| string(version).to_owned()).collect(),
+    };
+    let namespace = helm["namespace"].as_str().or(owner["spec"]["destination"]["namespace"].as_str());
     Build::Helm(HelmBuild {
         release_name: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
-        namespace: owner["spec"]["destination"]["namespace"].as_str().unwrap_or("default").to_owned(),
+        namespace: namespace.unwrap_or("default").to_owned(),
         uses_release_values: false,
         files,
         chart_files,
         values,
         parameters: items(&helm["parameters"]).iter().map(parameter).collect(),
         chart,
+        capabilities,
         helmfile: None,
     })
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use super::capabilities::Capabilities;
 use crate::manifest::path::{json_documents, segments};
 use crate::manifest::references::{self, Reference, Role};
 use crate::repository::files::{Edits, Files, Snapshot, base_name, child, folder, is_kustomization, is_yaml, join};
@@ -54,6 +55,8 @@ pub struct HelmBuild {
     pub values: Value,
     /// `--set` values, which override everything.
     pub parameters: BTreeMap<String, Value>,
+    /// Those that the owner passes in place of the cluster's.
+    pub capabilities: Capabilities,
     /// Set for a Helmfile release, whose layers are merged into `values`.
     pub helmfile: Option<HelmfileRelease>,
 }

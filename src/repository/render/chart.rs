@@ -7,6 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::archive::{self, Allowance, ArchiveError, Contents};
+use super::capabilities::named_groups;
 use crate::manifest::path::{Segment, json_documents, segments};
 use crate::repository::files::child;
 use crate::repository::json::{self, JsonPath, items, key, merge_maps, string};
@@ -20,6 +21,8 @@ pub(crate) struct Chart {
     pub defaults: Value,
     /// The paths that templates read as `.Values.PATH`. They need not have a default.
     pub references: BTreeSet<JsonPath>,
+    /// The API groups that templates may ask the cluster about.
+    pub(super) api_groups: BTreeSet<String>,
     /// The templates that mention resources.
     pub templates: Vec<String>,
 }
@@ -57,9 +60,13 @@ impl Chart {
             json::set(&mut self.defaults, scope, defaults);
         }
 
+        let text = contents.get("values.yaml").map(|bytes| String::from_utf8_lossy(bytes));
+        self.api_groups.extend(named_groups(&text.unwrap_or_default()));
+
         for (_, bytes) in contents.iter().filter(|(path, _)| path.starts_with("templates/")) {
             let text = String::from_utf8_lossy(bytes);
             self.references.extend(references(&text).map(|path| [scope, &path].concat()));
+            self.api_groups.extend(named_groups(&text));
             if text.contains("resources") {
                 self.templates.push(text.into_owned());
             }

@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::build::{ChartSource, HelmBuild};
+use super::capabilities::named_groups;
 use super::tool::{TOO_OLD, ToolError};
 use super::unpack::Unpacked;
 use super::{Output, Renderer, objects, write};
@@ -95,6 +96,10 @@ impl Renderer {
             write(&directory.path().join(format!("values-{index}.yaml")), text.as_bytes())?;
             args.push(format!("--values=values-{index}.yaml"));
         }
+
+        let mut api_groups = unpacked.chart.api_groups.clone();
+        api_groups.extend(layers.iter().flat_map(|text| named_groups(text)));
+        args.extend(self.tools.capabilities.flags(&helm.capabilities, &api_groups));
         args.extend(["--".to_owned(), helm.release_name.clone(), unpacked.directory.to_string_lossy().into_owned()]);
 
         let result = self.run_template(directory.path(), &args);

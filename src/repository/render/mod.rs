@@ -14,6 +14,7 @@ use tempfile::TempDir;
 mod approximate;
 pub(super) mod archive;
 pub(crate) mod build;
+pub(crate) mod capabilities;
 mod chart;
 mod confine;
 mod download;

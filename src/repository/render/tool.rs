@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use super::capabilities::Capabilities;
 use super::download::Downloads;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -65,6 +66,8 @@ pub struct Tools {
     pub is_offline: bool,
     /// The files may be someone else's, so no other repository on this machine is read, and no plugin with unknown paths runs.
     pub is_untrusted: bool,
+    /// Those of the cluster.
+    pub capabilities: Arc<Capabilities>,
     /// Stops the running renderer and fails all later ones.
     pub cancelled: Arc<AtomicBool>,
     /// The number of renders so far.
@@ -81,6 +84,7 @@ impl Default for Tools {
             timeout: Duration::from_mins(1),
             is_offline: false,
             is_untrusted: false,
+            capabilities: Arc::default(),
             cancelled: Arc::default(),
             runs: Arc::default(),
             downloads: Arc::default(),

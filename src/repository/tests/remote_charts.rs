@@ -4,7 +4,7 @@ use rstest::rstest;
 use wiremock::matchers::path;
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use super::helm::template;
+use super::helm::{BLOCK, template};
 use super::*;
 use crate::manifest::path::segments;
 use crate::repository::render::archive::tests::pack;
@@ -95,4 +95,18 @@ async fn a_failed_download_names_its_cause(#[case] status: u16, #[case] want: &s
     let server = serve(ResponseTemplate::new(status)).await;
     let refusal = installation(&server, "$own/prod.yaml").refusal();
     assert!(refusal.contains(&format!("helm could not download chart web: {want}")), "{refusal}");
+}
+
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn a_chart_sees_the_api_versions_of_the_cluster() {
+    let guard = r#"{{ if not (.Capabilities.APIVersions.Has "a.io/v1/Monitor") }}{{ fail "no monitors" }}{{ end }}"#;
+    let server =
+        serve(archive(&[("web/templates/guard.yaml", guard), ("web/templates/web.yaml", &template(BLOCK))])).await;
+    let mut tree = installation(&server, "$own/prod.yaml");
+    assert!(tree.refusal().contains("a template rejects the values"));
+
+    tree.tools.capabilities =
+        Capabilities { kube_version: None, api_versions: ["a.io/v1/Monitor".into()].into() }.into();
+    assert_eq!(tree.edit(&["prod.yaml"]).unverified, None);
 }

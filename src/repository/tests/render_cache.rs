@@ -51,6 +51,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
         chart_files: Vec::new(),
         values: json!({"replicas": 1}),
         parameters: [("tag".to_owned(), json!("v1"))].into(),
+        capabilities: Capabilities::default(),
         helmfile: None,
     };
     let installed_release = json!({"config": {"replicas": 1}, "chart": {"values": {"replicas": 1}}});
@@ -78,6 +79,7 @@ fn every_field_of_the_build_is_in_the_key() {
         .push(ChartValuesFile { path: "a".into(), position: 0 })));
     assert!(renders_again_after(|input| input.helm.values["replicas"] = json!(2)));
     assert!(renders_again_after(|input| input.helm.parameters.extend([("tag".to_owned(), json!("v2"))])));
+    assert!(renders_again_after(|input| input.helm.capabilities.kube_version = Some("1.30.0".into())));
     let environment = HelmfileEnvironment { root: "helmfile.yaml".into(), name: "prod".into(), variable: None };
     let release = HelmfileRelease { environment, index: 0, inputs: BTreeSet::new(), unknown_reason: None };
     assert!(renders_again_after(|input| input.helm.helmfile = Some(release)));

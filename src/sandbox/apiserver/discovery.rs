@@ -25,6 +25,39 @@ pub(crate) fn groups(config: &SandboxConfig) -> Value {
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
 }
 
+/// The core group or all others, with their kinds.
+pub(crate) fn aggregated(config: &SandboxConfig, is_core: bool) -> Value {
+    let mut by_version: BTreeMap<(&str, &str), Vec<Value>> = BTreeMap::new();
+    for kind in served(config).filter(|kind| kind.group.is_empty() == is_core) {
+        let scope = if kind.namespaced { "Namespaced" } else { "Cluster" };
+        let plain = resource(kind);
+        by_version.entry((kind.group, kind.version)).or_default().push(json!({
+            "resource": kind.plural, "singularResource": plain["singularName"], "scope": scope,
+            "responseKind": {"group": kind.group, "version": kind.version, "kind": kind.kind},
+            "verbs": plain["verbs"], "shortNames": kind.short_names,
+            "categories": plain["categories"].as_array().cloned().unwrap_or_default(),
+            "subresources": kind.subresources.iter().map(|sub| aggregated_subresource(kind, sub)).collect::<Vec<_>>(),
+        }));
+    }
+
+    let mut by_group: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+    for ((group, version), resources) in by_version {
+        by_group
+            .entry(group)
+            .or_default()
+            .push(json!({"version": version, "resources": resources, "freshness": "Current"}));
+    }
+    let items = by_group.into_iter().map(|(name, versions)| json!({"metadata": {"name": name}, "versions": versions}));
+    json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "items": items.collect::<Vec<_>>()})
+}
+
+fn aggregated_subresource(kind: &Kind, sub: &str) -> Value {
+    let plain = subresource(kind, sub);
+    let group = plain["group"].as_str().unwrap_or(kind.group);
+    let version = plain["version"].as_str().unwrap_or(kind.version);
+    json!({"subresource": sub, "verbs": plain["verbs"], "responseKind": {"group": group, "version": version, "kind": plain["kind"]}})
+}
+
 fn group_of(kind: &Kind) -> Value {
     let version = json!({"groupVersion": kind.api_version(), "version": kind.version});
     json!({"name": kind.group, "versions": [version], "preferredVersion": version})

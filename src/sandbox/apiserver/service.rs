@@ -23,6 +23,8 @@ use super::{authorization, discovery};
 use crate::sandbox::state::SandboxState;
 use crate::sandbox::{SandboxConfig, controllers, kubelet, prometheus};
 
+const AGGREGATED_DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+
 /// A response body: bytes or a watch stream.
 pub(crate) type SandboxBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
@@ -124,6 +126,12 @@ impl Shared {
 
     fn dispatch(self: &Arc<Self>, request: &Request<Bytes>) -> Response<SandboxBody> {
         let config = &self.config;
+        let accept = request.headers().get(http::header::ACCEPT).and_then(|value| value.to_str().ok());
+        let is_aggregated = accept.is_some_and(|accept| accept.starts_with(AGGREGATED_DISCOVERY));
+        let aggregated = |is_core| {
+            let body = Full::new(discovery::aggregated(config, is_core).to_string().into());
+            response(200, AGGREGATED_DISCOVERY, body.boxed_unsync())
+        };
         let document = match route(request.uri().path()) {
             Route::Objects(target) if config.serves(target.kind) => {
                 let response = self.handle_resource(&ApiRequest::new(request, target));
@@ -132,6 +140,8 @@ impl Shared {
             // As on a real server, a group that is not served at all gets a plain-text 404, not a `Status`.
             Route::Objects(target) if discovery::group(config, target.kind.group).is_none() => None,
             Route::Objects(_) | Route::UnknownResource => return error_response(&StatusError::no_such_resource()),
+            Route::CoreVersions if is_aggregated => return aggregated(true),
+            Route::Groups if is_aggregated => return aggregated(false),
             Route::CoreVersions => Some(discovery::core_versions()),
             Route::Groups => Some(discovery::groups(config)),
             Route::Group(group) => discovery::group(config, &group),

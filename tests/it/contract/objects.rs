@@ -273,3 +273,10 @@ pub async fn not_found_errors(cluster: &Cluster) {
     let refusal = cluster.send("POST", path, "application/json", &config_map("x", "")).await.expect_err("not found");
     assert_eq!(refusal.summary(), (404, "NotFound", "namespaces \"no-such-namespace\" not found"));
 }
+
+pub async fn aggregated_discovery(cluster: &Cluster) {
+    let names = kapr::cluster::discovery::api_versions(&cluster.client).await.expect("the API versions");
+    for name in ["v1", "v1/Pod", "apps/v1", "apps/v1/Deployment"] {
+        assert!(names.contains(name), "{name} is not in {names:?}");
+    }
+}
