@@ -49,6 +49,8 @@ pub enum PlacementError {
     SideEffect { file: String, field: String },
     #[error("{file} is generated{}", generator.as_ref().map_or_else(String::new, |by| format!(" by {by}")))]
     Generated { file: String, generator: Option<String> },
+    #[error("the edited values of {origin} do not match the chart's schema")]
+    SchemaMismatch { origin: String },
     #[error("{workload} cannot be verified: {reason}")]
     Unverified { workload: WorkloadRef, reason: String },
     #[error(transparent)]
@@ -85,7 +87,7 @@ impl PlacementError {
             Self::Generated { .. } => 4,
             Self::Uneditable(_) => 3,
             Self::Shared { .. } | Self::Consumed { .. } | Self::Unconfirmed { .. } => 2,
-            Self::SideEffect { .. } | Self::InTemplate(_) => 1,
+            Self::SideEffect { .. } | Self::InTemplate(_) | Self::SchemaMismatch { .. } => 1,
             _ => 0,
         }
     }

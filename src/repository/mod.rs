@@ -38,7 +38,9 @@ use self::error::PlacementError;
 use self::files::{Edits, Files, Snapshot};
 use self::live::LiveSource;
 pub use self::render::Renderer;
+use self::render::build::Build;
 pub use self::render::capabilities::Capabilities;
+use self::render::schema::SchemaCheck;
 pub use self::render::tool::Tools;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -157,8 +159,29 @@ impl Repository {
                 _ => mark_unverified_if_environment_unknown(search_entry(saved)?, live),
             },
         };
-        with_unknown_consumers(placement, options.strict)
-            .map_err(|reason| PlacementError::Unverified { workload: workload.clone(), reason })
+        let placement = with_unknown_consumers(placement, options.strict)
+            .map_err(|reason| PlacementError::Unverified { workload: workload.clone(), reason })?;
+        self.check_schema(placement, live)
+    }
+
+    /// The renders of the search leave out a values schema with remote references.
+    fn check_schema(&self, placement: Placement, live: &LiveSource) -> Result<Placement, PlacementError> {
+        let Some(source) = &placement.source else { return Ok(placement) };
+        if placement.files.is_empty() {
+            return Ok(placement);
+        }
+
+        let mut edits = self.edits.clone();
+        edits.extend(placement.files.clone());
+        let snapshot = Snapshot { edits: &edits, ..self.snapshot() };
+        let leaf = source.resolve(&self.catalog, snapshot).map(|resolved| resolved.leaf);
+        let Ok(Build::Helm(helm)) = leaf else { return Ok(placement) };
+
+        match self.catalog.renderer.check_schema(snapshot, &helm, live.release.as_ref()) {
+            SchemaCheck::Passed => Ok(placement),
+            SchemaCheck::NotChecked => Ok(Placement { is_schema_unchecked: true, ..placement }),
+            SchemaCheck::Failed => Err(PlacementError::SchemaMismatch { origin: source.label() }),
+        }
     }
 
     /// Prefers an edit that changes nothing else, even with `--allow-shared`.

@@ -159,6 +159,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     }
     warn_if_shallow(&chooser, &items).await;
     output::note_scripts(&items);
+    output::note_schemas(&items);
     if items.is_empty() && some_not_planned {
         output::print(session, &git, &items, String::new)?;
         write_stderr("nothing was committed: every workload with values to commit was refused\n");

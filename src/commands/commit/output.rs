@@ -17,6 +17,9 @@ use crate::render::term::text::{sanitize, wrap_hanging};
 use crate::repository::Placement;
 use crate::repository::git::Git;
 
+/// The most names in a note.
+const MAX_NAMES: usize = 4;
+
 /// A workload to commit.
 pub(crate) struct CommitItem {
     pub recommendation: Recommendation,
@@ -90,9 +93,20 @@ pub(crate) fn oneline_log(items: &[CommitItem], subject_prefix: &str) -> String 
     items.iter().filter_map(line).collect()
 }
 
+/// Names, once for all of them, the workloads whose values were not validated against their chart's schema.
+pub(super) fn note_schemas(items: &[CommitItem]) {
+    let unchecked = items.iter().filter(|item| item.placement.is_schema_unchecked);
+    let names = unchecked.map(|item| item.recommendation.workload.to_string()).collect::<Vec<_>>();
+    if !names.is_empty() {
+        write_stderr(&format!(
+            "note: not checked against the chart's values schema, which needs a download for each check: {}\n",
+            name_list(names, MAX_NAMES)
+        ));
+    }
+}
+
 /// Names, once for all workloads, the scripts that mention an edited file without making the edit unverified.
 pub(super) fn note_scripts(items: &[CommitItem]) {
-    const MAX_NAMES: usize = 4;
     let files = items.iter().flat_map(|item| item.placement.mentioned_in()).map(str::to_owned).collect::<BTreeSet<_>>();
     if !files.is_empty() {
         let names = name_list(files, MAX_NAMES);

@@ -215,6 +215,7 @@ impl SourceResolver {
             release_name: spec["releaseName"].as_str().map_or(default_name, str::to_owned),
             namespace: target.or_else(|| json::namespace(owner)).unwrap_or("default").to_owned(),
             values: json!({}),
+            skips_schema: spec["upgrade"]["disableSchemaValidation"] == true,
             ..HelmBuild::default()
         };
         let paths = items(&spec["chart"]["spec"]["valuesFiles"]).iter().filter_map(|file| join("", string(file)));
@@ -323,6 +324,7 @@ fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
         parameters: items(&helm["parameters"]).iter().map(parameter).collect(),
         chart,
         capabilities,
+        skips_schema: helm["skipSchemaValidation"] == true,
         helmfile: None,
     })
 }

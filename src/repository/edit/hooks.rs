@@ -27,7 +27,7 @@ pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> R
     // Without targets, no difference is expected.
     let verifier = Verifier { lookup, selected: &selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
     match verifier.check(&edits, &changed) {
-        Verdict::Broken => Err(format!("{} no longer renders", lookup.workload)),
+        Verdict::Broken | Verdict::Invalid => Err(format!("{} no longer renders", lookup.workload)),
         Verdict::SideEffect(field) => Err(format!("that changes {field}")),
         Verdict::Clean { .. } => {
             let affected = verifier.affected_environments(&edits, &changed);

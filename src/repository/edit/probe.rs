@@ -60,7 +60,8 @@ fn marker(index: usize, key: ResourceKey) -> Value {
 }
 
 fn with_markers(helm: &HelmBuild, values: &Value, candidates: &[Candidate]) -> HelmBuild {
-    let mut helm = HelmBuild { values: helm.inline_values(), parameters: BTreeMap::new(), ..helm.clone() };
+    let mut helm =
+        HelmBuild { values: helm.inline_values(), parameters: BTreeMap::new(), skips_schema: true, ..helm.clone() };
     for (path, _) in candidates {
         // Helm replaces lists instead of merging them, so a marker in one item needs a copy of the whole list.
         if let Some(list) = path.iter().position(|segment| matches!(segment, Segment::Index(_))).map(|at| &path[..at]) {

@@ -47,6 +47,8 @@ pub struct Placement {
     pub unknown_consumers: BTreeSet<Consumer>,
     /// The edited files that declare the Application, and that nothing syncs.
     pub unsynced: BTreeSet<String>,
+    /// The chart has a values schema that was not checked for this edit.
+    pub is_schema_unchecked: bool,
     pub deploy: DeployMethod,
     /// The source that the edit was verified with.
     pub(in crate::repository) source: Option<Pipeline>,
@@ -178,6 +180,7 @@ impl Search<'_> {
             shared_with: &self.risks.shared_with | &self.risks.side_effects,
             unknown_consumers: self.risks.unknown_consumers,
             unsynced,
+            is_schema_unchecked: false,
             source: Some(selected.pipeline.clone()),
         }
     }
@@ -375,6 +378,9 @@ impl Search<'_> {
             let (rendered, side_effects) = match self.verifier.check(&edits, &edited) {
                 Verdict::Clean { resources, side_effects } => (resources, side_effects),
                 Verdict::Broken => return Ok(()),
+                Verdict::Invalid => {
+                    return Err(PlacementError::SchemaMismatch { origin: self.verifier.selected.pipeline.label() });
+                }
                 // Some charts replace their default block instead of merging with it, so retry with the whole block.
                 Verdict::SideEffect(field) if can_write_whole_block && self.is_in_block(&field, container) => {
                     (values, can_write_whole_block) = (self.verifier.goal[container], false);

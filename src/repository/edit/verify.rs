@@ -35,6 +35,8 @@ pub(crate) enum Verdict {
     Clean { resources: ContainerResources, side_effects: BTreeSet<String> },
     /// The edit breaks the render, or removes the workload from it.
     Broken,
+    /// The chart's schema rejects the edit.
+    Invalid,
     /// Another field changes. Holds its description, usually `PATH of KIND NAME`.
     SideEffect(String),
 }
@@ -98,6 +100,9 @@ impl Verifier<'_> {
         let [old_leaf, new_leaf] = [&old_pipeline.leaf, &new_pipeline.leaf].map(|build| narrow(catalog, build, &focus));
         let (old, _) = self.render_leaf(old_tree, &old_leaf);
         let (new, position) = self.render_leaf(new_tree, &new_leaf);
+        if new.is_schema_mismatch {
+            return Verdict::Invalid;
+        }
         let Some(position) = position.filter(|_| old.incomplete_reason == new.incomplete_reason) else {
             return Verdict::Broken;
         };

@@ -57,6 +57,8 @@ pub struct HelmBuild {
     pub parameters: BTreeMap<String, Value>,
     /// Those that the owner passes in place of the cluster's.
     pub capabilities: Capabilities,
+    /// The values are not validated against the chart's schema.
+    pub skips_schema: bool,
     /// Set for a Helmfile release, whose layers are merged into `values`.
     pub helmfile: Option<HelmfileRelease>,
 }

@@ -1,5 +1,6 @@
 //! What a chart and its subcharts say about their values: the defaults, and the keys that the templates read.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::archive::{self, Allowance, ArchiveError, Contents};
 use super::capabilities::named_groups;
+use super::schema::{SCHEMA, has_external_reference};
 use crate::manifest::path::{Segment, json_documents, segments};
 use crate::repository::files::child;
 use crate::repository::json::{self, JsonPath, items, key, merge_maps, string};
@@ -23,6 +25,8 @@ pub(crate) struct Chart {
     pub references: BTreeSet<JsonPath>,
     /// The API groups that templates may ask the cluster about.
     pub(super) api_groups: BTreeSet<String>,
+    /// Validating the values would make requests.
+    pub(super) has_remote_schema: bool,
     /// The templates that mention resources.
     pub templates: Vec<String>,
 }
@@ -60,8 +64,8 @@ impl Chart {
             json::set(&mut self.defaults, scope, defaults);
         }
 
-        let text = contents.get("values.yaml").map(|bytes| String::from_utf8_lossy(bytes));
-        self.api_groups.extend(named_groups(&text.unwrap_or_default()));
+        self.api_groups.extend(named_groups(&text(contents, "values.yaml")));
+        self.has_remote_schema |= has_external_reference(&text(contents, SCHEMA));
 
         for (_, bytes) in contents.iter().filter(|(path, _)| path.starts_with("templates/")) {
             let text = String::from_utf8_lossy(bytes);
@@ -92,8 +96,13 @@ fn read_directory(directory: &Path, prefix: &str, contents: &mut Contents) -> io
     Ok(())
 }
 
+/// Empty if the file is missing.
+fn text<'a>(contents: &'a Contents, file: &str) -> Cow<'a, str> {
+    contents.get(file).map(|bytes| String::from_utf8_lossy(bytes)).unwrap_or_default()
+}
+
 fn documents(contents: &Contents, file: &str) -> Vec<Value> {
-    contents.get(file).map(|bytes| json_documents(&String::from_utf8_lossy(bytes))).unwrap_or_default()
+    json_documents(&text(contents, file))
 }
 
 /// The directories and archives in `charts/`.

@@ -1,11 +1,10 @@
 //! The values of a Helm build, and its render by `helm template`.
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 
 use super::build::{ChartSource, HelmBuild};
 use super::capabilities::named_groups;
+use super::schema::Validation;
 use super::tool::{TOO_OLD, ToolError};
 use super::unpack::Unpacked;
 use super::{Output, Renderer, objects, write};
@@ -75,56 +74,68 @@ impl Renderer {
         values
     }
 
-    pub(super) fn helm_template(
+    pub(super) fn helm_template(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Output {
+        let unpacked = match self.chart(snapshot, &helm.chart, release) {
+            Ok(unpacked) => unpacked,
+            Err(output) => return output,
+        };
+
+        let output = match self.run_template(snapshot, helm, release, &unpacked, self.validation(helm, &unpacked)) {
+            Ok(text) => Output::complete(sorted_objects(&text)),
+            Err(error) => Output::failed(&error),
+        };
+        // A missing dependency or an unevaluated template explains a failure better than Helm's error does.
+        Output {
+            incomplete_reason: incomplete_reason(snapshot, helm, &unpacked).or(output.incomplete_reason),
+            ..output
+        }
+    }
+
+    pub(super) fn run_template(
         &self,
         snapshot: Snapshot<'_>,
         helm: &HelmBuild,
         release: Option<&Value>,
-    ) -> Result<Output, ToolError> {
-        let unpacked = match self.chart(snapshot, &helm.chart, release) {
-            Ok(unpacked) => unpacked,
-            Err(output) => return Ok(output),
-        };
+        unpacked: &Unpacked,
+        validation: Validation,
+    ) -> Result<String, ToolError> {
         let directory = self.prepare_scratch(snapshot, &[])?;
-        let mut args =
-            vec!["template".to_owned(), "--skip-tests".to_owned(), format!("--namespace={}", helm.namespace)];
+        let mut flags = vec!["--skip-tests".to_owned(), format!("--namespace={}", helm.namespace)];
 
         let mut layers = Vec::from_iter(release_values(helm, release).map(Value::to_string));
-        layers.extend(values_files(snapshot, helm, Some(&unpacked)));
+        layers.extend(values_files(snapshot, helm, Some(unpacked)));
         layers.push(helm.inline_values().to_string());
         for (index, text) in layers.iter().filter(|text| !text.is_empty()).enumerate() {
             write(&directory.path().join(format!("values-{index}.yaml")), text.as_bytes())?;
-            args.push(format!("--values=values-{index}.yaml"));
+            flags.push(format!("--values=values-{index}.yaml"));
         }
 
         let mut api_groups = unpacked.chart.api_groups.clone();
         api_groups.extend(layers.iter().flat_map(|text| named_groups(text)));
-        args.extend(self.tools.capabilities.flags(&helm.capabilities, &api_groups));
-        args.extend(["--".to_owned(), helm.release_name.clone(), unpacked.directory.to_string_lossy().into_owned()]);
+        flags.extend(self.tools.capabilities.flags(&helm.capabilities, &api_groups));
 
-        let result = self.run_template(directory.path(), &args);
-        let transient_failure = result.as_ref().err().and_then(ToolError::transient_reason);
-        // A missing dependency or an unevaluated template explains a failure better than Helm's error does.
-        let incomplete_reason = incomplete_reason(snapshot, helm, &unpacked);
-        let text = if incomplete_reason.is_none() { result? } else { result.unwrap_or_default() };
-
-        // Sorted so that renders can be compared: a template that ranges over `keys` emits objects in random order.
-        let mut objects = objects(json_documents(&text));
-        objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
-        Ok(Output { objects, incomplete_reason, transient_failure })
-    }
-
-    /// Helm follows the references of a schema, also in a packaged dependency. Only Helm 3.16 and later can skip that.
-    fn run_template(&self, directory: &Path, args: &[String]) -> Result<String, ToolError> {
-        let args = args.iter().map(String::as_str).collect::<Vec<_>>();
-        if self.tools.is_offline || self.tools.is_untrusted {
-            let result = self.tools.helm(directory, &[&args[..1], &["--skip-schema-validation"], &args[1..]].concat());
-            if !matches!(result, Err(ToolError::InvalidInput(_, TOO_OLD))) {
-                return result;
-            }
+        let flags = flags.iter().map(String::as_str).collect::<Vec<_>>();
+        let chart = unpacked.directory.to_string_lossy();
+        let run = |more: &[&str]| {
+            let args = [&["template"], more, &flags, &["--", &helm.release_name, &chart]].concat();
+            self.tools.helm(directory.path(), &args)
+        };
+        if validation == Validation::Check {
+            return run(&[]);
         }
-        self.tools.helm(directory, &args)
+        // Helm has this flag since 3.16.
+        match run(&["--skip-schema-validation"]) {
+            Err(ToolError::InvalidInput(_, TOO_OLD)) => run(&[]),
+            result => result,
+        }
     }
+}
+
+/// Sorted so that renders can be compared: a template that ranges over `keys` emits objects in random order.
+fn sorted_objects(text: &str) -> Vec<Value> {
+    let mut objects = objects(json_documents(text));
+    objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
+    objects
 }
 
 /// Whether `text` starts with `NAME-VERSION`, like a chart's label and archive. The version may have a `v` prefix.

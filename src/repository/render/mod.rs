@@ -20,14 +20,16 @@ mod confine;
 mod download;
 pub(crate) mod helm;
 mod memo;
+pub(crate) mod schema;
 pub(crate) mod tool;
 mod unpack;
 
 use self::approximate::approximate;
-use self::build::{Build, Inputs, Manifests, plugin_reason};
+use self::build::{Build, ChartSource, Inputs, Manifests, plugin_reason};
 use self::confine::Obstacle;
 use self::memo::Memo;
-use self::tool::{ToolError, Tools};
+use self::schema::CheckedValues;
+use self::tool::{SCHEMA_MISMATCH, ToolError, Tools};
 use self::unpack::Unpacked;
 use super::files::{Files, Snapshot, folder, is_kustomization};
 use super::json::{items, string, substitute};
@@ -39,6 +41,8 @@ pub struct Output {
     pub objects: Vec<Value>,
     /// Why `objects` is incomplete or only an approximation.
     pub incomplete_reason: Option<String>,
+    /// The render has failed, because the chart's schema rejects the values.
+    pub is_schema_mismatch: bool,
     /// A timeout, or a renderer failure that the input is not known to cause.
     transient_failure: Option<String>,
 }
@@ -53,7 +57,8 @@ impl Output {
     }
 
     fn failed(error: &ToolError) -> Self {
-        Self { transient_failure: error.transient_reason(), ..Self::unavailable(error.to_string()) }
+        let is_schema_mismatch = matches!(error, ToolError::InvalidInput(_, SCHEMA_MISMATCH));
+        Self { is_schema_mismatch, transient_failure: error.transient_reason(), ..Self::unavailable(error.to_string()) }
     }
 }
 
@@ -67,6 +72,7 @@ pub struct Renderer {
     outputs: RefCell<BTreeMap<u64, Arc<Output>>>,
     /// The charts in the scratch directory, by a hash of their source and the edits to their files.
     charts: Memo<u64, Result<Arc<Unpacked>, Output>>,
+    schema_checks: Memo<ChartSource, CheckedValues>,
     /// See `take_transient_failure`.
     transient_failure: RefCell<Option<String>>,
 }
@@ -79,6 +85,7 @@ impl Renderer {
             inputs: Memo::default(),
             outputs: RefCell::default(),
             charts: Memo::default(),
+            schema_checks: Memo::default(),
             transient_failure: RefCell::default(),
         })
     }
@@ -159,9 +166,7 @@ impl Renderer {
                 }
                 output
             }
-            Build::Helm(helm) => {
-                self.helm_template(snapshot, helm, release).unwrap_or_else(|error| Output::failed(&error))
-            }
+            Build::Helm(helm) => self.helm_template(snapshot, helm, release),
             Build::Unsupported(reason) => Output::unavailable(reason.clone()),
         }
     }

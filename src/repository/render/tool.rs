@@ -15,6 +15,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) const TOO_OLD: &str = "the program is too old";
 
+pub(super) const SCHEMA_MISMATCH: &str = "the values do not match the chart's schema";
+
 type Causes = [(&'static str, &'static str)];
 
 /// Phrases in a renderer's error, and the cause that is reported for each. The error itself is never shown: it can quote
@@ -26,7 +28,8 @@ const CAUSES: &Causes = &[
     ("--enable-helm", "helmCharts is not supported"),
     ("external plugins disabled", "plugins are not supported"),
     ("find unique target for patch", "a patch has no unique target"),
-    ("specifications of the schema", "the values do not match the chart's schema"),
+    ("failing loading", "a reference of the chart's schema is unavailable"),
+    ("specifications of the schema", SCHEMA_MISMATCH),
     ("execution error at", "a template rejects the values"),
     ("yaml: ", "invalid YAML"),
 ];

@@ -15,11 +15,10 @@ use super::archive::is_safe_path;
 use super::build::{Build, ChartSource, dependencies};
 use super::chart::{Chart, MAX_DEPTH};
 use super::helm::is_name_with_version;
+use super::schema::SCHEMA;
 use super::{Output, Renderer, copy, write};
 use crate::repository::files::{Snapshot, child};
 use crate::repository::json::{items, string};
-
-const SCHEMA: &str = "values.schema.json";
 
 #[derive(Debug)]
 pub(crate) struct Unpacked {

@@ -110,3 +110,43 @@ async fn a_chart_sees_the_api_versions_of_the_cluster() {
         Capabilities { kube_version: None, api_versions: ["a.io/v1/Monitor".into()].into() }.into();
     assert_eq!(tree.edit(&["prod.yaml"]).unverified, None);
 }
+
+/// A schema that limits the length of the CPU request.
+fn schema(max_length: usize) -> Value {
+    let mut schema = json!({});
+    let path = segments("properties.resources.properties.requests.properties.cpu.maxLength");
+    json::set(&mut schema, &path, max_length.into());
+    schema
+}
+
+async fn with_remote_schema(schemas: &MockServer, schema: Value) -> MockServer {
+    answer(schemas, "/schema.json", ResponseTemplate::new(200).set_body_json(schema)).await;
+    let reference = json!({"$ref": format!("{}/schema.json", schemas.uri())}).to_string();
+    serve(archive(&[("web/values.schema.json", &reference), ("web/templates/web.yaml", &template(BLOCK))])).await
+}
+
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn a_remote_schema_is_checked_once_for_each_chart() {
+    let schemas = MockServer::start().await;
+    let server = with_remote_schema(&schemas, schema(4)).await;
+    let tree = installation(&server, "$own/prod.yaml");
+    let (repository, workload, _) = tree.request();
+    let place = |values| repository.place(&workload, &tree.live, &containers(&[("app", values)]), &tree.options);
+
+    assert!(!place("requests.cpu=250m").unwrap().is_schema_unchecked);
+    assert!(place("requests.cpu=300m").unwrap().is_schema_unchecked);
+    assert_eq!(requests(&schemas, "/schema.json").await, 1);
+}
+
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn an_edit_that_a_schema_rejects_is_refused() {
+    let schemas = MockServer::start().await;
+    let remote = with_remote_schema(&schemas, schema(3)).await;
+    assert!(installation(&remote, "$own/prod.yaml").refusal().ends_with("do not match the chart's schema"));
+
+    let files = [("web/values.schema.json", &*schema(3).to_string()), ("web/templates/web.yaml", &template(BLOCK))];
+    let local = serve(archive(&files)).await;
+    assert!(installation(&local, "$own/prod.yaml").refusal().ends_with("do not match the chart's schema"));
+}

@@ -52,6 +52,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
         values: json!({"replicas": 1}),
         parameters: [("tag".to_owned(), json!("v1"))].into(),
         capabilities: Capabilities::default(),
+        skips_schema: false,
         helmfile: None,
     };
     let installed_release = json!({"config": {"replicas": 1}, "chart": {"values": {"replicas": 1}}});
@@ -80,6 +81,7 @@ fn every_field_of_the_build_is_in_the_key() {
     assert!(renders_again_after(|input| input.helm.values["replicas"] = json!(2)));
     assert!(renders_again_after(|input| input.helm.parameters.extend([("tag".to_owned(), json!("v2"))])));
     assert!(renders_again_after(|input| input.helm.capabilities.kube_version = Some("1.30.0".into())));
+    assert!(renders_again_after(|input| input.helm.skips_schema = true));
     let environment = HelmfileEnvironment { root: "helmfile.yaml".into(), name: "prod".into(), variable: None };
     let release = HelmfileRelease { environment, index: 0, inputs: BTreeSet::new(), unknown_reason: None };
     assert!(renders_again_after(|input| input.helm.helmfile = Some(release)));
