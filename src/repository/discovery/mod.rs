@@ -1,6 +1,7 @@
 //! Discovery of the files that produce a workload, starting from its live owner.
 
 pub(crate) mod application_set;
+mod argo_helm;
 mod candidates;
 pub(crate) mod catalog;
 pub(crate) mod distance;

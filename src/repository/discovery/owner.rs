@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
+use super::argo_helm::{argo_helm, remote_chart};
 use super::distance::prefer;
 use crate::manifest::path::{json_documents, segments};
 use crate::repository::deploy::HEAD;
@@ -13,7 +14,6 @@ use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{
     Build, ChartSource, ChartValuesFile, GitChart, HelmBuild, Manifests, plugin_reason,
 };
-use crate::repository::render::capabilities::Capabilities;
 use crate::repository::render::objects;
 
 /// Resolves the source references of owners.
@@ -28,6 +28,8 @@ pub(crate) struct SourceResolver {
     references_own_remote: bool,
     /// Whether a Flux Kustomization patches the variables of others.
     patches_variables: bool,
+    /// Whether the root of the work tree is a chart.
+    is_chart_repository: bool,
 }
 
 /// `shop` for `git@example.com:team/shop.git`. The rest of a URL varies by protocol and may contain credentials.
@@ -51,7 +53,13 @@ impl SourceResolver {
         let with_both = texts().filter(|text| text.contains("postBuild") && text.contains("patches"));
         let patches_variables =
             with_both.flat_map(json_documents).any(|owner| owner["spec"]["patches"].to_string().contains("postBuild"));
-        Self { flux_sources, remotes, references_own_remote, patches_variables }
+        Self {
+            flux_sources,
+            remotes,
+            references_own_remote,
+            patches_variables,
+            is_chart_repository: files.is_chart(""),
+        }
     }
 
     /// Whether `url` matches none of the remotes. `false` if the work tree has no remotes.
@@ -62,6 +70,19 @@ impl SourceResolver {
     /// Like `is_other_repository`, but only if `url` cannot be a fork or mirror of this repository.
     pub(crate) fn is_unrelated_repository(&self, url: &Value) -> bool {
         self.references_own_remote && self.is_other_repository(string(url))
+    }
+
+    /// The chart that a source of an Application pulls, in place of reading a git repository.
+    pub(crate) fn pulled_chart(&self, source: &Value) -> Option<ChartSource> {
+        // A pipeline may publish this repository's manifests as an artifact of the same name.
+        let has_own_name = self.remotes.contains(&repository_name(string(&source["repoURL"])));
+        let may_be_manifests = source["chart"].is_null() && source["helm"].is_null() && !self.is_chart_repository;
+        if has_own_name && may_be_manifests { None } else { remote_chart(source) }
+    }
+
+    /// Whether a source of an Application may be this repository.
+    pub(crate) fn is_own_source(&self, source: &Value) -> bool {
+        self.pulled_chart(source).is_none() && !self.is_unrelated_repository(&source["repoURL"])
     }
 
     /// The revisions of this repository that an Application or Flux Kustomization syncs; empty if it does not say.
@@ -75,7 +96,7 @@ impl SourceResolver {
             return revision.into_iter().map(branch).collect();
         }
         let mut sources = application_sources(owner).iter().collect::<Vec<_>>();
-        sources.retain(|source| source["chart"].is_null() && !self.is_unrelated_repository(&source["repoURL"]));
+        sources.retain(|source| self.is_own_source(source));
         prefer(&mut sources, |source| !self.is_other_repository(string(&source["repoURL"])));
         let revisions = sources.iter().map(|source| string(&source["targetRevision"]));
         revisions.map(|revision| branch(if revision.is_empty() { HEAD } else { revision })).collect()
@@ -130,10 +151,8 @@ impl SourceResolver {
     }
 
     fn application_build(&self, files: &Files, owner: &Value, source: &Value) -> Option<Build> {
-        if let Some(name) = source["chart"].as_str() {
-            let (url, version) = (string(&source["repoURL"]), string(&source["targetRevision"]).to_owned());
-            let repository = if url.contains("://") { url.to_owned() } else { format!("oci://{url}") };
-            return Some(argo_helm(owner, source, ChartSource::Remote { repository, name: name.to_owned(), version }));
+        if let Some(chart) = self.pulled_chart(source) {
+            return Some(argo_helm(owner, source, chart));
         }
         let path = join("", source["path"].as_str()?)?;
         if self.is_unrelated_repository(&source["repoURL"]) || files.under(&path).next().is_none() {
@@ -247,7 +266,9 @@ impl SourceResolver {
         };
         let (chart, oci) = (&spec["chart"]["spec"], self.flux_source_spec(&spec["chartRef"], siblings));
         if let Some((repository, name)) = string(&oci["url"]).rsplit_once('/') {
-            return remote(repository, name, oci["ref"].get("semver").unwrap_or(&oci["ref"]["tag"]));
+            // In Flux's order of precedence.
+            let version = ["digest", "semver", "tag"].into_iter().find_map(|field| oci["ref"].get(field));
+            return remote(repository, name, version.unwrap_or(&Value::Null));
         }
         if chart["sourceRef"]["kind"] == "HelmRepository" {
             let url = self.flux_source_spec(&chart["sourceRef"], siblings)["url"].as_str();
@@ -276,57 +297,6 @@ pub(crate) fn override_files(files: &Files, owner: &Value, directory: &str) -> V
         .map(|suffix| child(directory, &format!(".argocd-source{suffix}.yaml")))
         .filter(|file| files.has(file))
         .collect()
-}
-
-fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
-    let helm = &source["helm"];
-    let mut files = Vec::new();
-    let mut chart_files = Vec::new();
-    for file in items(&helm["valueFiles"]).iter().map(string) {
-        // `$ref/path` and `/path` start at the root of a repository.
-        let from_root = file.split_once('/').and_then(|(_, path)| join("", path));
-        let in_source = |directory: &str| if file.starts_with('/') { from_root.clone() } else { join(directory, file) };
-        let with_chart = |path| ChartValuesFile { path, position: files.len() };
-        match &chart {
-            _ if file.starts_with('$') => files.extend(from_root),
-            ChartSource::Local(directory) => files.extend(in_source(directory)),
-            ChartSource::Git(chart) => chart_files.extend(in_source(&chart.path).map(with_chart)),
-            ChartSource::Remote { .. } => chart_files.extend(in_source("").map(with_chart)),
-            ChartSource::Unknown if file.starts_with('/') => files.extend(from_root),
-            ChartSource::Unknown => {}
-        }
-    }
-
-    let mut values = json!({});
-    match &helm["valuesObject"] {
-        Value::Null => merge_maps(&mut values, &json_documents(string(&helm["values"]))),
-        object => merge_maps(&mut values, std::slice::from_ref(object)),
-    }
-    let parameter = |parameter: &Value| {
-        // `--set` converts integers and booleans.
-        let typed =
-            string(&parameter["value"]).parse::<Value>().ok().filter(|value| value.is_i64() || value.is_boolean());
-        let value = typed.filter(|_| parameter["forceString"] != true).unwrap_or_else(|| parameter["value"].clone());
-        (string(&parameter["name"]).to_owned(), value)
-    };
-    let capabilities = Capabilities {
-        kube_version: helm["kubeVersion"].as_str().map(str::to_owned),
-        api_versions: items(&helm["apiVersions"]).iter().map(|version| string(version).to_owned()).collect(),
-    };
-    let namespace = helm["namespace"].as_str().or(owner["spec"]["destination"]["namespace"].as_str());
-    Build::Helm(HelmBuild {
-        release_name: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
-        namespace: namespace.unwrap_or("default").to_owned(),
-        uses_release_values: false,
-        files,
-        chart_files,
-        values,
-        parameters: items(&helm["parameters"]).iter().map(parameter).collect(),
-        chart,
-        capabilities,
-        skips_schema: helm["skipSchemaValidation"] == true,
-        helmfile: None,
-    })
 }
 
 /// The build of a directory. `options`: the owner's kustomize settings.

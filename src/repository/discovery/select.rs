@@ -167,7 +167,8 @@ impl<'a> Lookup<'a> {
     /// Why the result is unverified if Argo CD syncs from another repository.
     fn other_repository(&self) -> Option<String> {
         let sources = application_sources(self.live.owners.first()?).iter();
-        let mut urls = sources.filter(|source| source["chart"].is_null()).map(|source| string(&source["repoURL"]));
+        let of_git = sources.filter(|source| self.catalog.source_resolver.pulled_chart(source).is_none());
+        let mut urls = of_git.map(|source| string(&source["repoURL"]));
         let url = urls.clone().next()?;
         urls.all(|url| self.catalog.source_resolver.is_other_repository(url))
             .then(|| format!("Argo CD syncs from {}, which is not a remote of this work tree", repository_name(url)))

@@ -82,7 +82,11 @@ impl Tools {
         let helm = |args: &[&str]| self.helm_download(directory, args).map(drop);
         let version_flag = format!("--version={version}");
         if repository.starts_with("oci://") {
-            return helm(&["pull", &version_flag, "--", &format!("{}/{name}", repository.trim_end_matches('/'))]);
+            let address = format!("{}/{name}", repository.trim_end_matches('/'));
+            if version.starts_with("sha256:") {
+                return helm(&["pull", "--", &format!("{address}@{version}")]);
+            }
+            return helm(&["pull", &version_flag, "--", &address]);
         }
 
         // Helm uses the login of `helm repo add` only for a chart that is named through that repository.

@@ -239,7 +239,7 @@ impl Comparison<'_> {
     }
 
     fn is_own(&self, source: &Value) -> bool {
-        source["chart"].is_null() && !self.base.catalog.source_resolver.is_unrelated_repository(&source["repoURL"])
+        self.base.catalog.source_resolver.is_own_source(source)
     }
 
     fn revision_changes(&self, before: &Value, after: &Value) -> Vec<RevisionChange> {
@@ -247,9 +247,8 @@ impl Comparison<'_> {
         for (old, new) in application_sources(before).iter().zip(application_sources(after)) {
             let [from, to] = [old, new].map(|source| source["targetRevision"].as_str().unwrap_or("HEAD").to_owned());
             // The version of a chart is part of its build.
-            let is_in_build = self.syncs_workload(before)
-                && !self.is_own(new)
-                && (new["chart"].is_string() || new["helm"].is_object());
+            let is_chart = self.base.catalog.source_resolver.pulled_chart(new).is_some() || new["helm"].is_object();
+            let is_in_build = self.syncs_workload(before) && !self.is_own(new) && is_chart;
             if (from != to || self.is_own(old) != self.is_own(new)) && !is_in_build {
                 changes.push(RevisionChange { from, to, is_own: self.is_own(new) });
             }

@@ -1,0 +1,106 @@
+//! The Helm build of one source of an Argo CD Application.
+
+use serde_json::{Value, json};
+
+use crate::manifest::path::json_documents;
+use crate::repository::files::join;
+use crate::repository::json::{self, items, merge_maps, string};
+use crate::repository::render::build::{Build, ChartSource, ChartValuesFile, HelmBuild};
+use crate::repository::render::capabilities::Capabilities;
+
+/// The chart of a source that is in a chart repository or a registry. Its `targetRevision` is then a version.
+pub(crate) fn remote_chart(source: &Value) -> Option<ChartSource> {
+    let url = string(&source["repoURL"]);
+    let chart = source["chart"].as_str();
+    let version = string(&source["targetRevision"]).to_owned();
+    let remote = |repository: &str, name: &str| {
+        Some(ChartSource::Remote { repository: repository.to_owned(), name: name.to_owned(), version })
+    };
+
+    // Since Argo CD 3.1, such a URL is the whole address, with `path: .` or with the chart's name.
+    if url.starts_with("oci://")
+        && let Some((repository, name)) = url.trim_end_matches('/').rsplit_once('/')
+    {
+        let is_root = source["path"].as_str().and_then(|path| join("", path)).is_some_and(|path| path.is_empty());
+        if chart.map_or(is_root, |chart| chart == name) {
+            return remote(repository, name);
+        }
+    }
+
+    let repository = if url.contains("://") { url.to_owned() } else { format!("oci://{url}") };
+    remote(&repository, chart?)
+}
+
+pub(super) fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
+    let helm = &source["helm"];
+    let mut files = Vec::new();
+    let mut chart_files = Vec::new();
+    for file in items(&helm["valueFiles"]).iter().map(string) {
+        // `$ref/path` and `/path` start at the root of a repository.
+        let from_root = file.split_once('/').and_then(|(_, path)| join("", path));
+        let in_source = |directory: &str| if file.starts_with('/') { from_root.clone() } else { join(directory, file) };
+        let with_chart = |path| ChartValuesFile { path, position: files.len() };
+        match &chart {
+            _ if file.starts_with('$') => files.extend(from_root),
+            ChartSource::Local(directory) => files.extend(in_source(directory)),
+            ChartSource::Git(chart) => chart_files.extend(in_source(&chart.path).map(with_chart)),
+            ChartSource::Remote { .. } => chart_files.extend(in_source("").map(with_chart)),
+            ChartSource::Unknown if file.starts_with('/') => files.extend(from_root),
+            ChartSource::Unknown => {}
+        }
+    }
+
+    let mut values = json!({});
+    match &helm["valuesObject"] {
+        Value::Null => merge_maps(&mut values, &json_documents(string(&helm["values"]))),
+        object => merge_maps(&mut values, std::slice::from_ref(object)),
+    }
+    let parameter = |parameter: &Value| {
+        // `--set` converts integers and booleans.
+        let typed =
+            string(&parameter["value"]).parse::<Value>().ok().filter(|value| value.is_i64() || value.is_boolean());
+        let value = typed.filter(|_| parameter["forceString"] != true).unwrap_or_else(|| parameter["value"].clone());
+        (string(&parameter["name"]).to_owned(), value)
+    };
+    let capabilities = Capabilities {
+        kube_version: helm["kubeVersion"].as_str().map(str::to_owned),
+        api_versions: items(&helm["apiVersions"]).iter().map(|version| string(version).to_owned()).collect(),
+    };
+    let namespace = helm["namespace"].as_str().or(owner["spec"]["destination"]["namespace"].as_str());
+    Build::Helm(HelmBuild {
+        release_name: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
+        namespace: namespace.unwrap_or("default").to_owned(),
+        uses_release_values: false,
+        files,
+        chart_files,
+        values,
+        parameters: items(&helm["parameters"]).iter().map(parameter).collect(),
+        chart,
+        capabilities,
+        skips_schema: helm["skipSchemaValidation"] == true,
+        helmfile: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("{repoURL: 'oci://host/charts/web', path: .}", Some("oci://host/charts web"))]
+    #[case("{repoURL: 'oci://host/charts/web/', chart: web}", Some("oci://host/charts web"))]
+    #[case("{repoURL: 'oci://host/charts', chart: web}", Some("oci://host/charts web"))]
+    #[case("{repoURL: host/web, chart: web}", Some("oci://host/web web"))]
+    #[case("{repoURL: 'https://host/web', chart: web}", Some("https://host/web web"))]
+    #[case("{repoURL: 'oci://host/manifests', path: overlays/prod}", None)]
+    #[case("{repoURL: 'https://host/web.git', path: .}", None)]
+    fn the_address_of_a_chart(#[case] source: &str, #[case] want: Option<&str>) {
+        let address = remote_chart(&json_documents(source)[0]).map(|chart| match chart {
+            ChartSource::Remote { repository, name, .. } => format!("{repository} {name}"),
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(address.as_deref(), want);
+    }
+}
