@@ -129,6 +129,11 @@ impl LiveSource {
         self.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str()
     }
 
+    /// The chart's name and version, as in `redis-23.1.1`.
+    pub(crate) fn chart_label(&self) -> Option<&str> {
+        self.label("helm.sh/chart").or_else(|| self.label("chart"))
+    }
+
     pub fn label(&self, key: &str) -> Option<&str> {
         self.workload["metadata"]["labels"][key].as_str()
     }

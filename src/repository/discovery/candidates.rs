@@ -6,8 +6,8 @@ use super::select::{CandidateSource, Lookup};
 use crate::repository::error::PlacementError;
 use crate::repository::files::is_kustomization;
 use crate::repository::json;
-use crate::repository::render::build::Build;
-use crate::repository::render::helm::user_values;
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::render::helm::{is_name_with_version, user_values};
 
 /// A candidate with an incomplete render, which cannot be compared with the cluster reliably.
 struct RenderFailure {
@@ -24,6 +24,14 @@ impl RenderFailure {
         let builds =
             resolved.map_or_else(|| vec![pipeline.root.clone()], |resolved| resolved.builds().cloned().collect());
         Self { pipeline: pipeline.clone(), builds, reason: reason.to_owned(), is_approximated }
+    }
+}
+
+/// The name of a chart that is pulled from a repository or a registry.
+fn pulled_name(build: &Build) -> Option<&str> {
+    match build {
+        Build::Helm(HelmBuild { chart: ChartSource::Remote { name, .. }, .. }) => Some(name),
+        _ => None,
     }
 }
 
@@ -84,6 +92,7 @@ impl Lookup<'_> {
         if are_alternatives && self.options.named_file().is_none() {
             keep_closest(&mut candidates, |(resolved, _)| self.owner_distance(resolved));
         }
+        self.drop_other_charts(&mut candidates);
         // A chart that cannot be rendered remains a candidate only if an owner, a release or the user points to it.
         let is_identified =
             self.live.owner().is_some() || self.live.release.is_some() || self.options.values_file.is_some();
@@ -110,6 +119,23 @@ impl Lookup<'_> {
             }
         }
         (sources, failures)
+    }
+
+    /// Of the charts of one Application, keeps those that the workload's label names. The label may be that of a
+    /// subchart, so the others stay if the named ones render without the workload.
+    fn drop_other_charts(&self, candidates: &mut Vec<(ResolvedPipeline, Pipeline)>) {
+        let Some(label) = self.live.chart_label() else { return };
+        let is_named = |build: &Build| pulled_name(build).is_some_and(|name| is_name_with_version(label, name));
+        let is_other = |build: &Build| pulled_name(build).is_some() && !is_named(build);
+        let may_have_workload = |build: &Build| {
+            let output = self.catalog.renderer.render(self.snapshot, build, self.live.release.as_ref());
+            output.incomplete_reason.is_some() || self.workload_index(&output.objects).is_some()
+        };
+
+        let mut leaves = candidates.iter().map(|(resolved, _)| &resolved.leaf);
+        if leaves.clone().any(is_other) && leaves.any(|leaf| is_named(leaf) && may_have_workload(leaf)) {
+            candidates.retain(|(resolved, _)| !is_other(&resolved.leaf));
+        }
     }
 
     fn select_closest(

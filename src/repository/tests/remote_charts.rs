@@ -150,3 +150,35 @@ async fn an_edit_that_a_schema_rejects_is_refused() {
     let local = serve(archive(&files)).await;
     assert!(installation(&local, "$own/prod.yaml").refusal().ends_with("do not match the chart's schema"));
 }
+
+/// An Application with two charts, of which only the second has the workload.
+fn two_charts(server: &MockServer) -> WorkTree {
+    let source = |name| {
+        let uri = server.uri();
+        format!("{{repoURL: '{uri}', chart: {name}, targetRevision: 1.0.0, helm: {{valueFiles: [$own/{name}.yaml]}}}}")
+    };
+    let sources = format!("[{}, {}, {{repoURL: x/shop, ref: own}}]", source("cache"), source("web"));
+    let owner = application("web", &sources).replace("source:", "sources:");
+    let mut tree =
+        WorkTree::new(&[("argo.yaml", &owner), ("cache.yaml", RESOURCES), ("web.yaml", RESOURCES)]).argo("web");
+    tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
+    tree
+}
+
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn the_render_picks_one_of_several_charts() {
+    let server = serve(archive(&[("web/templates/web.yaml", &template(BLOCK))])).await;
+    let mut tree = two_charts(&server);
+    tree.tools.is_offline = false;
+    assert_eq!(tree.edit(&["web.yaml"]).unverified, None);
+}
+
+#[tokio::test]
+async fn the_label_picks_one_of_several_charts_that_cannot_be_rendered() {
+    let mut tree = two_charts(&MockServer::start().await);
+    assert!(tree.refusal().contains("matches several sources"));
+
+    tree.live.workload["metadata"]["labels"] = json!({"helm.sh/chart": "web-1.0.0"});
+    tree.edit(&["web.yaml"]);
+}
