@@ -7,8 +7,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use super::path::{self, Segment, Shape, dotted, json_documents};
-use crate::core::model::resources::Resources;
+use super::path::{self, Content, Segment, dotted, json_documents};
 use crate::source::diagnostic::InputError;
 
 /// The byte range of each hard-coded block: its `resources:` line and the lines nested under it.
@@ -34,12 +33,12 @@ pub(crate) fn blocks(text: &str) -> Vec<Value> {
 }
 
 /// Like [`path::set`], for a path that starts with the index of a block.
-pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
+pub(crate) fn set(text: &str, path: &[Segment], content: Content<'_>) -> Result<String, InputError> {
     let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let [Segment::Document(index), rest @ ..] = path else { return Err(missing()) };
     let range = block_ranges(text).into_iter().nth(*index).ok_or_else(missing)?;
     // Drop the position of an error: it is relative to the block, not to the file.
-    let block = path::set(&text[range.clone()], &[&[Segment::Document(0)], rest].concat(), shape, values)
+    let block = path::set(&text[range.clone()], &[&[Segment::Document(0)], rest].concat(), content)
         .map_err(|error| InputError { span: None, ..error })?;
     Ok([&text[..range.start], &block, &text[range.end..]].concat())
 }
@@ -50,6 +49,7 @@ mod tests {
 
     use super::*;
     use crate::core::testing::containers;
+    use crate::manifest::path::Shape;
 
     const TEMPLATE: &str = "{{- if .Values.enabled }}
 - name: a
@@ -73,6 +73,6 @@ mod tests {
         let values = containers(&[("b", "requests.cpu=250m,limits.memory=1Gi")])["b"];
         let path = [Segment::Document(0), Segment::Key("resources".to_owned())];
         let want = TEMPLATE.replace("100m # measured", "250m # measured\n    limits:\n      memory: 1Gi");
-        assert_eq!(set(TEMPLATE, &path, Shape::Resources, &values).unwrap(), want);
+        assert_eq!(set(TEMPLATE, &path, Content::Values(Shape::Resources, &values)).unwrap(), want);
     }
 }

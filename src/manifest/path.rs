@@ -41,6 +41,14 @@ pub(crate) enum Shape {
     Quantity(ResourceKey),
 }
 
+/// What an edit writes at the end of its path.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Content<'a> {
+    Values(Shape, &'a Resources),
+    /// A number or a string, with its exact spelling.
+    Scalar(&'a Json),
+}
+
 /// Parses `web.resources` or `services[1].resources`.
 pub(crate) fn segments(path: &str) -> Vec<Segment> {
     let segment = |part: &str| match part.strip_suffix(']').and_then(|index| index.parse().ok()) {
@@ -112,8 +120,8 @@ fn document_at<'a>(text: &str, parsed: &'a [Document], index: usize) -> Option<&
     parsed.iter().find(|document| range.contains(&document.root.bytes.start))
 }
 
-/// The edits that write `values` at `path`, which starts with a [`Segment::Document`]. Missing maps are created.
-pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, InputError> {
+/// The edits that write `content` at `path`, which starts with a [`Segment::Document`]. Missing maps are created.
+pub(super) fn edits(text: &str, path: &[Segment], content: Content<'_>) -> Result<Vec<Edit>, InputError> {
     let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
     let parsed = parse(text)?;
@@ -121,7 +129,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     // The first `required_len` segments must exist. Only the keys after the last list or block scalar can be
     // created, and a container never is.
     let required_len = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);
-    let required_len = if shape == Shape::Container { path.len() } else { required_len };
+    let required_len = if matches!(content, Content::Values(Shape::Container, _)) { path.len() } else { required_len };
     let keys = path[required_len..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
     let keys = keys.iter().map(String::as_str).collect::<Vec<_>>();
     let Some(document) = document.filter(|document| !document.root.is_empty()) else {
@@ -130,7 +138,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
         let empty_map =
             document.filter(|document| document.root.is_empty_map()).map(|document| document.root.bytes.clone());
         let can_create = required_len == 0 && parsed.len() <= 1;
-        return can_create.then(|| vec![insert_first_entry(text, empty_map, &keys, shape, values)]).ok_or_else(missing);
+        return can_create.then(|| vec![insert_first_entry(text, empty_map, &keys, content)]).ok_or_else(missing);
     };
     let (writer, mut node) = (Writer { text, document }, &document.root);
     for (at, segment) in path[..required_len].iter().enumerate() {
@@ -138,33 +146,29 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
         node = match segment {
             Segment::Key(key) => node.get(key).ok_or_else(missing)?,
             Segment::Index(index) => node.items().get(*index).ok_or_else(missing)?,
-            Segment::Document(_) => return embedded_edits(text, node, &path[at..], shape, values),
+            Segment::Document(_) => return embedded_edits(text, node, &path[at..], content),
         };
     }
     reject_path_to_alias(node, &keys)?;
-    match shape {
-        Shape::Container => writer.container_edits(node, values),
-        Shape::Resources => writer.edits_below(node, &keys, values),
-        Shape::Quantity(key) => scalar_edit(&writer, node, &keys, &quantity_text(key, values)).map(|edit| vec![edit]),
+    let scalar = |text: String| scalar_edit(&writer, node, &keys, &text).map(|edit| vec![edit]);
+    match content {
+        Content::Values(Shape::Container, values) => writer.container_edits(node, values),
+        Content::Values(Shape::Resources, values) => writer.edits_below(node, &keys, values),
+        Content::Values(Shape::Quantity(key), values) => scalar(quantity_text(key, values)),
+        Content::Scalar(value) => scalar(scalar_text(value)),
     }
 }
 
-/// The text with `values` written at `path`.
-pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
-    Ok(apply(text, edits(text, path, shape, values)?))
+/// The text with `content` written at `path`.
+pub(crate) fn set(text: &str, path: &[Segment], content: Content<'_>) -> Result<String, InputError> {
+    Ok(apply(text, edits(text, path, content)?))
 }
 
-fn embedded_edits(
-    text: &str,
-    node: &Node,
-    path: &[Segment],
-    shape: Shape,
-    values: &Resources,
-) -> Result<Vec<Edit>, InputError> {
+fn embedded_edits(text: &str, node: &Node, path: &[Segment], content: Content<'_>) -> Result<Vec<Edit>, InputError> {
     let inner = EmbeddedYaml::of(text, node)
         .ok_or_else(|| InputError::at(node.span, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
     // Report an error at the block scalar: its own position is relative to the embedded text, not to the file.
-    let edits = edits(&inner.text, path, shape, values).map_err(|error| InputError::at(node.span, error.text))?;
+    let edits = edits(&inner.text, path, content).map_err(|error| InputError::at(node.span, error.text))?;
     Ok(edits.iter().map(|edit| inner.to_outer(edit)).collect())
 }
 
@@ -187,19 +191,28 @@ fn quantity_text(key: ResourceKey, values: &Resources) -> String {
     if text.ends_with(|last: char| last.is_ascii_digit()) { format!("\"{text}\"") } else { text }
 }
 
+/// A quantity with a unit needs no quotes. Any other string gets them, so that `"1.0"` stays a string.
+fn scalar_text(value: &Json) -> String {
+    let text = value.as_str().unwrap_or_default();
+    let unit = text.trim_start_matches(|next: char| next.is_ascii_digit() || next == '.');
+    let has_unit = unit.len() < text.len() && !unit.is_empty() && unit.chars().all(|next| next.is_ascii_alphabetic());
+    if has_unit { text.to_owned() } else { value.to_string() }
+}
+
 /// Writes the first entry of an empty document, replacing its `{}` if it has one.
 fn insert_first_entry(
     text: &str,
     empty_map: Option<std::ops::Range<usize>>,
     keys: &[&str],
-    shape: Shape,
-    values: &Resources,
+    content: Content<'_>,
 ) -> Edit {
     let newline = newline(text);
     let layout = Layout { newline, ..Layout::default() };
-    let entry = match shape {
-        Shape::Quantity(key) => format!("{} {}", nested_keys(keys, 0, layout), quantity_text(key, values)),
-        Shape::Container | Shape::Resources => block_style_resources(keys, values, 0, layout),
+    let scalar = |text: String| format!("{} {text}", nested_keys(keys, 0, layout));
+    let entry = match content {
+        Content::Values(Shape::Quantity(key), values) => scalar(quantity_text(key, values)),
+        Content::Values(Shape::Container | Shape::Resources, values) => block_style_resources(keys, values, 0, layout),
+        Content::Scalar(value) => scalar(scalar_text(value)),
     };
     if let Some(bytes) = empty_map {
         return Edit { bytes, text: entry };

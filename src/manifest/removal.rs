@@ -10,6 +10,9 @@ use regex::Regex;
 /// The keys of a patch that only say where it applies.
 const ADDRESS_KEYS: [&str; 9] = ["apiVersion", "kind", "name", "namespace", "group", "version", "op", "path", "value"];
 
+/// A whole block, which has taken the place of a preset, also has ephemeral storage.
+const RESOURCE_WORDS: [&str; 3] = ["cpu", "mem", "ephemeral-storage"];
+
 /// A key with a scalar value, in block or flow style.
 static PAIR: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"["']?([\w./-]+)(?:["']: *|: +)["']?([^\s,{}\[\]"'|>#]+)["']?"#)
@@ -71,7 +74,7 @@ fn blocks_around(lines: &[&str], index: usize) -> Vec<Range<usize>> {
 /// Another setting may have an effect in an environment that is not rendered.
 fn sets_only_resources(line: &str, is_wanted: &dyn Fn(&str) -> bool) -> bool {
     let is_known =
-        |key: &str| ADDRESS_KEYS.contains(&key) || ["cpu", "mem"].iter().any(|word| key.to_lowercase().contains(word));
+        |key: &str| ADDRESS_KEYS.contains(&key) || RESOURCE_WORDS.iter().any(|word| key.to_lowercase().contains(word));
     let content = line.split('#').next().unwrap_or_default();
     let rest = PAIR.replace_all(content, " ");
     let is_structure = |word: &str| word.ends_with(':') || !word.contains(char::is_alphanumeric) || is_wanted(word);

@@ -8,8 +8,7 @@ mod syntax;
 use std::ops::Range;
 
 use super::edit::{Edit, apply};
-use super::path::{self, Segment, Shape};
-use crate::core::model::resources::Resources;
+use super::path::{self, Content, Segment};
 use crate::source::diagnostic::InputError;
 
 /// Identifies a masked value. An inline action becomes at least this many `z`, because `{{}}` is four bytes long.
@@ -60,21 +59,16 @@ pub(crate) fn unconditional(text: &str) -> String {
 }
 
 /// Like [`path::set`], but fails if the edit touches an action or lies in a conditional or a loop.
-pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
+pub(crate) fn set(text: &str, path: &[Segment], content: Content<'_>) -> Result<String, InputError> {
     let masked = mask(text);
-    let edits = path::edits(&masked.text, path, shape, values)?;
+    let edits = path::edits(&masked.text, path, content)?;
     apply_outside(text, path, edits, &[masked.actions, masked.blocks].concat())
 }
 
 /// Like [`set`], also in a conditional or a loop. Only a render of the template shows what such an edit does.
-pub(crate) fn set_literal(
-    text: &str,
-    path: &[Segment],
-    shape: Shape,
-    values: &Resources,
-) -> Result<String, InputError> {
+pub(crate) fn set_literal(text: &str, path: &[Segment], content: Content<'_>) -> Result<String, InputError> {
     let masked = mask(text);
-    apply_outside(text, path, path::edits(&masked.text, path, shape, values)?, &masked.actions)
+    apply_outside(text, path, path::edits(&masked.text, path, content)?, &masked.actions)
 }
 
 fn apply_outside(

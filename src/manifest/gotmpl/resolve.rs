@@ -11,10 +11,9 @@ use serde_json::Value;
 
 use super::PLACEHOLDER;
 use super::syntax::{Block, BlockKind, Expression, Node, parse};
-use crate::core::model::resources::Resources;
 use crate::manifest::edit::{Edit, apply};
 use crate::manifest::export::yaml;
-use crate::manifest::path::{self, Segment, Shape};
+use crate::manifest::path::{self, Content, Segment};
 use crate::source::diagnostic::InputError;
 
 /// The most nodes that are visited, and the longest text, for one template. Nested loops can be exponential.
@@ -49,13 +48,7 @@ pub(crate) struct Resolved {
 
 impl Resolved {
     /// Like [`path::set`], for a path in the resolved text. Fails unless the edit lies in literal text of `source`.
-    pub(crate) fn set(
-        &self,
-        source: &str,
-        path: &[Segment],
-        shape: Shape,
-        values: &Resources,
-    ) -> Result<String, InputError> {
+    pub(crate) fn set(&self, source: &str, path: &[Segment], content: Content<'_>) -> Result<String, InputError> {
         let in_source = |edit: Edit| {
             let contains = |(start, range): &&(usize, Range<usize>)| {
                 *start <= edit.bytes.start && edit.bytes.end <= start + range.len()
@@ -65,7 +58,7 @@ impl Resolved {
             Some(Edit { bytes: at..at + edit.bytes.len(), text: edit.text })
         };
         // The position of an error is that in the resolved text, so it is dropped.
-        let edits = path::edits(&self.text, path, shape, values).map_err(|error| InputError { span: None, ..error })?;
+        let edits = path::edits(&self.text, path, content).map_err(|error| InputError { span: None, ..error })?;
         let edits = edits.into_iter().map(in_source).collect::<Option<Vec<_>>>();
         let text = format!("{} is set by a template action", path::dotted(path));
         edits.map(|edits| apply(source, edits)).ok_or(InputError { span: None, text })
@@ -326,6 +319,7 @@ mod tests {
 
     use super::*;
     use crate::core::testing::containers;
+    use crate::manifest::path::Shape;
     use crate::manifest::path::{json_documents, segments};
 
     fn in_prod(source: &str) -> Resolved {
@@ -357,7 +351,7 @@ mod tests {
     fn only_literal_text_of_the_active_branch_is_edited() {
         let path = [vec![Segment::Document(0)], segments("resources")].concat();
         let values = containers(&[("app", "requests.cpu=250m")])["app"];
-        let set = |source: &str| in_prod(source).set(source, &path, Shape::Resources, &values);
+        let set = |source: &str| in_prod(source).set(source, &path, Content::Values(Shape::Resources, &values));
         let source = "resources:\n  requests:\n{{- if ne .Environment.Name \"prod\" }}\n    cpu: 5m\n{{- else }}\n    cpu: 9m\n{{- end }}\n";
         assert_eq!(set(source).unwrap(), source.replace("9m", "250m"));
         let error = set("resources:\n  requests:\n    cpu: {{ .Values.web.cpu }}\n").unwrap_err();

@@ -38,7 +38,10 @@ fn in_document(document: usize, path: &str) -> Vec<Segment> {
 )]
 #[case::json("{\"web\": {\"a\": 1}}", "{\"web\": {\"a\": 1, \"resources\": {\"requests\": {\"cpu\": \"250m\"}}}}")]
 fn missing_resources_are_created(#[case] text: &str, #[case] want: &str) {
-    assert_eq!(set(text, &in_document(0, "web.resources"), Shape::Resources, &cpu_250m()).unwrap(), want);
+    assert_eq!(
+        set(text, &in_document(0, "web.resources"), Content::Values(Shape::Resources, &cpu_250m())).unwrap(),
+        want
+    );
 }
 
 #[rstest]
@@ -53,7 +56,7 @@ fn missing_resources_are_created(#[case] text: &str, #[case] want: &str) {
 )]
 #[case::list("a:\n- cpu: 1\n- cpu: 2\n", "a[1].cpu", "a:\n- cpu: 1\n- cpu: 250m\n")]
 fn a_single_quantity_is_set(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
-    assert_eq!(set(text, &in_document(0, path), CPU_QUANTITY, &cpu_250m()).unwrap(), want);
+    assert_eq!(set(text, &in_document(0, path), Content::Values(CPU_QUANTITY, &cpu_250m())).unwrap(), want);
     assert_eq!(dotted(&in_document(0, path)), path);
 }
 
@@ -61,7 +64,7 @@ fn a_single_quantity_is_set(#[case] text: &str, #[case] path: &str, #[case] want
 fn a_path_enters_documents_and_block_scalars() {
     let path = [in_document(1, "values"), in_document(0, "resources")].concat();
     assert_eq!(
-        set("a: 1\n---\nvalues: |\n  b: 2\nc: 3\n", &path, Shape::Resources, &cpu_250m()).unwrap(),
+        set("a: 1\n---\nvalues: |\n  b: 2\nc: 3\n", &path, Content::Values(Shape::Resources, &cpu_250m())).unwrap(),
         "a: 1\n---\nvalues: |\n  b: 2\n  resources:\n    requests:\n      cpu: 250m\nc: 3\n"
     );
 }
@@ -73,7 +76,7 @@ fn a_path_enters_documents_and_block_scalars() {
 #[case::anchor("resources: &x {requests: {cpu: 1}}\nb: *x\n", "resources", "alias")]
 #[case::scalar("resources: small\n", "resources", "not a map")]
 fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
-    let error = set(text, &in_document(0, path), Shape::Resources, &cpu_250m()).unwrap_err();
+    let error = set(text, &in_document(0, path), Content::Values(Shape::Resources, &cpu_250m())).unwrap_err();
     assert!(error.text.contains(want), "{error:?}");
 }
 
@@ -83,7 +86,7 @@ fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &s
 #[case::conditional("{{ if .Values.big }}\ncpu: 1\n{{ end }}\n", false)]
 fn only_plain_lines_of_a_template_are_edited(#[case] text: &str, #[case] is_edited: bool) {
     let want = is_edited.then(|| text.replace("cpu: 1", "cpu: 250m"));
-    assert_eq!(gotmpl::set(text, &in_document(0, "cpu"), CPU_QUANTITY, &cpu_250m()).ok(), want);
+    assert_eq!(gotmpl::set(text, &in_document(0, "cpu"), Content::Values(CPU_QUANTITY, &cpu_250m())).ok(), want);
 }
 
 #[rstest]
@@ -105,7 +108,7 @@ fn a_patch_is_appended_to_a_kustomization(#[case] text: &str, #[case] want: &str
 #[test]
 fn a_container_with_aliased_resources_is_not_edited() {
     let text = "a: &x {limits: {memory: 1Gi}}\napp: {resources: *x}\n";
-    let error = set(text, &in_document(0, "app"), Shape::Container, &cpu_250m()).unwrap_err();
+    let error = set(text, &in_document(0, "app"), Content::Values(Shape::Container, &cpu_250m())).unwrap_err();
     assert!(error.text.contains("alias"), "{error:?}");
 }
 
@@ -113,5 +116,8 @@ fn a_container_with_aliased_resources_is_not_edited() {
 fn a_long_comment_does_not_hide_a_document() {
     let text = format!("a:\n{}  cpu: 1\n", "  # why\n".repeat(500));
     assert_eq!(json_documents(&text), [serde_json::json!({"a": {"cpu": 1}})]);
-    assert_eq!(set(&text, &in_document(0, "a.cpu"), CPU_QUANTITY, &cpu_250m()).unwrap(), text.replace('1', "250m"));
+    assert_eq!(
+        set(&text, &in_document(0, "a.cpu"), Content::Values(CPU_QUANTITY, &cpu_250m())).unwrap(),
+        text.replace('1', "250m")
+    );
 }

@@ -61,6 +61,11 @@ impl<'a> Changes<'a> {
         })
     }
 
+    /// The fields that differ in the object at a position.
+    pub(super) fn paths_in(&self, object: usize) -> impl Iterator<Item = &JsonPath> {
+        self.fields.iter().filter(move |change| change.object == object).map(|change| &change.path)
+    }
+
     /// Whether nothing but requests and limits differs.
     pub(super) fn are_only_resources(&self) -> bool {
         self.old.len() == self.new.len() && self.fields.iter().all(|change| json::resource_key(&change.path).is_some())

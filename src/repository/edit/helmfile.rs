@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::locations::{EditLocation, Preference};
-use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::resources::ResourceKey;
 use crate::manifest::gotmpl::PLACEHOLDER;
-use crate::manifest::path::{Segment, Shape, segments};
+use crate::manifest::path::{Content, Segment, Shape, segments};
 use crate::repository::discovery::helmfile::{self, Layer, Release};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::files::{Snapshot, base_name, child};
@@ -72,18 +72,18 @@ fn state_sources(
     sources
 }
 
-/// The text of the location's file with `values` set, if the file is a template that the release reads.
+/// The text of the location's file with `content` set, if the file is a template that the release reads.
 pub(super) fn set_in_template(
     snapshot: Snapshot<'_>,
     id: &HelmfileRelease,
     location: &EditLocation,
-    values: &Resources,
+    content: Content<'_>,
 ) -> Option<Result<String, InputError>> {
     let release = helmfile::release(snapshot, id)?;
     let layers = release.values(snapshot).layers;
     let mut layers = layers.iter().chain(release.settings()).chain(release.state_layers());
     let layer = layers.find(|layer| layer.file == location.file && location.path.starts_with(&layer.path))?;
-    Some(layer.resolved.as_ref()?.set(&snapshot.text(&layer.file)?, &location.path, location.shape, values))
+    Some(layer.resolved.as_ref()?.set(&snapshot.text(&layer.file)?, &location.path, content))
 }
 
 /// How an edit affects a release.

@@ -28,7 +28,7 @@ pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> R
     let verifier = Verifier { lookup, selected: &selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
     match verifier.check(&edits, &changed) {
         Verdict::Broken | Verdict::Invalid => Err(format!("{} no longer renders", lookup.workload)),
-        Verdict::SideEffect(field) => Err(format!("that changes {field}")),
+        Verdict::SideEffect { field, .. } => Err(format!("that changes {field}")),
         Verdict::Clean { .. } => {
             let affected = verifier.affected_environments(&edits, &changed);
             // An environment that cannot be rendered reads every file of its chart, including the documentation.

@@ -15,3 +15,4 @@ pub(crate) mod take_out;
 pub(crate) mod target;
 mod templates;
 mod verify;
+mod write;

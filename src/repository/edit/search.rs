@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::generated::ScriptOutputs;
-use super::helmfile::set_in_template;
 use super::locations::{EditLocation, at_values_path, in_manifests, in_values};
 use super::order::{self, is_unsynced};
 use super::probe::probe;
@@ -11,16 +10,16 @@ use super::risks::Risks;
 use super::target::Target;
 use super::templates::{in_templates, is_hard_coded};
 use super::verify::{Verdict, Verifier};
+use super::write::{Write, is_chart_template};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::inject::{InjectedChange, request_above_limit_message};
 use crate::manifest::path::{self, Shape, dotted};
-use crate::manifest::{chart_template, gotmpl};
 use crate::repository::consumers::{Consumer, Consumers};
 use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::select::Lookup;
 use crate::repository::error::PlacementError;
-use crate::repository::files::{Edits, Snapshot, is_gotmpl, is_kustomization};
+use crate::repository::files::{Edits, Snapshot, is_kustomization};
 use crate::repository::json;
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, plugin_reason};
@@ -226,7 +225,7 @@ impl Search<'_> {
         };
         // A failed probe may have hidden the values key.
         if let Some(reason) =
-            probe_failure.clone().filter(|_| locations.iter().all(|one| self.is_chart_template(&one.file)))
+            probe_failure.clone().filter(|_| locations.iter().all(|one| is_chart_template(self.verifier, &one.file)))
         {
             return Err(incomplete(self, reason));
         }
@@ -253,7 +252,7 @@ impl Search<'_> {
                     needs_patch = true;
                 }
                 // A hard-coded block with a side effect belongs to another container that has the same resources.
-                (Err(PlacementError::SideEffect { file, .. }), _) if self.is_chart_template(&file) => {}
+                (Err(PlacementError::SideEffect { file, .. }), _) if is_chart_template(self.verifier, &file) => {}
                 (Ok(()), Some(_)) if matches!(refusal, PlacementError::SideEffect { .. }) => return Err(refusal),
                 // This may be the right location, so a failure must not lead to the next one.
                 (Ok(()) | Err(PlacementError::Shared { .. } | PlacementError::Consumed { .. }), Some(reason)) => {
@@ -371,8 +370,10 @@ impl Search<'_> {
             values.set(key, remaining.get(key));
         }
         let mut can_write_whole_block = location.shape == Shape::Resources;
+        let mut kept = BTreeMap::new();
         while !values.is_empty() {
-            let edits = self.edits_with(location, container, &values)?;
+            let write = Write { location, container, current: self.current[container], values, kept: kept.clone() };
+            let edits = write.after(self.verifier, &self.edits)?;
             let base = self.verifier.lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
             let (rendered, side_effects) = match self.verifier.check(&edits, &edited) {
@@ -381,12 +382,13 @@ impl Search<'_> {
                 Verdict::Invalid => {
                     return Err(PlacementError::SchemaMismatch { origin: self.verifier.selected.pipeline.label() });
                 }
-                // Some charts replace their default block instead of merging with it, so retry with the whole block.
-                Verdict::SideEffect(field) if can_write_whole_block && self.is_in_block(&field, container) => {
-                    (values, can_write_whole_block) = (self.verifier.goal[container], false);
+                // Some charts drop their default or preset once any key is set, so retry with the whole block.
+                Verdict::SideEffect { blocks, .. } if can_write_whole_block && blocks.contains(container) => {
+                    (values, kept) = self.verifier.whole_block(container);
+                    can_write_whole_block = false;
                     continue;
                 }
-                Verdict::SideEffect(field) => {
+                Verdict::SideEffect { field, .. } => {
                     return Err(PlacementError::SideEffect { file: location.file.clone(), field });
                 }
             };
@@ -412,67 +414,5 @@ impl Search<'_> {
             break;
         }
         Ok(())
-    }
-
-    /// Whether the field of a `Verdict::SideEffect` is in the container's own resources.
-    fn is_in_block(&self, field: &str, container: &str) -> bool {
-        let workload = self.verifier.lookup.workload;
-        matches!(&self.verifier.targets[container], Target::Block(path) if field.starts_with(&dotted(path)))
-            && field.ends_with(&format!("{} {}", workload.kind.name(), workload.name))
-    }
-
-    /// Whether a file is a template of the workload's own chart.
-    fn is_chart_template(&self, file: &str) -> bool {
-        let Verifier { lookup, selected, .. } = self.verifier;
-        matches!(selected.resolved.leaf, Build::Helm(_))
-            && lookup.snapshot.files.is_chart_template(file)
-            && lookup.catalog.inputs(&selected.resolved.leaf).files.contains(file)
-    }
-
-    /// The edits so far, plus `values` at `location`.
-    fn edits_with(
-        &self,
-        location: &EditLocation,
-        container: &str,
-        values: &Resources,
-    ) -> Result<Edits, PlacementError> {
-        let (mut edits, file) = (self.edits.clone(), &location.file);
-        edits.extend(location.setup.clone());
-        let snapshot = Snapshot { edits: &edits, ..self.verifier.lookup.snapshot };
-        let text = snapshot.text(file).unwrap_or_default();
-        let catalog = self.verifier.lookup.catalog;
-        let is_parent_template = !self.is_chart_template(file)
-            && snapshot.files.is_chart_template(file)
-            && matches!(self.verifier.selected.resolved.leaf, Build::Helm(_));
-        let set = if self.is_chart_template(file) {
-            chart_template::set
-        } else if is_parent_template {
-            gotmpl::set_literal
-        } else if is_gotmpl(file) {
-            gotmpl::set
-        } else {
-            path::set
-        };
-        let helmfile = self.verifier.selected.resolved.leaf.helmfile();
-        let in_template = helmfile.and_then(|id| set_in_template(snapshot, id, location, values));
-        // A new patch follows the kustomization that lists it.
-        let layout = || catalog.layout_near(location.setup.keys().find(|other| *other != file).unwrap_or(file));
-        let new = match (in_template, &self.verifier.selected.rendered, location.addition) {
-            // A template action only leads to the state value behind it.
-            (Some(result), ..) => result.map_err(|error| PlacementError::in_template(error, file))?,
-            (None, Some(workload), Some(addition)) => addition
-                .write(&text, &location.path, (workload, container), &self.current[container], values, layout())
-                .map_err(|error| PlacementError::uneditable(error, file))?,
-            (None, ..) => set(&text, &location.path, location.shape, values).map_err(|error| {
-                let is_template = is_gotmpl(file) || is_parent_template || catalog.helmfiles.state_files.contains(file);
-                if is_template {
-                    PlacementError::in_template(error, file)
-                } else {
-                    PlacementError::uneditable(error, file)
-                }
-            })?,
-        };
-        edits.insert(file.clone(), new);
-        Ok(edits)
     }
 }

@@ -37,8 +37,13 @@ pub(crate) enum Verdict {
     Broken,
     /// The chart's schema rejects the edit.
     Invalid,
-    /// Another field changes. Holds its description, usually `PATH of KIND NAME`.
-    SideEffect(String),
+    /// Another field changes.
+    SideEffect {
+        /// Usually `PATH of KIND NAME`.
+        field: String,
+        /// The desired containers whose own resources change in another way than intended.
+        blocks: BTreeSet<String>,
+    },
 }
 
 /// Another environment that reads an edited file.
@@ -93,7 +98,7 @@ impl Verifier<'_> {
             };
             let [old_siblings, new_siblings] = [old, new].map(|stage| stage.siblings(old_tree.files));
             if let Some(field) = Changes::between(&old_siblings, &new_siblings, |_, _| false, rerender).first() {
-                return Verdict::SideEffect(field);
+                return Verdict::SideEffect { field, blocks: BTreeSet::new() };
             }
         }
         let focus = self.lookup.definitions().union(edited).copied().collect();
@@ -114,19 +119,43 @@ impl Verifier<'_> {
             None => old.objects.clone(),
         };
         let changes = Changes::between(&old.objects, &new.objects, is_expected, rerender);
+        let workload = &new.objects[position];
+        let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();
+        let drops_own_value = changes
+            .paths_in(position)
+            .any(|path| self.block_with(path).is_some() && json::get(workload, path).is_null());
         // `--allow-shared` permits changes to other requests and limits, but to no other field.
-        let is_allowed = self.lookup.options.allow_shared && changes.are_only_resources();
+        let is_allowed = self.lookup.options.allow_shared && changes.are_only_resources() && !drops_own_value;
         match changes.first() {
-            Some(field) if !is_allowed => Verdict::SideEffect(field),
-            _ => Verdict::Clean {
-                resources: self.resources(&new.objects[position]),
-                side_effects: changes.by_workload(),
-            },
+            Some(field) if !is_allowed => Verdict::SideEffect { field, blocks },
+            _ => Verdict::Clean { resources: self.resources(workload), side_effects: changes.by_workload() },
         }
     }
 
     pub(crate) fn resources(&self, object: &Value) -> ContainerResources {
         self.targets.iter().map(|(name, target)| (name.clone(), target.read(object))).collect()
+    }
+
+    /// The desired container in whose resources a path is.
+    fn block_with(&self, path: &[Segment]) -> Option<&String> {
+        let contains = |target: &Target| matches!(target, Target::Block(block) if path.starts_with(block));
+        self.targets.iter().find(|(_, target)| contains(target)).map(|(name, _)| name)
+    }
+
+    /// The values that a container is to get, and all other entries of its resources as they are rendered today.
+    pub(super) fn whole_block(&self, container: &str) -> (Resources, BTreeMap<JsonPath, Value>) {
+        let goal = self.goal[container];
+        let (Some(workload), Target::Block(path)) = (&self.selected.rendered, &self.targets[container]) else {
+            return (goal, BTreeMap::new());
+        };
+        let block = json::get(workload, path);
+        let values = goal.changes_from(&json::resources(block));
+
+        let mut kept = json::leaves(block);
+        kept.retain(|path, _| json::resource_key(path).is_none_or(|key| values.get(key).is_none()));
+        // A list, such as `claims`, cannot be written. The render shows whether it is lost.
+        kept.retain(|path, _| path.iter().all(|segment| matches!(segment, Segment::Key(_))));
+        (values, kept.into_iter().map(|(path, value)| (path, value.clone())).collect())
     }
 
     /// Whether `path` is a request or limit that has its final value.

@@ -49,6 +49,11 @@ pub(super) fn environments(resources: &str, defaults: &str, values: &str) -> Wor
     "fallback: {requests: {cpu: 1m, memory: 1Gi}}\n",
     ""
 )]
+#[case::preset(
+    "{{ .Values.resources | default .Values.small | toJson }}",
+    "small: {requests: {cpu: 1m, ephemeral-storage: 50Mi}, limits: {cpu: '1.0', memory: 1024Mi, example.com/gpu: 1}}\n",
+    ""
+)]
 #[ignore = "needs helm"]
 fn probing_finds_the_key(#[case] resources: &str, #[case] defaults: &str, #[case] values: &str) {
     environments(resources, defaults, values).assert_edit(
