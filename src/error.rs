@@ -382,6 +382,7 @@ impl From<PlacementError> for CommandError {
             PlacementError::Shared { .. } => "give this environment its own patch or values file",
             PlacementError::SideEffect { .. } => "add a patch or Helm value that sets only this container's resources",
             PlacementError::SchemaMismatch { .. } => "set the values by hand, and check them with `helm template`",
+            PlacementError::ReplacesPods { .. } => "to keep the pods, set that in the chart's values so that it stays",
             PlacementError::Generated { .. } => "set the values in its source and regenerate it",
             PlacementError::Unverified { .. } => "without --strict, the commit is made and marked as not verified",
             PlacementError::InTemplate(_) => {

@@ -1,5 +1,7 @@
 //! The commit message for validated values: the change and its evidence.
 
+use std::collections::BTreeSet;
+
 use super::fleet::requests_delta_text;
 use super::rollout::caveats::Detail;
 use super::rollout::checks;
@@ -10,6 +12,7 @@ use crate::core::evidence::scope::CheckScope;
 use crate::core::fleet::RequestsDelta;
 use crate::core::journal::{RunStarted, RunSummary};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::name_list::name_list;
 
 /// The conventional width of a commit message.
 const COLUMNS: usize = 72;
@@ -39,6 +42,12 @@ pub(crate) fn undo_marker(run: &RunStarted) -> String {
 /// Says that a merge does not deploy the edit of an Application's own file.
 pub(crate) fn unsynced_text(file: &str) -> String {
     format!("nothing in this repository syncs {file}, so it must be applied after the merge")
+}
+
+/// Names what follows the values inside their workload. `None` if nothing does.
+pub(crate) fn followers_text(followers: &BTreeSet<String>) -> Option<String> {
+    let names = name_list(followers, usize::MAX);
+    (!names.is_empty()).then(|| format!("the merge replaces the pods, because it also changes {names}"))
 }
 
 /// A subject after the user's prefix. After a type of Conventional Commits, such as `chore: `, it starts in lower case,
@@ -72,6 +81,8 @@ pub(crate) struct EditSummary {
     pub unverified: Option<String>,
     /// The other workloads and environments that change.
     pub shared_with: Vec<String>,
+    /// What follows the values inside their workload.
+    pub followers: BTreeSet<String>,
     /// The edited files that a merge does not deploy.
     pub unsynced: Vec<String>,
 }
@@ -83,6 +94,7 @@ impl EditSummary {
             || "The edit was verified by rendering.".to_owned(),
             |reason| format!("The edit was not verified: {reason}"),
         ));
+        lines.extend(followers_text(&self.followers).map(|text| format!("Note: {text}.")));
         lines.extend(self.unsynced.iter().map(|file| format!("Note: {}.", unsynced_text(file))));
         if !self.shared_with.is_empty() {
             lines.extend([String::new(), "This also changes:".to_owned()]);
@@ -254,6 +266,7 @@ mod tests {
                 "kubectl kustomize failed: invalid YAML; run it in the work tree to see the error".to_owned(),
             ),
             shared_with: vec!["Deployment mail".to_owned(), "Deployment pdf".to_owned()],
+            followers: ["GOMEMLIMIT of container app".to_owned()].into(),
             unsynced: vec!["argocd/web.yaml".to_owned()],
         };
         let evidence = evidence(record_fixtures::reference(), &RecordBuilder::new());
@@ -263,6 +276,8 @@ mod tests {
         app: requests.cpu 20m -> 25m
         The edit was not verified: kubectl kustomize failed: invalid YAML; run
         it in the work tree to see the error
+        Note: the merge replaces the pods, because it also changes GOMEMLIMIT of
+        container app.
         Note: nothing in this repository syncs argocd/web.yaml, so it must be
         applied after the merge.
 

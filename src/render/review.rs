@@ -100,7 +100,7 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
         }
         lines.extend(review.pin_violations.iter().cloned());
         if !review.other_changes.is_empty() {
-            lines.push(format!("changes {}", name_list(&review.other_changes, MAX_FIELDS)));
+            lines.push(format!("changes {}", name_list(review.other_change_names(), MAX_FIELDS)));
         }
         let room = columns.saturating_sub(DETAIL_INDENT.len());
         let wrap = |line: &String| {
@@ -124,7 +124,8 @@ pub(crate) fn json(branch: &BranchReview) -> Value {
             "values": review.target,
             "untested": untested.collect::<Vec<_>>(),
             "belowPin": review.pin_violations,
-            "otherChanges": review.other_changes,
+            "otherChanges": review.other_changes.iter().map(|change| &change.field).collect::<Vec<_>>(),
+            "otherChangeNames": review.other_change_names(),
             "restarts": review.restarts(),
         })
     });

@@ -53,7 +53,7 @@ impl Repository {
         let may_be_shared = error.is_about_the_edit() || matches!(error, PlacementError::Ambiguous { .. });
         let shared = PlacementOptions { allow_shared: true, ..options.clone() };
         let shared_with = (may_be_shared && sources.is_empty() && !options.allow_shared)
-            .then(|| self.place(workload, live, desired, &shared).ok().map(|placement| placement.shared_with))
+            .then(|| self.place(workload, live, desired, &shared).ok().map(|placement| placement.also_changes()))
             .flatten();
         let selected = lookup.select_in_helmfiles().and_then(Result::ok);
         let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());

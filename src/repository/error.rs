@@ -47,6 +47,8 @@ pub enum PlacementError {
     Consumed { file: String, consumer: Consumer },
     #[error("editing {file} would also change {field}")]
     SideEffect { file: String, field: String },
+    #[error("editing {file} would also change {}, which replaces the pods", list(followers))]
+    ReplacesPods { file: String, followers: Vec<String> },
     #[error("{file} is generated{}", generator.as_ref().map_or_else(String::new, |by| format!(" by {by}")))]
     Generated { file: String, generator: Option<String> },
     #[error("the edited values of {origin} do not match the chart's schema")]
@@ -72,7 +74,14 @@ impl PlacementError {
 
     /// Whether the source was found, has other values, and cannot be edited safely.
     pub(crate) const fn is_about_the_edit(&self) -> bool {
-        matches!(self, Self::Shared { .. } | Self::Consumed { .. } | Self::SideEffect { .. } | Self::Generated { .. })
+        matches!(
+            self,
+            Self::Shared { .. }
+                | Self::Consumed { .. }
+                | Self::SideEffect { .. }
+                | Self::ReplacesPods { .. }
+                | Self::Generated { .. }
+        )
     }
 
     /// Whether a script or tool is known to write the file.
@@ -87,7 +96,9 @@ impl PlacementError {
             Self::Generated { .. } => 4,
             Self::Uneditable(_) => 3,
             Self::Shared { .. } | Self::Consumed { .. } | Self::Unconfirmed { .. } => 2,
-            Self::SideEffect { .. } | Self::InTemplate(_) | Self::SchemaMismatch { .. } => 1,
+            Self::SideEffect { .. } | Self::ReplacesPods { .. } | Self::InTemplate(_) | Self::SchemaMismatch { .. } => {
+                1
+            }
             _ => 0,
         }
     }

@@ -15,6 +15,7 @@ mod discovery;
 mod edit;
 pub(crate) mod error;
 pub mod files;
+mod followers;
 pub(crate) mod forge;
 pub(crate) mod git;
 pub(crate) mod git_change;
@@ -64,6 +65,8 @@ pub struct PlacementOptions {
     pub values_paths: BTreeMap<String, String>,
     /// Accept an edit that also changes other environments, or the resources of other containers.
     pub allow_shared: bool,
+    /// Accept an edit that also changes what follows the values in their own workload, and so replaces its pods.
+    pub allow_followers: bool,
     /// Refuse an edit that is not verified by rendering.
     pub strict: bool,
     /// Only find out what the source has.
@@ -73,6 +76,11 @@ pub struct PlacementOptions {
 }
 
 impl Placement {
+    /// All that changes besides the desired values.
+    pub(crate) fn also_changes(&self) -> BTreeSet<String> {
+        &self.shared_with | &self.followers
+    }
+
     /// The files that mention an edited file, and are no reason to doubt the edit.
     pub(crate) fn mentioned_in(&self) -> impl Iterator<Item = &str> {
         let harmless = self.unknown_consumers.iter().filter(|consumer| consumer.usage == Usage::Reads);
@@ -81,6 +89,11 @@ impl Placement {
 }
 
 impl PlacementOptions {
+    /// Taking values out only brings back what the merge base has.
+    const fn accepts_followers(&self) -> bool {
+        self.allow_followers || self.allow_shared || self.take_out.is_some()
+    }
+
     /// The path given with `--values-file` or, failing that, with `--file`.
     fn named_file(&self) -> Option<&str> {
         self.values_file.as_deref().or(self.file.as_deref())

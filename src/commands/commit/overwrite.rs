@@ -19,7 +19,8 @@ impl Chooser<'_> {
             |other: &&CommitItem| item.placement.files.keys().any(|file| other.placement.inputs.contains(file));
         let mut overwritten = None;
         for other in earlier.iter().filter(reads_edit) {
-            let again = self.planner.place(self.session, &other.recommendation, self.signals).await?;
+            let again =
+                self.planner.allowing_followers(true).place(self.session, &other.recommendation, self.signals).await?;
             if again.is_ok_and(|placement| !placement.changes.is_empty()) {
                 overwritten = Some(&other.recommendation.workload);
             }

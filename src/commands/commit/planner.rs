@@ -105,6 +105,11 @@ impl Planner {
         Self { options: PlacementOptions { file, ..self.options.clone() }, ..self.clone() }
     }
 
+    /// For values that no pod has yet, so that no pod was to be kept.
+    pub(super) fn allowing_followers(&self, allow_followers: bool) -> Self {
+        Self { options: PlacementOptions { allow_followers, ..self.options.clone() }, ..self.clone() }
+    }
+
     pub(super) fn with_take_out(&self, take_out: Option<TakeOut>) -> Self {
         Self { options: PlacementOptions { take_out, ..self.options.clone() }, ..self.clone() }
     }

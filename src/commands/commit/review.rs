@@ -89,7 +89,7 @@ impl Chooser<'_> {
         let file = self.planner.options().file.clone().or(file);
         review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
         present.warn(review.taken_out.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
-        let mut planner = self.planner.with_file(file.clone());
+        let mut planner = self.planner.with_file(file.clone()).allowing_followers(review.is_proposal);
         if !old.is_empty()
             && let Reading::Read(source) = Box::pin(self.reader.read(&present.reference, false)).await?
         {

@@ -14,7 +14,7 @@ use crate::commands::validated_values::Present;
 use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::commit_message::unsynced_text;
+use crate::render::commit_message::{followers_text, unsynced_text};
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::Placement;
 use crate::repository::error::PlacementError;
@@ -198,7 +198,8 @@ fn report(name: &str, item: &CommitItem) {
     let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
     let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
     let unsynced = placement.unsynced.iter().map(|file| format!("{name}: {}", unsynced_text(file)));
-    warn(&unverified.chain(shared).chain(unsynced).collect::<Vec<_>>());
+    let followers = followers_text(&placement.followers).map(|text| format!("{name}: {text}"));
+    warn(&unverified.chain(shared).chain(followers).chain(unsynced).collect::<Vec<_>>());
 }
 
 /// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other

@@ -36,6 +36,7 @@ impl Chooser<'_> {
             changes: changes.collect(),
             unverified: placement.unverified.clone(),
             shared_with: placement.shared_with.iter().cloned().collect(),
+            followers: placement.followers.clone(),
             unsynced: placement.unsynced.iter().cloned().collect(),
         };
         item.evidence.message(&self.args.subject_prefix, &edit, self.session.connection.context.as_deref())
@@ -97,6 +98,7 @@ impl Chooser<'_> {
             // commit.
             let is_outdated = |(file, text): (&String, &String)| git.read(file).as_ref() != Some(text);
             if commits > 0 && item.placement.original_files.iter().any(is_outdated) {
+                let planner = planner.allowing_followers(!item.placement.followers.is_empty());
                 let placement = planner.place(session, &item.recommendation, signals).await?;
                 item.placement = placement.map_err(|refusal| failed(refusal.error.into()))?;
             }

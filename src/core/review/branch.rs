@@ -26,13 +26,28 @@ pub struct BranchValues {
     /// The tag or commit that the workload's owner syncs instead of a branch.
     pub pinned: Option<String>,
     /// The other fields of the pod template that the branch changes.
-    pub other_changes: Vec<String>,
+    pub other_changes: Vec<OtherChange>,
     /// At the level of the pod, and in renamed containers.
     pub outside_containers: Vec<ResourceChange>,
     /// HEAD is not part of the deployed branch.
     pub has_own_commits: bool,
     /// Set if the branch changes the number of replicas.
     pub new_replicas: Option<u64>,
+}
+
+/// A field of the pod template that is no request or limit of a container.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OtherChange {
+    /// Such as `spec.containers[0].env[2].value`.
+    pub field: String,
+    /// Such as `GOMEMLIMIT of container app`, for a setting that may be derived from the resources.
+    pub name: Option<String>,
+}
+
+impl From<&str> for OtherChange {
+    fn from(field: &str) -> Self {
+        Self { field: field.to_owned(), name: None }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -98,7 +98,7 @@ impl Gate {
         if !matches!(self, Self::Rollout { .. }) {
             warnings.extend(review.pin_violations.iter().cloned());
             if !review.other_changes.is_empty() && review.pinned.is_none() {
-                let fields = name_list(&review.other_changes, MAX_FIELDS);
+                let fields = name_list(review.other_change_names(), MAX_FIELDS);
                 warnings.push(format!("the branch also changes {fields}, so the merge replaces its pods"));
             }
         }

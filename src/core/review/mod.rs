@@ -25,7 +25,7 @@ mod own_runs;
 mod resource_change;
 
 use self::branch::defaulted;
-pub use self::branch::{BranchValues, UpstreamValues};
+pub use self::branch::{BranchValues, OtherChange, UpstreamValues};
 pub use self::checkout::Checkout;
 pub(crate) use self::checkout::Upstream;
 pub use self::decision::Unvalidated;
@@ -64,7 +64,7 @@ pub(crate) struct Review {
     /// A sentence for each of `changes` that is below its `kapr.dev/min`.
     pub pin_violations: Vec<String>,
     /// The other fields of the pod template that the branch changes.
-    pub other_changes: Vec<String>,
+    pub other_changes: Vec<OtherChange>,
     checkout: Checkout,
     pinned: Option<String>,
     may_restart: bool,
@@ -172,7 +172,7 @@ impl Review {
         let mut other_changes = branch.other_changes.clone();
         let is_new_to_template = |slot: &Slot| workload.template.amount(slot) != written.head.amount(slot);
         if !branch.has_changes() && written.changed_slots().iter().any(is_new_to_template) {
-            other_changes.push("whether a request is written out".to_owned());
+            other_changes.push("whether a request is written out".into());
         }
         let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
         let facts = Facts { branch, workload, record, standing: &standing };
@@ -247,6 +247,14 @@ impl Review {
             self.decision = Decision::Refused(Objection::Unhealthy { pods: unhealthy, can_roll_back });
         }
         self
+    }
+
+    /// What a message calls `other_changes`.
+    pub(crate) fn other_change_names(&self) -> Vec<&str> {
+        let names = self.other_changes.iter().map(|change| change.name.as_deref().unwrap_or(&change.field));
+        let mut names = names.collect::<Vec<_>>();
+        names.dedup();
+        names
     }
 
     /// Whether the merge replaces the pods, also under `adopt`.

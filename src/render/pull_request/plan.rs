@@ -124,7 +124,7 @@ impl Text {
                 name,
                 [format!(
                     "the merge restarts its pods, because it changes {}",
-                    name_list(&review.other_changes, MAX_FIELDS)
+                    name_list(review.other_change_names(), MAX_FIELDS)
                 )],
             );
         }

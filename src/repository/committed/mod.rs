@@ -25,6 +25,7 @@ use super::discovery::select::{CandidateSource, Lookup};
 use super::edit::target::Target;
 use super::error::PlacementError;
 use super::files::{Edits, Files, Snapshot, is_gotmpl};
+use super::followers;
 use super::json::{self, JsonPath, string};
 use super::live::{LiveSource, OwnerKind};
 use super::render::build::Build;
@@ -32,7 +33,7 @@ use super::render::helm::user_values;
 use super::render::{Output, Renderer};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::ResourceChange;
+use crate::core::review::{OtherChange, ResourceChange};
 use crate::manifest::path::{Segment, dotted, is_well_formed};
 
 /// The files of one commit. Its methods block while renderers run.
@@ -351,21 +352,22 @@ impl Rendition {
     }
 
     /// The fields that differ besides the containers' CPU and memory. A change of any of them replaces the pods.
-    pub(crate) fn other_changes(&self, other: &Self) -> Vec<String> {
-        let changed = match (&self.content, &other.content) {
+    pub(crate) fn other_changes(&self, other: &Self) -> Vec<OtherChange> {
+        match (&self.content, &other.content) {
             (Content::Rendered(one), Content::Rendered(other)) => {
-                let mut changed = json::differences(&one["spec"]["template"], &other["spec"]["template"]);
+                let template = ["spec", "template"].map(json::key);
+                let mut changed = json::differences(json::get(one, &template), json::get(other, &template));
                 changed.retain(|path| !is_container_quantity(path));
-                changed
+                let name = |path: &JsonPath| followers::name(one, other, &[&template[..], path].concat());
+                changed.iter().map(|path| OtherChange { field: dotted(path), name: name(path) }).collect()
             }
             (Content::ChartValues { values: one, .. }, Content::ChartValues { values: other, .. }) => {
                 let mut changed = json::differences(one, other);
                 changed.retain(|path| !is_about_resources(path));
-                changed
+                changed.iter().map(|path| dotted(path).as_str().into()).collect()
             }
-            _ => BTreeSet::new(),
-        };
-        changed.iter().map(|path| dotted(path)).collect()
+            _ => Vec::new(),
+        }
     }
 }
 

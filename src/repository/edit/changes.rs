@@ -66,6 +66,22 @@ impl<'a> Changes<'a> {
         self.fields.iter().filter(move |change| change.object == object).map(|change| &change.path)
     }
 
+    /// Removes the fields of one object for which `name` has a name, and returns those names.
+    pub(super) fn take_named(
+        &mut self,
+        object: usize,
+        name: impl Fn(&[Segment]) -> Option<String>,
+    ) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        self.fields.retain(|change| {
+            let found = if change.object == object { name(&change.path) } else { None };
+            let is_unnamed = found.is_none();
+            names.extend(found);
+            is_unnamed
+        });
+        names
+    }
+
     /// Whether nothing but requests and limits differs.
     pub(super) fn are_only_resources(&self) -> bool {
         self.old.len() == self.new.len() && self.fields.iter().all(|change| json::resource_key(&change.path).is_some())

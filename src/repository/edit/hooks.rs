@@ -29,7 +29,10 @@ pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> R
     match verifier.check(&edits, &changed) {
         Verdict::Broken | Verdict::Invalid => Err(format!("{} no longer renders", lookup.workload)),
         Verdict::SideEffect { field, .. } => Err(format!("that changes {field}")),
-        Verdict::Clean { .. } => {
+        Verdict::Clean { followers, .. } => {
+            if let Some(follower) = followers.first() {
+                return Err(format!("that changes {follower}"));
+            }
             let affected = verifier.affected_environments(&edits, &changed);
             // An environment that cannot be rendered reads every file of its chart, including the documentation.
             let changes = affected.iter().find(|other| other.unrendered_reason.is_none() || is_yaml(&other.file));

@@ -23,14 +23,29 @@ pub(super) struct Risks {
     pub shared_with: BTreeSet<String>,
     /// What else changes in the workload's own environment, with all edits so far.
     pub side_effects: BTreeSet<String>,
+    pub followers: BTreeSet<String>,
     pub unverified: Option<String>,
     pub unknown_consumers: BTreeSet<Consumer>,
 }
 
 impl Risks {
-    /// The number of other environments and workloads that change.
-    pub(super) fn reach(&self) -> usize {
-        self.shared_with.len() + self.side_effects.len()
+    /// The number of other environments and workloads that change, and then that of the followers.
+    pub(super) fn reach(&self) -> [usize; 2] {
+        [self.shared_with.len() + self.side_effects.len(), self.followers.len()]
+    }
+
+    pub(super) fn check_followers(
+        &mut self,
+        verifier: &Verifier<'_>,
+        location: &EditLocation,
+        followers: BTreeSet<String>,
+    ) -> Result<(), PlacementError> {
+        if !followers.is_empty() && !verifier.lookup.options.accepts_followers() {
+            let file = location.file.clone();
+            return Err(PlacementError::ReplacesPods { file, followers: Vec::from_iter(followers) });
+        }
+        self.followers = followers;
+        Ok(())
     }
 
     /// `--allow-shared` accepts a file that a script appears to write, but not one that is marked as generated. If the live

@@ -42,6 +42,8 @@ pub struct Placement {
     pub unverified: Option<String>,
     /// Other environments and workloads that change too, which `--allow-shared` permits.
     pub shared_with: BTreeSet<String>,
+    /// What follows the values in the workload itself, so that a merge replaces its pods.
+    pub followers: BTreeSet<String>,
     /// What refers to an edited file and was not rendered.
     pub unknown_consumers: BTreeSet<Consumer>,
     /// The edited files that declare the Application, and that nothing syncs.
@@ -177,6 +179,7 @@ impl Search<'_> {
             changes,
             unverified: self.risks.unverified,
             shared_with: &self.risks.shared_with | &self.risks.side_effects,
+            followers: self.risks.followers,
             unknown_consumers: self.risks.unknown_consumers,
             unsynced,
             is_schema_unchecked: false,
@@ -253,7 +256,11 @@ impl Search<'_> {
                 }
                 // A hard-coded block with a side effect belongs to another container that has the same resources.
                 (Err(PlacementError::SideEffect { file, .. }), _) if is_chart_template(self.verifier, &file) => {}
-                (Ok(()), Some(_)) if matches!(refusal, PlacementError::SideEffect { .. }) => return Err(refusal),
+                (Ok(()), Some(_))
+                    if matches!(refusal, PlacementError::SideEffect { .. } | PlacementError::ReplacesPods { .. }) =>
+                {
+                    return Err(refusal);
+                }
                 // This may be the right location, so a failure must not lead to the next one.
                 (Ok(()) | Err(PlacementError::Shared { .. } | PlacementError::Consumed { .. }), Some(reason)) => {
                     return Err(incomplete(self, reason));
@@ -376,8 +383,8 @@ impl Search<'_> {
             let edits = write.after(self.verifier, &self.edits)?;
             let base = self.verifier.lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
-            let (rendered, side_effects) = match self.verifier.check(&edits, &edited) {
-                Verdict::Clean { resources, side_effects } => (resources, side_effects),
+            let (rendered, side_effects, followers) = match self.verifier.check(&edits, &edited) {
+                Verdict::Clean { resources, side_effects, followers } => (resources, side_effects, followers),
                 Verdict::Broken => return Ok(()),
                 Verdict::Invalid => {
                     return Err(PlacementError::SchemaMismatch { origin: self.verifier.selected.pipeline.label() });
@@ -403,6 +410,7 @@ impl Search<'_> {
                     break;
                 }
                 let mut risks = self.risks.clone();
+                risks.check_followers(self.verifier, location, followers)?;
                 risks.check_generated(self.verifier, self.script_outputs, location)?;
                 risks.check_against_release(self.verifier, &edits, location, &values)?;
                 risks.check_other_environments(self.verifier, self.consumers, &edits, &edited)?;

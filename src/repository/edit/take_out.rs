@@ -14,6 +14,7 @@ use crate::repository::discovery::pipeline::narrow;
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, base_name, is_kustomization};
+use crate::repository::followers;
 use crate::repository::json::{self, JsonPath};
 use crate::repository::render::build::Build;
 
@@ -31,7 +32,9 @@ pub struct TakeOut {
 struct State {
     edits: Edits,
     values: ContainerResources,
-    /// All that is rendered, without `values`.
+    /// Without `values`.
+    workload: Value,
+    /// All else that is rendered.
     rest: BTreeMap<JsonPath, Value>,
 }
 
@@ -134,7 +137,17 @@ impl Remover<'_> {
             is_restored || amount == before.values.amount(&slot)
         };
         let mut slots = before.values.settings().chain(after.values.settings()).map(|one| one.slot);
-        before.values != after.values && before.rest == after.rest && slots.all(is_allowed)
+        let may_differ = |path: &JsonPath| {
+            self.is_random_field(path) || followers::name(&before.workload, &after.workload, path).is_some()
+        };
+        before.values != after.values
+            && before.rest == after.rest
+            && json::differences(&before.workload, &after.workload).iter().all(may_differ)
+            && slots.all(is_allowed)
+    }
+
+    fn is_random_field(&self, path: &JsonPath) -> bool {
+        self.is_random && json::last_key(path).contains("checksum")
     }
 
     fn render(&self, edits: Edits) -> Option<State> {
@@ -167,11 +180,9 @@ impl Remover<'_> {
         }
         objects.extend(resolved.parents.iter().flat_map(|stage| stage.siblings(snapshot.files)));
         objects.retain(|object| !self.is_random || object["kind"] != "Secret");
-        let all = serde_json::json!([own, objects, output.incomplete_reason, resolved.incomplete_reason()]);
-        let stable = json::leaves(&all)
-            .into_iter()
-            .filter(|(path, _)| !self.is_random || !json::last_key(path).contains("checksum"));
+        let all = serde_json::json!([objects, output.incomplete_reason, resolved.incomplete_reason()]);
+        let stable = json::leaves(&all).into_iter().filter(|(path, _)| !self.is_random_field(path));
         let rest = stable.map(|(path, value)| (path, value.clone())).collect();
-        Some(State { edits, values, rest })
+        Some(State { edits, values, workload: own, rest })
     }
 }

@@ -15,11 +15,11 @@ use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::{Edits, Snapshot, base_name, child, default_values, folder, is_kustomization, join};
-use crate::repository::json;
 use crate::repository::json::JsonPath;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::render::helm::user_values;
+use crate::repository::{followers, json};
 
 pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
@@ -31,8 +31,14 @@ pub(crate) struct Verifier<'a> {
 }
 
 pub(crate) enum Verdict {
-    /// The resources of each container after the edit, and the other changes that `--allow-shared` permits.
-    Clean { resources: ContainerResources, side_effects: BTreeSet<String> },
+    Clean {
+        /// Those of each container after the edit.
+        resources: ContainerResources,
+        /// The other changes that `--allow-shared` permits.
+        side_effects: BTreeSet<String>,
+        /// What follows the values in the workload itself. The caller decides whether that is acceptable.
+        followers: BTreeSet<String>,
+    },
     /// The edit breaks the render, or removes the workload from it.
     Broken,
     /// The chart's schema rejects the edit.
@@ -119,7 +125,17 @@ impl Verifier<'_> {
             None => old.objects.clone(),
         };
         let changes = Changes::between(&old.objects, &new.objects, is_expected, rerender);
-        let workload = &new.objects[position];
+        self.judge(changes, old.objects.get(position).unwrap_or(&Value::Null), &new.objects[position], position)
+    }
+
+    /// Sorts the unexpected changes of the last build, which has the workload at `position`.
+    fn judge(&self, mut changes: Changes<'_>, before: &Value, workload: &Value, position: usize) -> Verdict {
+        let follower = |path: &[Segment]| match self.block_with(path) {
+            Some(_) => None,
+            None => followers::name(before, workload, path),
+        };
+        let followers = changes.take_named(position, follower);
+
         let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();
         let drops_own_value = changes
             .paths_in(position)
@@ -128,7 +144,7 @@ impl Verifier<'_> {
         let is_allowed = self.lookup.options.allow_shared && changes.are_only_resources() && !drops_own_value;
         match changes.first() {
             Some(field) if !is_allowed => Verdict::SideEffect { field, blocks },
-            _ => Verdict::Clean { resources: self.resources(workload), side_effects: changes.by_workload() },
+            _ => Verdict::Clean { resources: self.resources(workload), side_effects: changes.by_workload(), followers },
         }
     }
 

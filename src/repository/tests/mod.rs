@@ -4,6 +4,7 @@
 mod confinement;
 mod consumers;
 mod downloads;
+mod followers;
 mod helm;
 mod helmfile;
 mod kustomize;

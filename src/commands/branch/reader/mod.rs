@@ -304,7 +304,7 @@ impl<'a> BranchReader<'a> {
             new_replicas: head.replicas().filter(|new| base.and_then(Rendition::replicas) != Some(*new)),
             has_own_commits: deployed.base != self.head,
             outside_containers: base.map(|base| base.changes_outside_containers(head)).unwrap_or_default(),
-            other_changes: base.map_or_else(|| vec!["its whole manifest".to_owned()], |base| base.other_changes(head)),
+            other_changes: base.map_or_else(|| vec!["its whole manifest".into()], |base| base.other_changes(head)),
             ..BranchValues::default()
         }
     }

@@ -1,0 +1,62 @@
+//! Charts in which an init container or a setting follows the resources.
+
+use rstest::rstest;
+
+use super::helm::{BLOCK, environments};
+use super::*;
+
+const INIT: &str = "\n      initContainers: [{name: db, resources: {{ toJson .Values.resources }} }]";
+const VARIABLE: &str = "\n        env: [{name: CPU, value: {{ .Values.resources.requests.cpu }} }]";
+
+/// `more` follows the container's resources in the template.
+fn chart(more: &str) -> WorkTree {
+    environments(&format!("{BLOCK}{more}"), RESOURCES, "zone: a\n")
+}
+
+#[rstest]
+#[case(INIT, "the resources of init container db")]
+#[case(VARIABLE, "CPU of container app")]
+#[ignore = "needs helm"]
+fn a_follower_is_named_and_needs_consent(#[case] more: &str, #[case] want: &str) {
+    let mut tree = chart(more);
+    assert_eq!(
+        tree.refusal(),
+        format!("editing chart/values-prod.yaml would also change {want}, which replaces the pods")
+    );
+    assert_eq!(tree.advice().shared_with, Some([want.to_owned()].into()));
+
+    tree.options.allow_followers = true;
+    let placement = tree.edit(&["chart/values-prod.yaml"]);
+    assert_eq!(placement.followers, [want.to_owned()].into());
+    assert!(placement.shared_with.is_empty());
+}
+
+#[rstest]
+#[case("\n      - {name: log, resources: {{ toJson .Values.resources }} }")]
+#[case("\n      nodeSelector: {size: {{ .Values.resources.requests.cpu }} }")]
+#[case(
+    "\n---\n{kind: ConfigMap, apiVersion: v1, metadata: {name: web}, data: {{ toJson .Values.resources.requests }} }"
+)]
+#[ignore = "needs helm"]
+fn any_other_change_is_refused(#[case] more: &str) {
+    let mut tree = chart(more);
+    tree.options.allow_followers = true;
+    assert!(matches!(tree.place(), Err(PlacementError::SideEffect { .. } | PlacementError::Shared { .. })));
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_value_with_a_follower_can_be_taken_out_again() {
+    let mut tree = chart(INIT);
+    tree.put("chart/values-prod.yaml", "zone: a\nresources:\n  requests:\n    cpu: 20m\n");
+    let base = containers(&[("app", "requests.cpu=100m")]);
+    tree.options.take_out = Some(TakeOut {
+        rejected: containers(&[("app", "requests.cpu=20m")]),
+        base: base.clone(),
+        base_files: [("chart/values-prod.yaml".to_owned(), "zone: a\n".to_owned())].into(),
+    });
+
+    let (repository, workload, _) = tree.request();
+    let placement = repository.place(&workload, &tree.live, &base, &tree.options).unwrap();
+    assert_eq!(placement.files["chart/values-prod.yaml"], "zone: a\n");
+}
