@@ -13,6 +13,7 @@ use super::release::is_manifest;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
 use crate::repository::consumers::stages::stages;
+use crate::repository::edit::changes::RandomFields;
 use crate::repository::files::{Edits, Files, Snapshot, ancestors, base_name, child, folder, is_kustomization};
 use crate::repository::json::{self, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
@@ -49,6 +50,7 @@ impl DeclaredOwner {
 pub(crate) struct Catalog {
     pub files: Files,
     pub renderer: Renderer,
+    pub random_fields: RandomFields,
     pub source_resolver: SourceResolver,
     /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
     definitions: BTreeMap<(String, String), BTreeSet<String>>,
@@ -72,6 +74,7 @@ impl Catalog {
         let mut catalog = Self {
             files,
             renderer,
+            random_fields: RandomFields::default(),
             source_resolver,
             definitions,
             readers,

@@ -1,6 +1,7 @@
 //! The differences between two renders, and their descriptions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 
 use serde_json::Value;
 
@@ -19,6 +20,47 @@ pub(super) struct Changes<'a> {
     old: &'a [Value],
     new: &'a [Value],
     fields: BTreeSet<Change>,
+    /// The fields that a second render has shown to be random.
+    random: BTreeSet<Change>,
+}
+
+/// A field of an object, wherever a render has that.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Field {
+    kind: String,
+    name: String,
+    path: JsonPath,
+}
+
+impl Field {
+    fn of(object: &Value, path: &[Segment]) -> Self {
+        Self { kind: string(&object["kind"]).to_owned(), name: json::name(object).to_owned(), path: path.to_vec() }
+    }
+}
+
+/// The random fields that are known of each source, such as generated passwords. Finding them takes a render.
+#[derive(Debug, Default)]
+pub(crate) struct RandomFields(Mutex<BTreeMap<String, BTreeSet<Field>>>);
+
+impl RandomFields {
+    /// Like [`Changes::between`], but renders again only if the known fields of `source` do not explain a difference.
+    pub(super) fn changes<'a>(
+        &self,
+        source: &str,
+        [old, new]: [&'a [Value]; 2],
+        is_expected: impl Fn(usize, &[Segment]) -> bool,
+        rerender: impl FnOnce() -> Vec<Value>,
+    ) -> Changes<'a> {
+        let all = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = all().get(source).cloned().unwrap_or_default();
+        let is_explained =
+            |object, path: &[Segment]| is_expected(object, path) || known.contains(&Field::of(&old[object], path));
+
+        let changes = Changes::between(old, new, is_explained, rerender);
+        let found = changes.random.iter().map(|change| Field::of(&old[change.object], &change.path));
+        all().entry(source.to_owned()).or_default().extend(found);
+        changes
+    }
 }
 
 fn changed_fields(old: &[Value], new: &[Value]) -> BTreeSet<Change> {
@@ -32,6 +74,7 @@ fn changed_fields(old: &[Value], new: &[Value]) -> BTreeSet<Change> {
 
 impl<'a> Changes<'a> {
     /// The unexpected differences. Fields that also differ in `rerender`, a second render of `old`, are random and ignored.
+    /// No request or limit is, so those need no second render.
     pub(super) fn between(
         old: &'a [Value],
         new: &'a [Value],
@@ -40,13 +83,16 @@ impl<'a> Changes<'a> {
     ) -> Self {
         let mut fields = if old.len() == new.len() { changed_fields(old, new) } else { BTreeSet::new() };
         fields.retain(|change| !is_expected(change.object, &change.path));
-        if !fields.is_empty() {
+
+        let is_in_resources = |change: &Change| change.path.iter().rev().nth(2) == Some(&json::key("resources"));
+        let mut random = BTreeSet::new();
+        if !fields.iter().all(is_in_resources) {
             let old_again = rerender();
             if old_again.len() == old.len() {
-                fields = &fields - &changed_fields(old, &old_again);
+                random = changed_fields(old, &old_again);
             }
         }
-        Self { old, new, fields }
+        Self { old, new, fields: &fields - &random, random }
     }
 
     /// Describes the first difference, usually as `PATH of KIND NAME`.

@@ -1,6 +1,6 @@
 //! The search for an edit that gives one workload its values and changes nothing else.
 
-mod changes;
+pub(crate) mod changes;
 mod flat_keys;
 pub(crate) mod generated;
 mod helmfile;

@@ -2,57 +2,131 @@
 //! the render shows which marker reaches the container.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted};
-use crate::repository::discovery::select::Lookup;
+use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json::{self, JsonPath, key, last_key};
+use crate::repository::render::Output;
 use crate::repository::render::build::{Build, HelmBuild};
 
 /// The first marker, in millicores or MiB. No real chart has such a default.
 const FIRST_MARKER: usize = 70_001;
 
-/// The most candidates that are rendered one by one if a chart rejects them together.
-const MAX_SINGLE_PROBES: usize = 12;
+/// The most renders for a chart that rejects some of the candidates.
+const MAX_TRIALS: usize = 24;
 
 /// A values path, and whether it holds a resources block or a single CPU or memory quantity.
 type Candidate = (JsonPath, Shape);
 
-/// The values paths that set the `desired` keys of a container. A chart may reject unknown keys, so this tries all
-/// candidates, then only those that the chart declares, then those one by one.
-pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desired: &Resources) -> Vec<Candidate> {
-    let release = lookup.live.release.as_ref();
-    let renderer = &lookup.catalog.renderer;
-    let Ok(unpacked) = renderer.chart(lookup.snapshot, &helm.chart, release) else { return Vec::new() };
-    let values = renderer.effective_values(lookup.snapshot, helm, release);
-    let mut declared = candidates_in_values(&values);
-    declared.extend(unpacked.chart.references.iter().filter_map(|path| candidate_behind_reference(path)));
-    declared.retain(|(path, shape)| *shape != Shape::Resources || is_map_or_absent(&values, path));
-    let with_conventional = declared
-        .iter()
-        .cloned()
-        .chain(conventional_candidates(&values, &lookup.workload.name))
-        .collect::<BTreeSet<_>>();
-    let singles = declared.iter().take(MAX_SINGLE_PROBES).map(|candidate| BTreeSet::from([candidate.clone()]));
-    let mut attempts = [with_conventional, declared.clone()].into_iter().chain(singles);
-    let consumed = attempts.find_map(|candidates| {
-        let candidates = candidates.into_iter().collect::<Vec<_>>();
-        let build = Build::Helm(with_markers(helm, &values, &candidates));
-        let output = lookup.catalog.renderer.render(lookup.snapshot, &build, release);
-        let rendered = json::container_resources(&output.objects[lookup.workload_index(&output.objects)?], container)?;
-        let candidate_behind = |key: ResourceKey| {
-            let index =
-                (0..candidates.len()).find(|index| json::quantity(key, &marker(*index, key)) == rendered.get(key))?;
-            let (path, shape) = candidates[index].clone();
-            Some((path, if shape == Shape::Resources { shape } else { Shape::Quantity(key) }))
-        };
-        let consumed = desired.present().filter_map(|(key, _)| candidate_behind(key)).collect::<BTreeSet<_>>();
-        // `Some` ends the search. If several candidates put no marker in the container, a subset will not either.
-        (!consumed.is_empty() || candidates.len() > 1).then_some(consumed)
-    });
-    consumed.unwrap_or_default().into_iter().collect()
+/// The renders of a release with markers. They are the same for all of its workloads, and so are made once.
+#[derive(Default)]
+pub(crate) struct Probe {
+    trials: Vec<Trial>,
+}
+
+/// A render that has succeeded with a marker in each of the candidates.
+struct Trial {
+    candidates: Vec<Candidate>,
+    output: Arc<Output>,
+}
+
+/// A request or limit of a rendered object, and the values key that sets it.
+pub(super) struct Link<'a> {
+    pub values_path: JsonPath,
+    pub object: &'a Value,
+    pub path: JsonPath,
+}
+
+impl Probe {
+    /// Probes the source as it was before any edit, since an edit changes no key.
+    pub(crate) fn of(lookup: &Lookup<'_>, selected: &CandidateSource) -> Self {
+        let unedited = Snapshot { edits: &Edits::new(), ..lookup.snapshot };
+        match selected.pipeline.resolve(lookup.catalog, unedited).map(|resolved| resolved.leaf) {
+            Ok(Build::Helm(helm)) => Self::run(&Lookup { snapshot: unedited, ..*lookup }, &helm),
+            Ok(_) | Err(_) => Self::default(),
+        }
+    }
+
+    /// A chart may reject a key, so a set of candidates that fails is tried again in two parts.
+    fn run(lookup: &Lookup<'_>, helm: &HelmBuild) -> Self {
+        let renderer = &lookup.catalog.renderer;
+        let release = lookup.live.release.as_ref();
+        let Ok(unpacked) = renderer.chart(lookup.snapshot, &helm.chart, release) else { return Self::default() };
+        let render = |helm: HelmBuild| renderer.render(lookup.snapshot, &Build::Helm(helm), release);
+        let workloads = workload_names(&render(helm.clone()));
+
+        let values = renderer.effective_values(lookup.snapshot, helm, release);
+        let mut declared = candidates_in_values(&values);
+        declared.extend(unpacked.chart.references.iter().filter_map(|path| candidate_behind_reference(path)));
+        declared.retain(|(path, shape)| *shape != Shape::Resources || is_map_or_absent(&values, path));
+        let guessed = &conventional_candidates(&values, &workloads) - &declared;
+
+        let mut trials = Vec::new();
+        let mut pending = vec![declared.iter().chain(&guessed).cloned().collect::<Vec<_>>()];
+        for attempt in 0..MAX_TRIALS {
+            let Some(mut candidates) = pending.pop() else { break };
+            let output = render(with_markers(helm, &values, &candidates));
+            if workload_names(&output).is_superset(&workloads) {
+                trials.push(Trial { candidates, output });
+            } else if candidates.len() > 1 {
+                let has_both = attempt == 0 && !declared.is_empty() && !guessed.is_empty();
+                pending.push(candidates.split_off(if has_both { declared.len() } else { candidates.len() / 2 }));
+                pending.push(candidates);
+            }
+        }
+        Self { trials }
+    }
+
+    /// The values paths that set the `desired` keys of a container.
+    pub(crate) fn keys(&self, lookup: &Lookup<'_>, container: &str, desired: &Resources) -> BTreeSet<Candidate> {
+        let mut keys = BTreeSet::new();
+        for trial in &self.trials {
+            let workload = lookup.workload_index(&trial.output.objects).map(|index| &trial.output.objects[index]);
+            let rendered = workload.and_then(|workload| json::container_resources(workload, container));
+            keys.extend(desired.present().filter_map(|(key, _)| trial.candidate_behind(key, rendered?.get(key)?)));
+        }
+        keys
+    }
+
+    /// Every request and limit of a container that a candidate sets.
+    pub(super) fn links(&self) -> Vec<Link<'_>> {
+        let mut links = Vec::new();
+        for trial in &self.trials {
+            for object in &trial.output.objects {
+                for (container_path, container) in json::containers(object) {
+                    for (key, amount) in json::resources(&container["resources"]).present() {
+                        let Some((mut values_path, shape)) = trial.candidate_behind(key, amount) else { continue };
+                        if shape == Shape::Resources {
+                            values_path.extend(json::key_path(key));
+                        }
+                        let path = [container_path.clone(), vec![json::key("resources")], json::key_path(key)].concat();
+                        links.push(Link { values_path, object, path });
+                    }
+                }
+            }
+        }
+        links
+    }
+}
+
+impl Trial {
+    /// The candidate whose marker is this amount.
+    fn candidate_behind(&self, key: ResourceKey, amount: u64) -> Option<Candidate> {
+        let index =
+            (0..self.candidates.len()).find(|index| json::quantity(key, &marker(*index, key)) == Some(amount))?;
+        let (path, shape) = self.candidates[index].clone();
+        Some((path, if shape == Shape::Resources { shape } else { Shape::Quantity(key) }))
+    }
+}
+
+fn workload_names(output: &Output) -> BTreeSet<String> {
+    let workloads = output.objects.iter().filter(|object| json::containers(object).next().is_some());
+    workloads.map(|workload| json::name(workload).to_owned()).collect()
 }
 
 fn marker(index: usize, key: ResourceKey) -> Value {
@@ -142,14 +216,14 @@ fn candidate_behind_reference(path: &[Segment]) -> Option<Candidate> {
     }
 }
 
-/// By convention, `resources` is at the top level, beside an `image`, or in the entry that the workload is named after.
-fn conventional_candidates(values: &Value, workload: &str) -> Vec<Candidate> {
-    let mut candidates = Vec::new();
+/// By convention, `resources` is at the top level, beside an `image`, or in the entry that a workload is named after.
+fn conventional_candidates(values: &Value, workloads: &BTreeSet<String>) -> BTreeSet<Candidate> {
+    let mut candidates = BTreeSet::new();
     json::walk(values, &mut Vec::new(), &mut |path, value| {
         let name = value["name"].as_str().unwrap_or_else(|| last_key(path));
-        let is_entry = value.is_object() && workload.ends_with(&format!("-{name}"));
+        let is_entry = value.is_object() && workloads.iter().any(|workload| workload.ends_with(&format!("-{name}")));
         if (path.is_empty() || is_entry || !value["image"].is_null()) && value["resources"].is_null() {
-            candidates.push(([path, &[key("resources")]].concat(), Shape::Resources));
+            candidates.insert(([path, &[key("resources")]].concat(), Shape::Resources));
         }
     });
     candidates

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::generated::ScriptOutputs;
 use super::locations::{EditLocation, at_values_path, in_manifests, in_values};
 use super::order::{self, is_unsynced};
-use super::probe::probe;
+use super::probe::Probe;
 use super::risks::Risks;
 use super::target::Target;
 use super::templates::{in_templates, is_hard_coded};
@@ -313,14 +313,15 @@ impl Search<'_> {
         let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
         let path_and_file = options.values_paths.get(container).zip(options.named_file());
+        let probe = || Probe::of(lookup, selected).keys(lookup, container, &self.remaining(container));
         let mut candidates = match (&resolved.leaf, &selected.rendered, path_and_file) {
             (_, None, _) => {
                 let keys = self.verifier.targets[container].keys();
                 keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
             }
-            (Build::Helm(helm), _, Some((path, file))) => {
+            (Build::Helm(_), _, Some((path, file))) => {
                 // The path may also lead to flat keys, to one of them, or to a state value of a helmfile.
-                let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
+                let keys = probe();
                 let probed = keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape));
                 let is_named = |location: &EditLocation| {
                     let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
@@ -337,8 +338,8 @@ impl Search<'_> {
                 probed.filter(is_named).chain(at_values_path(lookup, resolved, file, path)).collect()
             }
             (_, _, Some((path, file))) => at_values_path(lookup, resolved, file, path),
-            (Build::Helm(helm), ..) => {
-                let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
+            (Build::Helm(_), ..) => {
+                let keys = probe();
                 if keys.is_empty() {
                     in_templates(lookup, resolved, &self.current[container])
                 } else {

@@ -124,7 +124,8 @@ impl Verifier<'_> {
             }
             None => old.objects.clone(),
         };
-        let changes = Changes::between(&old.objects, &new.objects, is_expected, rerender);
+        let source = self.selected.pipeline.label();
+        let changes = catalog.random_fields.changes(&source, [&old.objects, &new.objects], is_expected, rerender);
         self.judge(changes, old.objects.get(position).unwrap_or(&Value::Null), &new.objects[position], position)
     }
 

@@ -1,5 +1,7 @@
 //! The values of a Helm build, and its render by `helm template`.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
 use serde_json::{Value, json};
 
 use super::build::{ChartSource, HelmBuild};
@@ -12,6 +14,7 @@ use crate::manifest::export::merge;
 use crate::manifest::path::{json_documents, segments};
 use crate::repository::files::{Snapshot, is_gotmpl};
 use crate::repository::json::{self, merge_maps, string};
+use crate::source::text::documents;
 
 /// The values files and inline values of a build, merged.
 pub(crate) fn user_values(snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
@@ -133,9 +136,22 @@ impl Renderer {
 
 /// Sorted so that renders can be compared: a template that ranges over `keys` emits objects in random order.
 fn sorted_objects(text: &str) -> Vec<Value> {
-    let mut objects = objects(json_documents(text));
+    let parse = |text| definition_digest(text).map_or_else(|| json_documents(text), |digest| vec![digest]);
+    let mut objects = objects(documents(text).iter().flat_map(|document| parse(document.text)));
     objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
     objects
+}
+
+/// Stands for a `CustomResourceDefinition`. They can be most of a render, and it only matters whether they change.
+fn definition_digest(document: &str) -> Option<Value> {
+    const KIND: &str = "CustomResourceDefinition";
+    document.lines().find(|line| line.strip_prefix("kind: ") == Some(KIND))?;
+    let mut metadata = document.lines().skip_while(|line| *line != "metadata:");
+    let name = metadata.find_map(|line| line.strip_prefix("  name: "))?;
+
+    let mut hasher = DefaultHasher::new();
+    document.trim().hash(&mut hasher);
+    Some(json!({"kind": KIND, "metadata": {"name": name}, "spec": hasher.finish()}))
 }
 
 /// Whether `text` starts with `NAME-VERSION`, like a chart's label and archive. The version may have a `v` prefix.
