@@ -1,7 +1,6 @@
 //! The tracked files of a work tree, and pending edits on top of them. Paths are relative to the root, with `/`.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +8,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::git_tree::{self, Blob, Tree};
+use super::memo::Memo;
 use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
 use crate::manifest::path::json_documents;
@@ -38,7 +38,7 @@ pub struct Files {
     /// The directories of the submodules. Their files are rendered, but neither searched nor edited.
     submodules: BTreeSet<String>,
     /// The documents of those `texts` that have been searched for values.
-    parsed: RefCell<BTreeMap<String, Arc<[Value]>>>,
+    parsed: Memo<String, Arc<[Value]>>,
 }
 
 impl Files {
@@ -257,7 +257,7 @@ impl<'a> Snapshot<'a> {
         if self.edits.contains_key(name) || self.edits.contains_key(self.files.resolve(name)) {
             return self.documents(name).into();
         }
-        self.files.parsed.borrow_mut().entry(name.to_owned()).or_insert_with(|| self.documents(name).into()).clone()
+        self.files.parsed.get_or_compute(name.to_owned(), || self.documents(name).into())
     }
 }
 

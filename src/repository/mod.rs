@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 mod advice;
+mod ahead;
 pub(crate) mod committed;
 mod config;
 mod consumers;
@@ -24,9 +25,11 @@ mod git_history;
 mod git_tree;
 mod json;
 pub mod live;
+mod memo;
 mod render;
 
 pub use self::advice::Advice;
+pub(crate) use self::ahead::Request;
 use self::config::{CONFIG_FILE, ChartEntry, RepositoryConfig};
 use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
@@ -115,7 +118,7 @@ impl Repository {
         desired: &'a ContainerResources,
         options: &'a PlacementOptions,
     ) -> Lookup<'a> {
-        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options }
+        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options, forecast: None }
     }
 
     fn snapshot(&self) -> Snapshot<'_> {

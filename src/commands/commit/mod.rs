@@ -8,6 +8,7 @@ mod next_steps;
 mod output;
 mod overwrite;
 pub(super) mod planner;
+mod progress;
 pub(super) mod proposal;
 mod refusal;
 mod review;
@@ -25,6 +26,7 @@ use self::choice::Chooser;
 use self::next_steps::{Checkout, Committed};
 use self::output::CommitItem;
 use self::planner::{Planner, tools_for};
+use self::progress::Tally;
 use self::review::Proposed;
 use self::selection::{plan_edits, select, select_proposed};
 use super::args::formats;
@@ -34,7 +36,7 @@ use super::export::parse_values_paths;
 use super::session::{Session, write_stderr};
 use super::status::none_recorded;
 use super::ui::confirm::confirm_interruptibly;
-use super::ui::progress;
+use super::ui::progress::during;
 use super::ui::signals;
 use crate::clock::Clock as _;
 use crate::core::exit::Exit;
@@ -135,8 +137,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
             None => Box::pin(select(args, session)).await,
         }
     };
-    let (selected, some_not_loaded) =
-        progress::during(session.mode(), "reading records", None, Box::pin(selecting)).await?;
+    let (selected, some_not_loaded) = during(session.mode(), "reading records", None, Box::pin(selecting)).await?;
     if selected.is_empty() && some_not_loaded {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
@@ -145,13 +146,12 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let signals = signals::current()?;
     let reader =
         BranchReader::open_at(session, &git, tools.clone(), "HEAD".to_owned()).await?.with_options(options.clone());
-    let opening = Planner::open(session, &git, options, tools, &signals);
-    let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
+    let opening = Planner::open(session, &git, options, tools.clone(), &signals);
+    let planner = during(session.mode(), "reading the repository", None, opening).await?;
     let chooser = Chooser { args, session, git: &git, planner: &planner, reader: &reader, signals: &signals };
-    let total = Some(selected.len());
-    let (mut items, some_not_planned) =
-        progress::during(session.mode(), "rendering", total, plan_edits(&chooser, &selected, proposed.as_ref()))
-            .await?;
+    let tally = Tally::new(selected.len());
+    let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally);
+    let (mut items, some_not_planned) = tally.during(session, &tools, planning).await?;
     if args.from.is_some() && items.is_empty() && !some_not_planned {
         write_stderr("nothing to commit: the branch has no rejected values\n");
     } else if selected.is_empty() {

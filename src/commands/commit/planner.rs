@@ -4,27 +4,26 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use serde_json::Value;
 
 use super::output::CommitItem;
+use super::progress::Tally;
 use super::proposal::Proposal;
 use crate::cluster::{discovery, gitops};
-use crate::commands::session::{Session, write_stderr};
+use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::term::text::plural;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
-use crate::repository::{Advice, Capabilities, Placement, PlacementOptions, Renderer, Repository, TakeOut, Tools};
-
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+use crate::repository::{
+    Advice, Capabilities, Placement, PlacementOptions, Renderer, Repository, Request, TakeOut, Tools,
+};
 
 #[derive(Clone)]
 pub(crate) struct Planner {
@@ -159,7 +158,7 @@ impl Planner {
                 Box::new(Refusal { advice: repository.advise(workload, &live, values, &options, &error), error })
             })
         };
-        self.reporting(&recommendation.workload, blocking(&self.tools, signals, work)).await
+        blocking(&self.tools, signals, work).await
     }
 
     /// See [`Repository::verify_hook`]. The outer error ends the command.
@@ -183,16 +182,33 @@ impl Planner {
         blocking(&self.tools, signals, work).await
     }
 
-    /// Says now and then that a long search goes on.
-    async fn reporting<T>(&self, workload: &WorkloadRef, work: impl Future<Output = T>) -> T {
-        let (mut work, before) = (std::pin::pin!(work), self.tools.runs.load(Ordering::Relaxed));
-        loop {
-            if let Ok(result) = tokio::time::timeout(REPORT_INTERVAL, &mut work).await {
-                return result;
-            }
-            let renders = plural(self.tools.runs.load(Ordering::Relaxed) - before, "render");
-            write_stderr(&format!("{workload}: still looking for the edit, after {renders}\n"));
+    /// See [`Repository::render_ahead`].
+    pub(super) async fn render_ahead(
+        &self,
+        session: &Session,
+        expected: Vec<Recommendation>,
+        tally: Arc<Tally>,
+        signals: &Signals,
+    ) -> CommandResult<()> {
+        let mut requests = Vec::new();
+        for recommendation in expected {
+            let reading = live_source(session, self.cluster_id.as_deref(), &recommendation.workload);
+            // The placement reports a workload that cannot be read.
+            let Ok(live) = signals.interruptible("interrupted", reading).await? else { continue };
+            requests.push(Request {
+                desired: recommendation.containers().clone(),
+                workload: recommendation.workload,
+                live,
+            });
         }
+
+        let repository = self.repository.clone();
+        let options = PlacementOptions { allow_shared: false, ..self.options.clone() };
+        let work = move || {
+            let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
+            repository.render_ahead(&requests, &options, || tally.add_rendered());
+        };
+        blocking(&self.tools, signals, work).await
     }
 }
 

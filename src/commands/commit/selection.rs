@@ -1,16 +1,19 @@
 //! The workloads of a `commit` command and the edit of each, with the reason for each that is left out.
 
+use std::sync::Arc;
+
 use super::CommitArgs;
 use super::choice::{Choice, Chooser};
 use super::output::CommitItem;
+use super::progress::Tally;
 use super::review::Proposed;
 use super::{admission, refusal};
 use crate::commands::args::workload::parse_all;
 use crate::commands::session::{Session, warn, write_stderr};
 use crate::commands::status::history::read_workload_record;
 use crate::commands::status::list_records;
-use crate::commands::ui::progress;
-use crate::commands::validated_values::Present;
+use crate::commands::validated_values::{Present, recommendation_of};
+use crate::core::adopt::with_live_requests;
 use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -19,6 +22,9 @@ use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::Placement;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
+
+/// The most workloads whose renders and Helm releases are in memory at once.
+const RENDERED_AHEAD: usize = 128;
 
 /// The selected workloads, and whether any could not be read and was skipped. If workloads were named on the command
 /// line, a failure ends the command.
@@ -104,13 +110,17 @@ pub(super) async fn plan_edits(
     chooser: &Chooser<'_>,
     selected: &[Present],
     proposed: Option<&Proposed>,
+    tally: &Arc<Tally>,
 ) -> CommandResult<(Vec<CommitItem>, bool)> {
     let Chooser { args, git, planner, .. } = *chooser;
     let (mut items, mut some_not_planned, mut not_in_repository) = (Vec::new(), false, Vec::new());
-    for present in selected {
+    for (index, present) in selected.iter().enumerate() {
+        if index % RENDERED_AHEAD == 0 && selected.len() > 1 {
+            render_ahead(chooser, &selected[index..], proposed, tally).await?;
+        }
         let name = workload_label(&present.reference);
         let choice = Box::pin(choose(chooser, present, proposed)).await;
-        progress::advance();
+        tally.set_planned(index + 1);
         let item = match choice {
             Ok(Choice::Placed(item)) => {
                 // A named workload has been checked, even if git has its values.
@@ -163,6 +173,31 @@ pub(super) async fn plan_edits(
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
     Ok((items, some_not_planned))
+}
+
+/// Renders for the first of the `remaining` workloads, with the values that they usually get.
+async fn render_ahead(
+    Chooser { args, session, planner, signals, .. }: &Chooser<'_>,
+    remaining: &[Present],
+    proposed: Option<&Proposed>,
+    tally: &Arc<Tally>,
+) -> CommandResult<()> {
+    // It only takes values out, and for few workloads.
+    if args.from.is_some() {
+        return Ok(());
+    }
+    let expected = |present: &Present| {
+        let template = &present.workload.as_ref()?.template;
+        let mut values = match proposed {
+            Some(proposed) => proposed.of(&present.reference)?.recommendation.containers().clone(),
+            None => present.standing.values_with_all_restored(),
+        };
+        values.retain(|name, _| template.contains_key(name));
+        recommendation_of(&present.reference, with_live_requests(values, template, present.pods.iter())).ok()
+    };
+
+    let expected = remaining.iter().take(RENDERED_AHEAD).filter_map(expected).collect();
+    planner.allowing_followers(proposed.is_some()).render_ahead(session, expected, tally.clone(), signals).await
 }
 
 /// The inner error refuses only this workload.

@@ -113,7 +113,7 @@ impl Committed {
 
     fn lookup<'a>(&'a self, query: &'a SourceQuery, desired: &'a ContainerResources) -> Lookup<'a> {
         let SourceQuery { workload, live, options } = query;
-        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options }
+        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options, forecast: None }
     }
 
     /// The values file that `.kapr.yaml` names for the workload in its cluster.

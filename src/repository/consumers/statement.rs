@@ -1,9 +1,8 @@
 //! The lines of a script or configuration as words, with the variables that the file defines replaced by their values.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
 use super::{listing, shell};
@@ -41,7 +40,7 @@ pub(super) struct Text {
     pub text: String,
     /// The file has a deploy command, or is named after one.
     pub mentions_deploying: bool,
-    parsed: OnceCell<Parsed>,
+    parsed: OnceLock<Parsed>,
 }
 
 #[derive(Debug, Default)]
@@ -59,7 +58,7 @@ pub(super) struct Statement {
     pub line: usize,
     pub words: Vec<String>,
     /// The words that are the same for all values of the variables.
-    pub fixed_words: Rc<BTreeSet<String>>,
+    pub fixed_words: Arc<BTreeSet<String>>,
     /// The position of the word `helm`.
     pub helm: Option<usize>,
     /// The position of the word `find`.
@@ -67,7 +66,7 @@ pub(super) struct Statement {
 }
 
 impl Statement {
-    pub(super) fn new(line: usize, words: Vec<String>, fixed_words: Rc<BTreeSet<String>>) -> Self {
+    pub(super) fn new(line: usize, words: Vec<String>, fixed_words: Arc<BTreeSet<String>>) -> Self {
         let helm = words.iter().position(|word| word == "helm");
         let find = words.iter().position(|word| word == "find");
         Self { line, words, fixed_words, helm, find }
@@ -88,7 +87,7 @@ impl Text {
         } else {
             text.to_owned()
         };
-        Self { file: file.to_owned(), kind, text, mentions_deploying, parsed: OnceCell::new() }
+        Self { file: file.to_owned(), kind, text, mentions_deploying, parsed: OnceLock::new() }
     }
 
     pub(super) fn lines(&self) -> &[String] {
@@ -135,7 +134,7 @@ impl Text {
                 let all = words(text);
                 let pieces = all.split(is_separator).flat_map(|command| command.chunks(PIECE_WORDS));
                 for piece in pieces.filter(|piece| piece.iter().any(|word| has_name(word))) {
-                    statements.push(Statement::new(line, piece.to_vec(), Rc::new(piece.iter().cloned().collect())));
+                    statements.push(Statement::new(line, piece.to_vec(), Arc::new(piece.iter().cloned().collect())));
                 }
                 continue;
             }
@@ -143,7 +142,7 @@ impl Text {
                 let all = self.expand(text).iter().map(|text| words(text)).collect::<Vec<_>>();
                 let sets = all.iter().map(|words| words.iter().collect::<BTreeSet<_>>());
                 let fixed_words = sets.reduce(|left, right| &left & &right).unwrap_or_default();
-                let fixed_words = Rc::new(fixed_words.into_iter().cloned().collect::<BTreeSet<_>>());
+                let fixed_words = Arc::new(fixed_words.into_iter().cloned().collect::<BTreeSet<_>>());
                 let mut seen = BTreeSet::new();
                 let commands =
                     all.iter().flat_map(|words| words.split(is_separator)).filter(|words| seen.insert(*words));
@@ -153,7 +152,7 @@ impl Text {
         // Fleet deploys the directory of its file.
         if base_name(&self.file).starts_with("fleet.y") {
             let words = ["path:", "./"].map(str::to_owned);
-            statements.push(Statement::new(0, words.to_vec(), Rc::new(words.into())));
+            statements.push(Statement::new(0, words.to_vec(), Arc::new(words.into())));
         }
         statements
     }

@@ -99,7 +99,7 @@ impl Lookup<'_> {
         let definitions = self.definitions();
         for (resolved, pipeline) in candidates {
             let leaf = narrow(self.catalog, &resolved.leaf, &definitions);
-            let output = self.catalog.renderer.render(self.snapshot, &leaf, self.live.release.as_ref());
+            let output = self.render(self.snapshot, &leaf);
             let rendered = self.workload_index(&output.objects).map(|index| output.objects[index].clone());
             let is_in_other_namespace = rendered.is_none() && output.objects.iter().any(|object| self.is_named(object));
             let reason = output.incomplete_reason.as_ref().filter(|_| !is_in_other_namespace);
@@ -128,7 +128,7 @@ impl Lookup<'_> {
         let is_named = |build: &Build| pulled_name(build).is_some_and(|name| is_name_with_version(label, name));
         let is_other = |build: &Build| pulled_name(build).is_some() && !is_named(build);
         let may_have_workload = |build: &Build| {
-            let output = self.catalog.renderer.render(self.snapshot, build, self.live.release.as_ref());
+            let output = self.render(self.snapshot, build);
             output.incomplete_reason.is_some() || self.workload_index(&output.objects).is_some()
         };
 

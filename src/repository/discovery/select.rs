@@ -2,6 +2,7 @@
 //! `candidates.rs` renders the candidates and chooses among them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
@@ -13,13 +14,14 @@ use super::release::InstalledValues;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::PlacementOptions;
+use crate::repository::edit::forecast::Forecast;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, leaves, merge_maps, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::helm::is_name_with_version;
-use crate::repository::render::objects;
+use crate::repository::render::{Output, objects};
 
 /// The source index of a `HelmRelease`, which has only one source.
 const HELM_RELEASE_SOURCE: usize = 0;
@@ -33,6 +35,8 @@ pub(crate) struct Lookup<'a> {
     pub live: &'a LiveSource,
     pub desired: &'a ContainerResources,
     pub options: &'a PlacementOptions,
+    /// Only set while rendering ahead, whose placements are discarded.
+    pub forecast: Option<&'a Forecast>,
 }
 
 pub(crate) struct CandidateSource {
@@ -81,6 +85,13 @@ impl<'a> Lookup<'a> {
             Some(Err(error)) => unowned().map(|selected| self.with_helmfile_doubt(selected)).map_err(|_| error),
             None => unowned(),
         }
+    }
+
+    /// Renders a build that may have the workload.
+    pub(crate) fn render(&self, snapshot: Snapshot<'_>, build: &Build) -> Arc<Output> {
+        let release = self.live.release.as_ref();
+        let predicted = self.forecast.and_then(|forecast| forecast.predict(self.catalog, snapshot, build, release));
+        predicted.unwrap_or_else(|| self.catalog.renderer.render(snapshot, build, release))
     }
 
     /// Checks a source that no owner points to against the cluster.

@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 mod flat_keys;
+pub(crate) mod forecast;
 pub(crate) mod generated;
 mod helmfile;
 pub(crate) mod hooks;

@@ -77,7 +77,7 @@ pub(crate) fn place(
 ) -> Result<Placement, PlacementError> {
     let (selected, desired) = (lookup.select()?, lookup.desired);
     let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
-    let output = lookup.catalog.renderer.render(lookup.snapshot, &leaf, lookup.live.release.as_ref());
+    let output = lookup.render(lookup.snapshot, &leaf);
     let unverified = output.incomplete_reason.as_deref().or_else(|| selected.resolved.incomplete_reason());
     let unverified = unverified.or(selected.unverified_reason.as_deref()).map(str::to_owned);
     // The rendered workload, or the values of a chart that cannot be rendered.

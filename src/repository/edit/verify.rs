@@ -82,7 +82,7 @@ impl Verifier<'_> {
             let values = self.lookup.catalog.renderer.effective_values(snapshot, helm, release);
             return (Arc::new(Output::complete(vec![values])), Some(0));
         }
-        let output = self.lookup.catalog.renderer.render(snapshot, build, release);
+        let output = self.lookup.render(snapshot, build);
         let position = self.lookup.workload_index(&output.objects);
         (output, position)
     }

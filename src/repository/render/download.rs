@@ -10,12 +10,12 @@ use tempfile::TempDir;
 
 use super::archive::{self, Allowance};
 use super::build::{ChartSource, GitChart};
-use super::memo::Memo;
 use super::tool::{ToolError, Tools};
 use super::{private_directory, write};
 use crate::manifest::path::json_documents;
 use crate::repository::discovery::owner::repository_name;
 use crate::repository::json::{items, string};
+use crate::repository::memo::Memo;
 
 /// Keeps helm from changing the user's cache of repository indexes.
 const OWN_CACHE: &str = "--repository-cache=cache";

@@ -1,12 +1,12 @@
 //! Rendering with `kubectl kustomize` and `helm template` in a scratch directory, cached by the contents of the inputs.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, ThreadId};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -19,7 +19,6 @@ mod chart;
 mod confine;
 mod download;
 pub(crate) mod helm;
-mod memo;
 pub(crate) mod schema;
 pub(crate) mod tool;
 mod unpack;
@@ -27,12 +26,12 @@ mod unpack;
 use self::approximate::approximate;
 use self::build::{Build, ChartSource, Inputs, Manifests, plugin_reason};
 use self::confine::Obstacle;
-use self::memo::Memo;
 use self::schema::CheckedValues;
 use self::tool::{SCHEMA_MISMATCH, ToolError, Tools};
 use self::unpack::Unpacked;
 use super::files::{Files, Snapshot, folder, is_kustomization};
 use super::json::{items, string, substitute};
+use super::memo::Memo;
 use crate::manifest::path::json_documents;
 
 /// The result of a build.
@@ -62,19 +61,24 @@ impl Output {
     }
 }
 
+/// A hash of a build, its release and the edits to its inputs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct RenderKey(u64);
+
 #[derive(Debug)]
 pub struct Renderer {
     tools: Tools,
     scratch: TempDir,
     /// The cached inputs of each build.
     inputs: Memo<String, Arc<Inputs>>,
-    /// The cached outputs, by a hash of the build, the release and the edits to the inputs.
-    outputs: RefCell<BTreeMap<u64, Arc<Output>>>,
+    outputs: Memo<RenderKey, Arc<Output>>,
+    /// The number of outputs that were rendered ahead, and are yet to be used.
+    reserved: AtomicUsize,
     /// The charts in the scratch directory, by a hash of their source and the edits to their files.
     charts: Memo<u64, Result<Arc<Unpacked>, Output>>,
     schema_checks: Memo<ChartSource, CheckedValues>,
     /// See `take_transient_failure`.
-    transient_failure: RefCell<Option<String>>,
+    transient_failures: Mutex<HashMap<ThreadId, String>>,
 }
 
 impl Renderer {
@@ -83,10 +87,11 @@ impl Renderer {
             tools,
             scratch: private_directory()?,
             inputs: Memo::default(),
-            outputs: RefCell::default(),
+            outputs: Memo::default(),
+            reserved: AtomicUsize::new(0),
             charts: Memo::default(),
             schema_checks: Memo::default(),
-            transient_failure: RefCell::default(),
+            transient_failures: Mutex::default(),
         })
     }
 
@@ -115,33 +120,53 @@ impl Renderer {
 
     /// Renders a build. `release`: the installed Helm release, if it is readable.
     pub fn render(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> Arc<Output> {
+        let render = || Arc::new(self.render_uncached(snapshot, build, release));
+        let output = self.outputs.get_or_compute(self.key(snapshot, build, release), render);
+        if let Some(reason) = &output.transient_failure {
+            self.transient_failures().insert(thread::current().id(), reason.clone());
+        }
+        output
+    }
+
+    pub(crate) fn key(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> RenderKey {
         let mut hasher = DefaultHasher::new();
         (format!("{build:?}"), release).hash(&mut hasher);
         for file in self.input_files(snapshot, build) {
             snapshot.edits.get_key_value(&file).hash(&mut hasher);
         }
-        let key = hasher.finish();
-        let render = || Arc::new(self.render_uncached(snapshot, build, release));
-        let output = self.outputs.borrow_mut().entry(key).or_insert_with(render).clone();
-        if output.transient_failure.is_some() {
-            self.transient_failure.replace(output.transient_failure.clone());
-        }
-        output
+        RenderKey(hasher.finish())
     }
 
-    /// The last transient failure among the outputs that `render` has returned since the previous call.
+    /// Caches an output that another render has proved.
+    pub(crate) fn remember(&self, key: RenderKey, output: Arc<Output>) {
+        self.outputs.get_or_compute(key, || output);
+    }
+
+    /// The last transient failure among the outputs that `render` has returned to this thread since the previous call.
     pub(crate) fn take_transient_failure(&self) -> Option<String> {
-        self.transient_failure.take()
+        self.transient_failures().remove(&thread::current().id())
+    }
+
+    fn transient_failures(&self) -> MutexGuard<'_, HashMap<ThreadId, String>> {
+        self.transient_failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Clears the output cache if it is too large. Outputs of trial edits accumulate over many workloads.
     pub(crate) fn trim_cache(&self) {
         const MAX_CACHED: usize = 128;
-        let mut outputs = self.outputs.borrow_mut();
-        if outputs.len() > MAX_CACHED {
-            outputs.clear();
+        if self.outputs.len() > MAX_CACHED + self.reserved.load(Ordering::Relaxed) {
+            self.outputs.clear();
             self.charts.clear();
+            self.reserved.store(0, Ordering::Relaxed);
         }
+    }
+
+    /// Keeps what `render_ahead` caches, in place of what an earlier call has kept.
+    pub(crate) fn reserving(&self, render_ahead: impl FnOnce()) {
+        self.reserved.store(0, Ordering::Relaxed);
+        self.trim_cache();
+        render_ahead();
+        self.reserved.store(self.outputs.len(), Ordering::Relaxed);
     }
 
     /// Repeats the render that gave `first`, to reveal random fields. Returns `first` if only one of the two fails.
@@ -156,7 +181,7 @@ impl Renderer {
         if second.incomplete_reason == first.incomplete_reason { second } else { first.clone() }
     }
 
-    fn render_uncached(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> Output {
+    pub(crate) fn render_uncached(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> Output {
         match build {
             Build::Manifests(manifests) => {
                 let mut output = self.render_manifests(snapshot, build, manifests);

@@ -1,6 +1,7 @@
 //! Placement in small repositories. The ignored tests run kubectl and helm on the edited tree, and need both installed:
 //! `cargo test --lib repository:: -- --ignored`.
 
+mod ahead;
 mod confinement;
 mod consumers;
 mod downloads;

@@ -1,4 +1,4 @@
-//! A cache for results that take a process or a download to get, shared by the threads that render.
+//! A cache for results that are slow to get, shared by the threads that render.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -19,6 +19,10 @@ impl<K: Ord, V: Clone> Memo<K, V> {
     pub(crate) fn get_or_compute(&self, key: K, compute: impl FnOnce() -> V) -> V {
         let entry = self.lock().entry(key).or_default().clone();
         entry.get_or_init(compute).clone()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.lock().len()
     }
 
     pub(crate) fn clear(&self) {

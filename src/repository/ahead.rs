@@ -1,0 +1,101 @@
+//! Renders ahead, on all cores, what the placements of several workloads will need.
+//!
+//! Placements build on each other, so they are made one after the other. But a Helm release depends only on its own
+//! edits. The searches of each release are therefore run on a thread and discarded, which leaves their renders in the cache.
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::discovery::select::Lookup;
+use super::edit::forecast::Forecast;
+use super::edit::search::place;
+use super::files::{Edits, Snapshot};
+use super::live::LiveSource;
+use super::render::build::Build;
+use super::{PlacementOptions, Repository};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+
+/// The arguments with which `place` is expected to be called. A wrong guess only costs time.
+pub(crate) struct Request {
+    pub workload: WorkloadRef,
+    pub live: LiveSource,
+    pub desired: ContainerResources,
+}
+
+impl Request {
+    /// Equal for the workloads of one release. `None` if nothing suggests a chart.
+    fn release(&self) -> Option<String> {
+        let live = &self.live;
+        let name = live.release_name().or(live.label("app.kubernetes.io/instance"));
+        let by_name = name.map(|name| format!("{}/{name}", self.workload.namespace));
+        live.owner().map(|owner| owner.to_string()).or(by_name)
+    }
+}
+
+impl Repository {
+    /// Calls `on_done` for each workload that it has rendered.
+    pub(crate) fn render_ahead(&self, requests: &[Request], options: &PlacementOptions, on_done: impl Fn() + Sync) {
+        let mut releases = BTreeMap::<_, Vec<_>>::new();
+        for request in requests {
+            if let Some(release) = request.release() {
+                releases.entry(release).or_default().push(request);
+            }
+        }
+        let mut releases = releases.into_values().collect::<Vec<_>>();
+        releases.sort_by_key(|requests| std::cmp::Reverse(requests.len()));
+
+        let next = AtomicUsize::new(0);
+        let work = || {
+            while let Some(requests) = releases.get(next.fetch_add(1, Ordering::Relaxed)) {
+                self.render_release(requests, options, &on_done);
+            }
+        };
+        let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(releases.len());
+        self.catalog.renderer.reserving(|| {
+            std::thread::scope(|scope| {
+                for _ in 0..threads {
+                    scope.spawn(work);
+                }
+            });
+        });
+    }
+
+    fn render_release(&self, requests: &[&Request], options: &PlacementOptions, on_done: &impl Fn()) {
+        let first = self.lookup(&requests[0].workload, &requests[0].live, &requests[0].desired, options);
+        let Ok(selected) = first.select() else { return };
+        if !matches!(selected.resolved.leaf, Build::Helm(_)) {
+            return;
+        }
+
+        let containers = requests.iter().map(|request| request.desired.len()).sum::<usize>();
+        if containers > 1
+            && let Some(forecast) = Forecast::of(&first, &selected)
+        {
+            let edits = self.search_all(requests, options, Some(&forecast), || ());
+            forecast.confirm(&first, &edits);
+        }
+        self.search_all(requests, options, None, on_done);
+    }
+
+    /// The edits so far, with those of the requests that can be placed.
+    fn search_all(
+        &self,
+        requests: &[&Request],
+        options: &PlacementOptions,
+        forecast: Option<&Forecast>,
+        on_done: impl Fn(),
+    ) -> Edits {
+        let mut edits = self.edits.clone();
+        for Request { workload, live, desired } in requests {
+            let snapshot = Snapshot { edits: &edits, ..self.snapshot() };
+            let lookup = Lookup { snapshot, forecast, ..self.lookup(workload, live, desired, options) };
+            if let Ok(placement) = place(lookup, &self.script_outputs, &self.consumers) {
+                edits.extend(placement.files);
+            }
+            on_done();
+        }
+        edits
+    }
+}

@@ -1,0 +1,66 @@
+//! The renders of a chart with several workloads.
+
+use rstest::rstest;
+
+use super::helm::environments;
+use super::*;
+
+const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+/// A Deployment for each name, and a random password. `more` is the text of a further template.
+fn umbrella(more: &str) -> WorkTree {
+    let deployment = |name| {
+        let resources = format!("{{{{ toJson .Values.{name}.resources }}}}");
+        super::helm::template(&resources).replace("{{ .Release.Name }}", name) + "---\n"
+    };
+    let defaults = NAMES.map(|name| format!("{name}: {{resources: {{}}}}\n")).concat();
+    let secret = "{apiVersion: v1, kind: Secret, metadata: {name: web}, data: {password: x{{ randAlphaNum 9 }} }}";
+    environments("{}", &defaults, "zone: a\n").with(&[
+        ("chart/templates/web.yaml", &NAMES.map(deployment).concat()),
+        ("chart/templates/secret.yaml", secret),
+        ("chart/templates/more.yaml", more),
+    ])
+}
+
+/// The result for each workload, and the number of renders.
+fn place_all(tree: &WorkTree, is_ahead: bool) -> (Vec<Result<Edits, PlacementError>>, usize) {
+    let before = tree.tools.runs.load(std::sync::atomic::Ordering::Relaxed);
+    let (mut repository, web, desired) = tree.request();
+    let requests = NAMES.map(|name| Request {
+        workload: WorkloadRef { name: name.to_owned(), ..web.clone() },
+        live: tree.live.clone(),
+        desired: desired.clone(),
+    });
+    if is_ahead {
+        repository.render_ahead(&requests, &tree.options, || ());
+    }
+
+    let mut results = Vec::new();
+    for Request { workload, live, desired } in &requests {
+        let result = repository.place(workload, live, desired, &tree.options).map(|placement| placement.files);
+        repository.apply(result.clone().unwrap_or_default());
+        results.push(result);
+    }
+    (results, repository.renders() - before)
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn one_render_verifies_all_workloads_of_a_release() {
+    let tree = umbrella("");
+    let (results, renders) = place_all(&tree, true);
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(results, place_all(&tree, false).0);
+    assert_eq!(renders, 4, "as it is, with markers, with all edits, and once more for the random field");
+}
+
+#[rstest]
+#[case::other_field("{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {{ toJson .Values.c.resources }} }")]
+#[case::only_this_amount(
+    r#"{{ if contains "250m" (toJson .Values.c) }}{apiVersion: v1, kind: ConfigMap, metadata: {name: c}}{{ end }}"#
+)]
+#[ignore = "needs helm"]
+fn a_side_effect_that_was_not_predicted_refuses_only_its_workload(#[case] more: &str) {
+    let (results, _) = place_all(&umbrella(more), true);
+    assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, true, true], "{results:?}");
+}
