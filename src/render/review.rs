@@ -23,6 +23,8 @@ pub(crate) struct ChangedObject {
     pub name: String,
     /// The file that renders it, if it is outside the selection.
     pub source: Option<String>,
+    /// Its Application or Flux Kustomization, if several deploy that file.
+    pub owner: Option<String>,
 }
 
 #[derive(Default)]
@@ -57,7 +59,13 @@ pub(crate) struct UncheckedFile {
 
 impl From<&WorkloadRef> for ChangedObject {
     fn from(WorkloadRef { kind, namespace, name }: &WorkloadRef) -> Self {
-        Self { kind: kind.name().to_owned(), namespace: Some(namespace.clone()), name: name.clone(), source: None }
+        Self {
+            kind: kind.name().to_owned(),
+            namespace: Some(namespace.clone()),
+            name: name.clone(),
+            source: None,
+            owner: None,
+        }
     }
 }
 
@@ -68,8 +76,9 @@ impl ChangedObject {
 
     /// Tells it from a namesake in the selection.
     fn place(&self) -> Option<String> {
-        let source = self.source.as_ref()?;
-        Some(self.namespace.as_ref().map_or_else(|| source.clone(), |name| format!("namespace {name}, {source}")))
+        let namespace = self.namespace.as_ref().map(|name| format!("namespace {name}"));
+        let parts = [namespace, Some(self.source.clone()?), self.owner.clone()];
+        Some(parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
     }
 }
 
@@ -118,6 +127,7 @@ pub(crate) fn json(branch: &BranchReview) -> Value {
         json!({
             "object": {"kind": object.kind, "namespace": object.namespace, "name": object.name},
             "source": object.source,
+            "owner": object.owner,
             "decision": review.decision.name(),
             "reason": review.decision.reason(),
             "message": review.decision.to_string(),

@@ -155,7 +155,10 @@ impl Survey {
             }
         }
         self.outside.retain(|object, _| {
-            let is_own = |one: &Touched| object.may_be(&one.workload) && one.source.inputs.contains(&object.source);
+            let is_own = |Touched { workload, source, .. }: &Touched| {
+                let is_of_other_owner = object.owner.as_ref().is_some_and(|owner| source.shared_with.contains(owner));
+                object.may_be(workload) && source.inputs.contains(&object.source) && !is_of_other_owner
+            };
             let mut decided = self.unreadable.iter().map(|(workload, _)| workload).chain(&self.removed);
             !self.touched.iter().any(is_own) && !decided.any(|workload| object.may_be(workload))
         });
@@ -257,7 +260,7 @@ impl Survey {
     /// The decisions on the objects that are none of the workloads.
     fn other_objects(&self) -> impl Iterator<Item = (ChangedObject, Review)> {
         self.outside.iter().map(|(object, change)| {
-            let RenderedObject { kind, namespace, name, source } = object.clone();
+            let RenderedObject { kind, namespace, name, source, owner } = object.clone();
             let may_be_selected = self.namespace.is_some() && (namespace.is_none() || namespace == self.namespace);
             let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == kind);
             let review = match change {
@@ -268,7 +271,7 @@ impl Survey {
                 ObjectChange::Added | ObjectChange::Removed => Review::outside_selection().without_restart(),
             };
             let review = if kind == "CronJob" { review.without_restart() } else { review };
-            (ChangedObject { kind, namespace, name, source: Some(source) }, review)
+            (ChangedObject { kind, namespace, name, source: Some(source), owner }, review)
         })
     }
 

@@ -81,7 +81,7 @@ impl Survey {
         let changed = self.touched.iter().filter(|touched| touched.source.values.has_changes()).collect::<Vec<_>>();
         let shared = changed.iter().flat_map(|touched| &touched.source.shared_with).collect::<BTreeSet<_>>();
         if !shared.is_empty() {
-            let others = name_list(shared, MAX_NAMES);
+            let others = name_list(shared, usize::MAX);
             warnings.push(format!(
                 "not checked: the changed files are shared with {others}, whose pods a merge may replace"
             ));

@@ -1,6 +1,7 @@
 //! Reads the requests and limits that a commit gives a workload, with the discovery of `commit`.
 
 mod chart_values;
+pub(crate) mod environments;
 mod guess;
 pub(crate) mod lineage;
 pub(crate) mod objects;
@@ -204,25 +205,6 @@ impl Committed {
                 && self.catalog.inputs(build).files.iter().any(has_default)
         };
         live.owners.iter().any(reads_cluster) && selected.resolved.builds().any(uses_default)
-    }
-
-    /// The other environments that read one of the `changed` files of a source.
-    pub(crate) fn sharing(&self, source: &Rendition, changed: &BTreeSet<String>) -> BTreeSet<String> {
-        let inputs = self.catalog.inputs(&source.leaf);
-        let mut others = BTreeSet::new();
-        for file in inputs.files.intersection(changed) {
-            let owners = self.catalog.owners.iter().filter(|owner| owner.leaf_reads(file)).collect::<Vec<_>>();
-            let other_owners = owners.iter().filter(|owner| !source.pipeline.starts_with(&owner.pipeline));
-            others.extend(
-                other_owners
-                    .filter(|owner| owner.leaf.label() != source.leaf.label())
-                    .map(|owner| owner.pipeline.label()),
-            );
-            let is_other =
-                |root: &String| !inputs.files.contains(root) && !owners.iter().any(|owner| owner.leaf_reads(root));
-            others.extend(self.catalog.roots(file).into_iter().filter(is_other));
-        }
-        others
     }
 
     /// The installed release stands in for what git lacks. It must not stand in for values that the branch has removed,

@@ -23,6 +23,8 @@ pub(crate) struct RenderedObject {
     pub name: String,
     /// The manifest, kustomization or values file.
     pub source: String,
+    /// The Application or Flux Kustomization, if several deploy the source.
+    pub owner: Option<String>,
 }
 
 /// Two versions of an object; `null` where it does not exist.
@@ -91,6 +93,7 @@ fn by_identity(objects: &[Value], build: &Build) -> Objects {
         namespace: json::namespace(object).map(str::to_owned),
         name: json::name(object).to_owned(),
         source: build.label(),
+        owner: None,
     };
     objects.iter().map(|object| (identity(object), object.clone())).collect()
 }
@@ -151,8 +154,16 @@ impl Committed {
         if is_yaml(file) { self.snapshot().cached_documents(file).to_vec() } else { Vec::new() }
     }
 
-    /// What the manifests, kustomizations and local charts render that read one of the files.
+    /// What the manifests, kustomizations and local charts declare that read one of the files.
     pub(crate) fn objects_reading(&self, files: &BTreeSet<String>) -> Objects {
+        self.builds_reading(files).iter().flat_map(|build| self.objects_of(build)).collect()
+    }
+
+    pub(super) fn objects_of(&self, build: &Build) -> Objects {
+        by_identity(&self.catalog.renderer.render(self.snapshot(), build, None).objects, build)
+    }
+
+    pub(super) fn builds_reading(&self, files: &BTreeSet<String>) -> Vec<Build> {
         let mut builds = Vec::new();
         for file in files.iter().filter(|file| self.snapshot().has(file)) {
             if !self.catalog.files.is_chart_template(file) {
@@ -169,11 +180,7 @@ impl Committed {
                     .cloned(),
             );
         }
-        let mut objects = Objects::new();
-        for build in builds {
-            objects.extend(by_identity(&self.catalog.renderer.render(self.snapshot(), &build, None).objects, &build));
-        }
-        objects
+        builds
     }
 
     /// The builds of local charts that the declared owners deploy, and that read a file.

@@ -19,7 +19,7 @@ spec:
       source: {path: web, targetRevision: v1, helm: {valuesObject: {tag: old, memory: 1Gi}}}
 ";
 
-fn committed(tree: &WorkTree) -> Committed {
+pub(super) fn committed(tree: &WorkTree) -> Committed {
     Committed::new(
         Files::read(tree.directory.path(), tree.names.clone()),
         Renderer::new(tree.tools.clone()).unwrap(),
@@ -27,7 +27,7 @@ fn committed(tree: &WorkTree) -> Committed {
     )
 }
 
-fn query(tree: &WorkTree) -> SourceQuery {
+pub(super) fn query(tree: &WorkTree) -> SourceQuery {
     SourceQuery { workload: tree.request().1, live: tree.live.clone(), options: PlacementOptions::default() }
 }
 

@@ -16,6 +16,7 @@ mod owners;
 mod placement;
 mod remote_charts;
 mod render_cache;
+mod shared_paths;
 mod without_tools;
 
 use std::process::Command;

@@ -62,7 +62,7 @@ pub(crate) struct BranchSource {
     pub deployed: Arc<Deployed>,
     /// Why the values were not found by a complete render.
     pub unverified: Option<String>,
-    /// The other environments that read one of its changed files.
+    /// The other environments that one of its changed files may change.
     pub shared_with: BTreeSet<String>,
     /// The files that it reads, at HEAD or at the merge base.
     pub files: BTreeSet<String>,
@@ -119,7 +119,11 @@ impl<'a> BranchReader<'a> {
         &self,
         deployed: &Deployed,
     ) -> CommandResult<BTreeMap<RenderedObject, ObjectChange>> {
-        Ok(objects::changes(&self.object_pairs(deployed).await?))
+        let objects_at = async |commit: &str| {
+            let files = deployed.changed.clone();
+            self.with(commit, move |committed| committed.deployed_objects(&files)).await
+        };
+        Ok(objects::changes(&objects::pairs(objects_at(&deployed.base).await?, &objects_at(&self.head).await?)))
     }
 
     async fn object_pairs(&self, deployed: &Deployed) -> CommandResult<Arc<[ObjectPair]>> {
@@ -219,19 +223,21 @@ impl<'a> BranchReader<'a> {
             Ok(values) => BranchValues { replaced: replaced(&proposals, &head.values), ..values },
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
-        let mut source = self.source(values, deployed, base.as_ref(), head).await?;
+        let mut source = self.source(&query, values, deployed, base.as_ref(), head).await?;
         source.files = files;
         Ok(Reading::Read(source))
     }
 
     async fn source(
         &self,
+        query: &Arc<SourceQuery>,
         values: BranchValues,
         deployed: Arc<Deployed>,
         base: Option<&Rendition>,
         head: Rendition,
     ) -> CommandResult<Box<BranchSource>> {
         let objects = base.map(|base| base.object_changes(&head)).unwrap_or_default();
+        let shared_with = self.changed_environments(query, &deployed, &head).await?;
         let earlier = base.cloned();
         let changed = deployed.changed.clone();
         let at_base = self
@@ -239,7 +245,7 @@ impl<'a> BranchReader<'a> {
             .await?;
         self.with(&self.head, move |committed| {
             Box::new(BranchSource {
-                shared_with: committed.sharing(&head, &deployed.changed),
+                shared_with,
                 files: committed.inputs_of(&head),
                 inputs: committed.inputs_of(&head),
                 rendered_files: &committed.rendered_files(&head, &deployed.changed) | &at_base.unwrap_or_default(),
@@ -250,6 +256,21 @@ impl<'a> BranchReader<'a> {
             })
         })
         .await
+    }
+
+    async fn changed_environments(
+        &self,
+        query: &Arc<SourceQuery>,
+        deployed: &Deployed,
+        source: &Rendition,
+    ) -> CommandResult<BTreeSet<String>> {
+        let at = async |commit: &str| {
+            let query = query.clone();
+            let source = source.clone();
+            let changed = deployed.changed.clone();
+            self.with(commit, move |committed| committed.other_environments(&query, &source, &changed)).await
+        };
+        Ok(at(&self.head).await?.changed_since(&at(&deployed.base).await?))
     }
 
     async fn plainly_sets_no_resources(&self, deployed: &Deployed, files: &BTreeSet<String>) -> CommandResult<bool> {

@@ -144,7 +144,7 @@ impl BranchReader<'_> {
                 }
             }
         }
-        let mut source = self.source(values, deployed.clone(), base.as_ref(), head).await?;
+        let mut source = self.source(query, values, deployed.clone(), base.as_ref(), head).await?;
         source.files.insert(owner.source.clone());
         source.rendered_files.insert(owner.source.clone());
         Ok(Some(Reading::Read(source)))
