@@ -64,6 +64,33 @@ impl UnrenderedChart<'_> {
 }
 
 pub(super) fn is_about_resources(path: &[Segment]) -> bool {
+    // A list of names, as in an RBAC rule.
+    if let [rule @ .., list, Segment::Index(_)] = path
+        && *list == json::key("resources")
+        && !rule.is_empty()
+    {
+        return false;
+    }
     let path = dotted(path).to_lowercase();
     ["cpu", "memory", "resources"].iter().any(|word| path.contains(word))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::repository::committed::settings::may_set_resources;
+
+    #[test]
+    fn the_resources_of_an_rbac_rule_are_no_requests_or_limits() {
+        let values = |kinds: &[&str]| json!({"rbac": {"rules": [{"resources": kinds, "verbs": ["get"]}]}});
+        let [before, after] = [values(&["pods"]), values(&["pods", "nodes"])];
+        assert!(!may_set_resources(&before, &after));
+        assert_eq!(
+            json::differences(&before, &after).iter().map(|path| is_about_resources(path)).collect::<Vec<_>>(),
+            [false]
+        );
+        assert!(may_set_resources(&before, &json!({"resources": {"limits": {"cpu": 1}}})));
+    }
 }

@@ -107,7 +107,14 @@ fn flatten(value: &Value, path: &str, settings: &mut BTreeMap<String, Vec<String
         Value::Object(fields) => {
             match (value["name"].as_str().or(value["path"].as_str()), fields.get("value").or(fields.get("op"))) {
                 (Some(name), Some(inner)) => flatten(inner, &below(name), settings),
-                _ => fields.iter().for_each(|(key, inner)| flatten(inner, &below(key), settings)),
+                _ => {
+                    // The `resources` of an RBAC rule are kinds of objects.
+                    let is_rule = fields.contains_key("verbs") || fields.contains_key("apiGroups");
+                    for (key, inner) in fields {
+                        let key = if is_rule && key.ends_with("esources") { "kinds" } else { key };
+                        flatten(inner, &below(key), settings);
+                    }
+                }
             }
         }
         Value::String(text) if text.contains('\n') || text.contains(": ") || text.contains("\":") => {
