@@ -24,11 +24,11 @@ use clap::{Args, ValueHint};
 
 use self::choice::Chooser;
 use self::next_steps::{Checkout, Committed};
-use self::output::CommitItem;
+use self::output::{CommitItem, Refused};
 use self::planner::{Planner, tools_for};
 use self::progress::Tally;
 use self::review::Proposed;
-use self::selection::{plan_edits, select, select_proposed};
+use self::selection::{Edits, Selection, plan_edits, select, select_proposed};
 use super::args::formats;
 use super::args::workload::parse_all;
 use super::branch::BranchReader;
@@ -137,8 +137,10 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
             None => Box::pin(select(args, session)).await,
         }
     };
-    let (selected, some_not_loaded) = during(session.mode(), "reading records", None, Box::pin(selecting)).await?;
-    if selected.is_empty() && some_not_loaded {
+    let Selection { selected, refused: unread } =
+        during(session.mode(), "reading records", None, Box::pin(selecting)).await?;
+    if selected.is_empty() && !unread.is_empty() {
+        output::print(session, &git, &[], &unread, String::new)?;
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
     let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..tools_for(session).await };
@@ -151,27 +153,38 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let chooser = Chooser { args, session, git: &git, planner: &planner, reader: &reader, signals: &signals };
     let tally = Tally::new(selected.len());
     let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally);
-    let (mut items, some_not_planned) = tally.during(session, &tools, planning).await?;
-    if args.from.is_some() && items.is_empty() && !some_not_planned {
-        write_stderr("nothing to commit: the branch has no rejected values\n");
-    } else if selected.is_empty() {
+    let edits = tally.during(session, &tools, planning).await?;
+    if selected.is_empty() && args.from.is_none() {
         write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
     }
-    warn_if_shallow(&chooser, &items).await;
+    Box::pin(finish(&chooser, edits, unread)).await
+}
+
+/// Shows or commits the planned edits. `unread`: the workloads that were refused before planning.
+async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> CommandResult {
+    let Chooser { args, session, git, .. } = *chooser;
+    let Edits { mut items, refused, absent } = edits;
+    let some_not_planned = !refused.is_empty();
+    let exit = if some_not_planned || !unread.is_empty() { Exit::PartiallyDone } else { Exit::Done };
+    let refused = [unread, refused, absent].into_iter().flatten().collect::<Vec<_>>();
+
+    if args.from.is_some() && items.is_empty() && !some_not_planned {
+        write_stderr("nothing to commit: the branch has no rejected values\n");
+    }
+    warn_if_shallow(chooser, &items).await;
     output::note_scripts(&items);
     output::note_schemas(&items);
     if items.is_empty() && some_not_planned {
-        output::print(session, &git, &items, String::new)?;
+        output::print(session, git, &items, &refused, String::new)?;
         write_stderr("nothing was committed: every workload with values to commit was refused\n");
         return Ok(Exit::Refused);
     }
-    let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
-        output::print(session, &git, &items, || output::diff(&items))?;
+        output::print(session, git, &items, &refused, || output::diff(&items))?;
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
-        output::print(session, &git, &items, String::new)?;
-        suggest_deploy(&chooser, &items).await;
-    } else if !confirm_and_commit(&chooser, &mut items).await? {
+        output::print(session, git, &items, &refused, String::new)?;
+        suggest_deploy(chooser, &items).await;
+    } else if !confirm_and_commit(chooser, &mut items, &refused).await? {
         return Ok(Exit::Done);
     }
     Ok(exit)
@@ -198,7 +211,11 @@ async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items:
 }
 
 /// Returns whether the user has agreed.
-async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> CommandResult<bool> {
+async fn confirm_and_commit(
+    chooser: &Chooser<'_>,
+    items: &mut [CommitItem],
+    refused: &[Refused],
+) -> CommandResult<bool> {
     let Chooser { args, session, git, .. } = *chooser;
     let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
@@ -224,12 +241,12 @@ async fn confirm_and_commit(chooser: &Chooser<'_>, items: &mut [CommitItem]) -> 
     }
     if args.no_commit {
         let command = chooser.stage_all(items).await?;
-        output::print(session, git, items, String::new)?;
+        output::print(session, git, items, refused, String::new)?;
         super::session::write_stderr_verbatim(&format!("the edits are staged; commit them first:\n  {command}\n"));
     } else {
         let commit_result = Box::pin(chooser.commit_all(items)).await;
         // The commits that were made are listed even if a later one failed.
-        output::print(session, git, items, || output::oneline_log(items, &args.subject_prefix))?;
+        output::print(session, git, items, refused, || output::oneline_log(items, &args.subject_prefix))?;
         commit_result?;
     }
     let committed = items.iter().filter_map(Committed::of).collect::<Vec<_>>();

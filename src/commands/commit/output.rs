@@ -6,12 +6,14 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
+use super::selection::workload_label;
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, print as print_text, stderr_columns, write_stderr};
+use crate::commands::session::{Session, print as print_text, stderr_columns, warn, write_stderr};
 use crate::commands::ui::printer::document;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{sanitize, wrap_hanging};
 use crate::repository::Placement;
@@ -72,16 +74,40 @@ impl CommitItem {
     }
 }
 
+/// A workload whose values are not committed.
+#[derive(serde::Serialize)]
+pub(crate) struct Refused {
+    workload: WorkloadRef,
+    reason: String,
+    hints: Vec<String>,
+}
+
+impl Refused {
+    /// Also warns about it.
+    pub(super) fn skip(workload: &WorkloadRef, error: &CommandError) -> Self {
+        let refused = Self::new(workload, error);
+        let hint = refused.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
+        warn(&[format!("{} is skipped: {}{hint}", workload_label(workload), refused.reason)]);
+        refused
+    }
+
+    pub(super) fn new(workload: &WorkloadRef, error: &CommandError) -> Self {
+        let hints = error.hints.iter().map(ToString::to_string).collect();
+        Self { workload: workload.clone(), reason: format!("{:#}", error.error), hints }
+    }
+}
+
 /// Prints the items as a `CommitList` if `-o` asks for a structured format, and otherwise prints `text`.
 pub(crate) fn print(
     session: &Session,
     git: &Git,
     items: &[CommitItem],
+    refused: &[Refused],
     text: impl FnOnce() -> String,
 ) -> CommandResult<()> {
     let value = || {
         let items = items.iter().map(CommitItem::json).collect::<Vec<_>>();
-        json!({"kind": "CommitList", "repository": git.root, "items": items})
+        json!({"kind": "CommitList", "repository": git.root, "items": items, "refused": refused})
     };
     let text = document(&session.output.output, value)?.unwrap_or_else(text);
     print_text(&text)

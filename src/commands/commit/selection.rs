@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::CommitArgs;
 use super::choice::{Choice, Chooser};
-use super::output::CommitItem;
+use super::output::{CommitItem, Refused};
 use super::progress::Tally;
 use super::review::Proposed;
 use super::{admission, refusal};
@@ -26,9 +26,23 @@ use crate::repository::git::Git;
 /// The most workloads whose renders and Helm releases are in memory at once.
 const RENDERED_AHEAD: usize = 128;
 
-/// The selected workloads, and whether any could not be read and was skipped. If workloads were named on the command
-/// line, a failure ends the command.
-pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<Present>, bool)> {
+#[derive(Default)]
+pub(super) struct Selection {
+    pub selected: Vec<Present>,
+    /// Those that could not be read.
+    pub refused: Vec<Refused>,
+}
+
+#[derive(Default)]
+pub(super) struct Edits {
+    pub items: Vec<CommitItem>,
+    pub refused: Vec<Refused>,
+    /// Those that no tracked file produces. A repository need not contain everything that runs in a cluster.
+    pub absent: Vec<Refused>,
+}
+
+/// If workloads were named on the command line, a failure ends the command.
+pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResult<Selection> {
     let read = async |workload: &WorkloadRef, record| {
         let mut present =
             Present::read(session, workload, record, !args.workloads.is_empty() && args.from.is_none()).await?;
@@ -37,7 +51,7 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
             None => Ok(present),
         }
     };
-    let (mut selected, mut some_not_loaded) = (Vec::new(), false);
+    let Selection { mut selected, mut refused } = Selection::default();
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let present = read(&workload, read_workload_record(session, &workload).await?.record).await?;
         if args.from.is_some() {
@@ -51,20 +65,19 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
         selected.push(present);
     }
     if !args.workloads.is_empty() {
-        return Ok((selected, some_not_loaded));
+        return Ok(Selection { selected, refused });
     }
     for stored in list_records(session, args.all_namespaces).await? {
         let result = match stored.record {
             Ok(record) => read(&stored.workload, record).await,
             Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
         };
-        some_not_loaded |= result.is_err();
         match result {
             Ok(present) => selected.push(present),
-            Err(error) => warn(&[format!("{} is skipped: {:#}", workload_label(&stored.workload), error.error)]),
+            Err(error) => refused.push(Refused::skip(&stored.workload, &error)),
         }
     }
-    Ok((selected, some_not_loaded))
+    Ok(Selection { selected, refused })
 }
 
 /// Like [`select`], for `-f`.
@@ -72,8 +85,8 @@ pub(super) async fn select_proposed(
     args: &CommitArgs,
     session: &Session,
     proposed: &Proposed,
-) -> CommandResult<(Vec<Present>, bool)> {
-    let (mut selected, mut some_not_found) = (Vec::new(), false);
+) -> CommandResult<Selection> {
+    let Selection { mut selected, mut refused } = Selection::default();
     for workload in proposed.workloads() {
         let present = Present::find(session, &workload).await?;
         if present.workload.is_some() {
@@ -81,11 +94,10 @@ pub(super) async fn select_proposed(
         } else if !args.workloads.is_empty() {
             session.workload(&workload).await?;
         } else if proposed.of(&workload).is_some() {
-            some_not_found = true;
-            warn(&[format!("{} is skipped: it does not exist", workload_label(&workload))]);
+            refused.push(Refused::skip(&workload, &CommandError::refused("it does not exist")));
         }
     }
-    Ok((selected, some_not_found))
+    Ok(Selection { selected, refused })
 }
 
 /// Refuses to write values at which pods have crashed.
@@ -104,16 +116,16 @@ pub(super) fn workload_label(workload: &WorkloadRef) -> String {
     format!("{workload} in {}", workload.namespace)
 }
 
-/// Plans each workload's edit. Also returns whether any was skipped, not counting those that have nothing to do or are
-/// not in the repository. If workloads were named on the command line, a failure ends the command.
+/// Plans each workload's edit. If workloads were named on the command line, a failure ends the command.
 pub(super) async fn plan_edits(
     chooser: &Chooser<'_>,
     selected: &[Present],
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
-) -> CommandResult<(Vec<CommitItem>, bool)> {
+) -> CommandResult<Edits> {
     let Chooser { args, git, planner, .. } = *chooser;
-    let (mut items, mut some_not_planned, mut not_in_repository) = (Vec::new(), false, Vec::new());
+    let Edits { mut items, mut refused, mut absent } = Edits::default();
+    let mut not_in_repository = Vec::new();
     for (index, present) in selected.iter().enumerate() {
         if index % RENDERED_AHEAD == 0 && selected.len() > 1 {
             render_ahead(chooser, &selected[index..], proposed, tally).await?;
@@ -136,14 +148,14 @@ pub(super) async fn plan_edits(
                 continue;
             }
             Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
-            // A repository need not contain everything that runs in a cluster.
             Ok(Choice::Refused(item, refusal))
                 if args.workloads.is_empty()
                     && args.from.is_none()
                     && matches!(refusal.error, PlacementError::Absent { .. }) =>
             {
-                not_in_repository
-                    .push(item.owner.map_or(name.clone(), |owner| format!("{name} (set its values in {owner})")));
+                absent.push(Refused::new(&present.reference, &refusal::explain(*refusal, &item, args, git)));
+                let hint = item.owner.map_or_else(String::new, |owner| format!(" (set its values in {owner})"));
+                not_in_repository.push(name + &hint);
                 continue;
             }
             Ok(Choice::Refused(item, refusal)) => Err(refusal::explain(*refusal, &item, args, git)),
@@ -161,18 +173,14 @@ pub(super) async fn plan_edits(
                 planner.update(|repository| repository.apply(item.placement.files.clone()));
                 items.push(item);
             }
-            Err(error) if args.workloads.is_empty() => {
-                some_not_planned = true;
-                let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
-                warn(&[format!("{name} is skipped: {:#}{hint}", error.error)]);
-            }
+            Err(error) if args.workloads.is_empty() => refused.push(Refused::skip(&present.reference, &error)),
             Err(error) => return Err(error),
         }
     }
     if !not_in_repository.is_empty() {
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
-    Ok((items, some_not_planned))
+    Ok(Edits { items, refused, absent })
 }
 
 /// Renders for the first of the `remaining` workloads, with the values that they usually get.
