@@ -4,7 +4,7 @@ use super::lineage::{committed, query};
 use super::*;
 use crate::repository::committed::objects;
 
-const PINS_CPU: &str = "  patches:\n  - target: {name: .*}\n    patch: '[{op: replace, path: PATH, value: 1}]'\n";
+const PINS_CPU: &str = "  patches:\n  - target: {name: .*}\n    patch: '- {op: replace, path: PATH, value: 1}'\n";
 
 /// `shop` owns the workload. `big` overrides the value at `path`.
 fn environments(file: &str, text: &str, path: &str) -> WorkTree {
