@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use super::discovery::select::Lookup;
 use super::edit::forecast::Forecast;
@@ -18,10 +19,20 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 
 /// The arguments with which `place` is expected to be called. A wrong guess only costs time.
+#[derive(Clone)]
 pub(crate) struct Request {
     pub workload: WorkloadRef,
     pub live: LiveSource,
     pub desired: ContainerResources,
+}
+
+/// A forecast whose predictions are in the cache.
+pub(crate) struct Promise {
+    forecast: Forecast,
+    /// One workload of its release.
+    request: Request,
+    /// The edits that it starts from.
+    edits: Edits,
 }
 
 impl Request {
@@ -36,7 +47,12 @@ impl Request {
 
 impl Repository {
     /// Calls `on_done` for each workload that it has rendered.
-    pub(crate) fn render_ahead(&self, requests: &[Request], options: &PlacementOptions, on_done: impl Fn() + Sync) {
+    pub(crate) fn render_ahead(
+        &self,
+        requests: &[Request],
+        options: &PlacementOptions,
+        on_done: impl Fn() + Sync,
+    ) -> Vec<Promise> {
         let mut releases = BTreeMap::<_, Vec<_>>::new();
         for request in requests {
             if let Some(release) = request.release() {
@@ -47,9 +63,11 @@ impl Repository {
         releases.sort_by_key(|requests| std::cmp::Reverse(requests.len()));
 
         let next = AtomicUsize::new(0);
+        let promises = Mutex::new(Vec::new());
         let work = || {
             while let Some(requests) = releases.get(next.fetch_add(1, Ordering::Relaxed)) {
-                self.render_release(requests, options, &on_done);
+                let promise = self.render_release(requests, options, &on_done);
+                promises.lock().unwrap_or_else(PoisonError::into_inner).extend(promise);
             }
         };
         let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(releases.len());
@@ -60,23 +78,38 @@ impl Repository {
                 }
             });
         });
+        promises.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn render_release(&self, requests: &[&Request], options: &PlacementOptions, on_done: &impl Fn()) {
+    /// Whether a render confirms what was predicted for the edits that have been applied.
+    pub(crate) fn keeps(&self, Promise { forecast, request, edits }: &Promise, options: &PlacementOptions) -> bool {
+        let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
+        forecast.still_holds(&Lookup { snapshot: Snapshot { edits, ..lookup.snapshot }, ..lookup }, &self.edits)
+    }
+
+    fn render_release(
+        &self,
+        requests: &[&Request],
+        options: &PlacementOptions,
+        on_done: &impl Fn(),
+    ) -> Option<Promise> {
         let first = self.lookup(&requests[0].workload, &requests[0].live, &requests[0].desired, options);
-        let Ok(selected) = first.select() else { return };
+        let selected = first.select().ok()?;
         if !matches!(selected.resolved.leaf, Build::Helm(_)) {
-            return;
+            return None;
         }
 
         let containers = requests.iter().map(|request| request.desired.len()).sum::<usize>();
+        let mut confirmed = None;
         if containers > 1
+            && !self.checks_each_edit
             && let Some(forecast) = Forecast::of(&first, &selected)
         {
             let edits = self.search_all(requests, options, Some(&forecast), || ());
-            forecast.confirm(&first, &edits);
+            confirmed = forecast.confirm(&first, &edits);
         }
         self.search_all(requests, options, None, on_done);
+        Some(Promise { forecast: confirmed?, request: requests[0].clone(), edits: self.edits.clone() })
     }
 
     /// The edits so far, with those of the requests that can be placed.

@@ -29,7 +29,7 @@ mod memo;
 mod render;
 
 pub use self::advice::Advice;
-pub(crate) use self::ahead::Request;
+pub(crate) use self::ahead::{Promise, Request};
 use self::config::{CONFIG_FILE, ChartEntry, RepositoryConfig};
 use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
@@ -44,7 +44,7 @@ use self::live::LiveSource;
 pub use self::render::Renderer;
 use self::render::build::Build;
 pub use self::render::capabilities::Capabilities;
-use self::render::schema::SchemaCheck;
+pub(crate) use self::render::schema::SchemaCheck;
 pub use self::render::tool::Tools;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -56,10 +56,13 @@ pub struct Repository {
     consumers: Consumers,
     script_outputs: ScriptOutputs,
     edits: Edits,
+    /// Each edit gets its own render and its own check of a remote schema.
+    checks_each_edit: bool,
 }
 
 /// The user's choice of location. Paths are relative to the root.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "most are command-line flags")]
 pub struct PlacementOptions {
     /// A manifest, a patch, a kustomization or a directory.
     pub file: Option<String>,
@@ -108,7 +111,13 @@ impl Repository {
     pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
         let catalog = Catalog::new(files, renderer, remotes);
         let consumers = Consumers::read(&catalog);
-        Self { script_outputs: ScriptOutputs::scan(consumers.scripts()), catalog, consumers, edits: Edits::new() }
+        Self {
+            script_outputs: ScriptOutputs::scan(consumers.scripts()),
+            catalog,
+            consumers,
+            edits: Edits::new(),
+            checks_each_edit: false,
+        }
     }
 
     fn lookup<'a>(
@@ -177,27 +186,42 @@ impl Repository {
         };
         let placement = with_unknown_consumers(placement, options.strict)
             .map_err(|reason| PlacementError::Unverified { workload: workload.clone(), reason })?;
-        self.check_schema(placement, live)
+        self.with_schema_check(placement, live)
     }
 
     /// The renders of the search leave out a values schema with remote references.
-    fn check_schema(&self, placement: Placement, live: &LiveSource) -> Result<Placement, PlacementError> {
-        let Some(source) = &placement.source else { return Ok(placement) };
-        if placement.files.is_empty() {
-            return Ok(placement);
-        }
-
+    fn with_schema_check(&self, placement: Placement, live: &LiveSource) -> Result<Placement, PlacementError> {
         let mut edits = self.edits.clone();
         edits.extend(placement.files.clone());
         let snapshot = Snapshot { edits: &edits, ..self.snapshot() };
+        let Some(source) = placement.source.as_ref().filter(|_| !placement.files.is_empty()) else {
+            return Ok(placement);
+        };
         let leaf = source.resolve(&self.catalog, snapshot).map(|resolved| resolved.leaf);
         let Ok(Build::Helm(helm)) = leaf else { return Ok(placement) };
 
-        match self.catalog.renderer.check_schema(snapshot, &helm, live.release.as_ref()) {
+        let renderer = &self.catalog.renderer;
+        let release = live.release.as_ref();
+        if !renderer.leaves_out_schema(snapshot, &helm, release) {
+            return Ok(placement);
+        }
+        let check = if self.checks_each_edit {
+            renderer.check_schema(snapshot, &helm, release)
+        } else {
+            SchemaCheck::NotChecked
+        };
+        match check {
             SchemaCheck::Passed => Ok(placement),
             SchemaCheck::NotChecked => Ok(Placement { is_schema_unchecked: true, ..placement }),
             SchemaCheck::Failed => Err(PlacementError::SchemaMismatch { origin: source.label() }),
         }
+    }
+
+    /// Checks the release of a placement with all edits that have been applied, unless its chart has had its one check.
+    pub(crate) fn check_schema_once(&self, placement: &Placement, live: &LiveSource) -> SchemaCheck {
+        let resolved = placement.source.as_ref().and_then(|source| source.resolve(&self.catalog, self.snapshot()).ok());
+        let Some(Build::Helm(helm)) = resolved.map(|resolved| resolved.leaf) else { return SchemaCheck::NotChecked };
+        self.catalog.renderer.check_schema_once(self.snapshot(), &helm, live.release.as_ref())
     }
 
     /// Prefers an edit that changes nothing else, even with `--allow-shared`.
@@ -250,6 +274,13 @@ impl Repository {
     /// Discards everything that was applied.
     pub fn reset(&mut self) {
         self.edits.clear();
+    }
+
+    /// Starts again without shortcuts, after the check of the result has failed.
+    pub(crate) fn check_each_edit(&mut self) {
+        self.reset();
+        self.catalog.renderer.clear_cache();
+        self.checks_each_edit = true;
     }
 
     /// The number of times that kubectl or helm has rendered.

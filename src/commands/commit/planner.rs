@@ -22,7 +22,8 @@ use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::{
-    Advice, Capabilities, Placement, PlacementOptions, Renderer, Repository, Request, TakeOut, Tools,
+    Advice, Capabilities, Placement, PlacementOptions, Promise, Renderer, Repository, Request, SchemaCheck, TakeOut,
+    Tools,
 };
 
 #[derive(Clone)]
@@ -189,7 +190,7 @@ impl Planner {
         expected: Vec<Recommendation>,
         tally: Arc<Tally>,
         signals: &Signals,
-    ) -> CommandResult<()> {
+    ) -> CommandResult<Vec<Promise>> {
         let mut requests = Vec::new();
         for recommendation in expected {
             let reading = live_source(session, self.cluster_id.as_deref(), &recommendation.workload);
@@ -206,9 +207,41 @@ impl Planner {
         let options = PlacementOptions { allow_shared: false, ..self.options.clone() };
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            repository.render_ahead(&requests, &options, || tally.add_rendered());
+            repository.render_ahead(&requests, &options, || tally.add_rendered())
         };
         blocking(&self.tools, signals, work).await
+    }
+
+    /// Checks the result of all edits where the single ones took a shortcut, and returns whether it passes.
+    pub(super) async fn confirm(
+        &self,
+        session: &Session,
+        promises: Vec<Promise>,
+        items: &mut [CommitItem],
+        signals: &Signals,
+    ) -> CommandResult<bool> {
+        let (repository, options) = (self.repository.clone(), self.options.clone());
+        let keeps_all = move || {
+            let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
+            promises.iter().all(|promise| repository.keeps(promise, &options))
+        };
+        if !blocking(&self.tools, signals, keeps_all).await? {
+            return Ok(false);
+        }
+
+        for item in items.iter_mut().filter(|item| item.placement.is_schema_unchecked) {
+            let reading = live_source(session, self.cluster_id.as_deref(), &item.recommendation.workload);
+            let live = signals.interruptible("interrupted", reading).await??;
+            let (repository, placement) = (self.repository.clone(), item.placement.clone());
+            let check =
+                move || repository.lock().unwrap_or_else(PoisonError::into_inner).check_schema_once(&placement, &live);
+            match blocking(&self.tools, signals, check).await? {
+                SchemaCheck::Passed => item.placement.is_schema_unchecked = false,
+                SchemaCheck::NotChecked => {}
+                SchemaCheck::Failed => return Ok(false),
+            }
+        }
+        Ok(true)
     }
 }
 

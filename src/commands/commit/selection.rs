@@ -19,9 +19,9 @@ use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{followers_text, unsynced_text};
 use crate::render::term::text::{sanitize, shell_quote};
-use crate::repository::Placement;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
+use crate::repository::{Placement, Promise, Repository};
 
 /// The most workloads whose renders and Helm releases are in memory at once.
 const RENDERED_AHEAD: usize = 128;
@@ -123,12 +123,31 @@ pub(super) async fn plan_edits(
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
 ) -> CommandResult<Edits> {
+    let Chooser { session, planner, signals, .. } = *chooser;
+    let mut promises = Vec::new();
+    let mut edits = Box::pin(plan_each(chooser, selected, proposed, tally, &mut promises)).await?;
+    if planner.confirm(session, promises, &mut edits.items, signals).await? {
+        return Ok(edits);
+    }
+
+    write_stderr("the edits together fail a check, so each is checked alone\n");
+    planner.update(Repository::check_each_edit);
+    Box::pin(plan_each(chooser, selected, proposed, tally, &mut Vec::new())).await
+}
+
+async fn plan_each(
+    chooser: &Chooser<'_>,
+    selected: &[Present],
+    proposed: Option<&Proposed>,
+    tally: &Arc<Tally>,
+    promises: &mut Vec<Promise>,
+) -> CommandResult<Edits> {
     let Chooser { args, git, planner, .. } = *chooser;
     let Edits { mut items, mut refused, mut absent } = Edits::default();
     let mut not_in_repository = Vec::new();
     for (index, present) in selected.iter().enumerate() {
         if index % RENDERED_AHEAD == 0 && selected.len() > 1 {
-            render_ahead(chooser, &selected[index..], proposed, tally).await?;
+            promises.extend(render_ahead(chooser, &selected[index..], proposed, tally).await?);
         }
         let name = workload_label(&present.reference);
         let choice = Box::pin(choose(chooser, present, proposed)).await;
@@ -142,9 +161,7 @@ pub(super) async fn plan_edits(
                 health.and(reject_dirty(git, &planner.dirty, &item.placement)).map(|()| *item)
             }
             Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || args.from.is_some() || proposed.is_some() => {
-                write_stderr(
-                    &reason.map_or_else(String::new, |reason| format!("{name} is left out: {}\n", sanitize(&reason))),
-                );
+                report_left_out(&name, reason);
                 continue;
             }
             Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
@@ -189,10 +206,10 @@ async fn render_ahead(
     remaining: &[Present],
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
-) -> CommandResult<()> {
+) -> CommandResult<Vec<Promise>> {
     // It only takes values out, and for few workloads.
     if args.from.is_some() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let expected = |present: &Present| {
         let template = &present.workload.as_ref()?.template;
@@ -230,6 +247,12 @@ async fn choose(chooser: &Chooser<'_>, present: &Present, proposed: Option<&Prop
         Box::pin(chooser.require_current_clone(present)).await?;
     }
     Ok(choice)
+}
+
+fn report_left_out(name: &str, reason: Option<String>) {
+    if let Some(reason) = reason {
+        write_stderr(&format!("{name} is left out: {}\n", sanitize(&reason)));
+    }
 }
 
 fn report(name: &str, item: &CommitItem) {

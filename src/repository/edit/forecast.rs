@@ -35,6 +35,8 @@ pub(crate) struct Forecast {
     /// The requests and limits that each values key sets.
     links: BTreeMap<JsonPath, Vec<Field>>,
     predictions: RefCell<BTreeMap<RenderKey, Prediction>>,
+    /// The values that a render has confirmed.
+    confirmed: NewValues,
 }
 
 struct Field {
@@ -76,6 +78,7 @@ impl Forecast {
             output,
             links,
             predictions: RefCell::default(),
+            confirmed: NewValues::new(),
         })
     }
 
@@ -120,26 +123,46 @@ impl Forecast {
         (is_followed && !new_values.is_empty()).then_some(new_values)
     }
 
-    /// Renders the release with all `edits`, and caches the predictions that this proves.
-    pub(crate) fn confirm(self, lookup: &Lookup<'_>, edits: &Edits) {
-        let catalog = lookup.catalog;
-        let release = lookup.live.release.as_ref();
-        let snapshot = Snapshot { edits, ..lookup.snapshot };
-        let Ok(build) = self.pipeline.resolve(catalog, snapshot).map(|resolved| resolved.leaf) else { return };
-        let Some(all_values) = self.new_values(catalog, snapshot, &build) else { return };
-
-        let actual = catalog.renderer.render_uncached(snapshot, &build, release);
-        if !self.is_as_predicted(lookup, &all_values, &actual) {
-            return;
+    /// Renders the release with all `edits`. If that is as predicted, caches the steps towards it, and returns the forecast.
+    pub(crate) fn confirm(mut self, lookup: &Lookup<'_>, edits: &Edits) -> Option<Self> {
+        let edited = Snapshot { edits, ..lookup.snapshot };
+        let (build, all_values) = self.edited(lookup.catalog, edited)?;
+        if !self.is_as_predicted(lookup, edited, &build, &all_values) {
+            return None;
         }
-        for (key, Prediction { new_values, output }) in self.predictions.into_inner() {
+
+        for (key, Prediction { new_values, output }) in self.predictions.take() {
             if new_values.iter().all(|(path, value)| all_values.get(path) == Some(value)) {
-                catalog.renderer.remember(key, output);
+                lookup.catalog.renderer.remember(key, output);
             }
         }
+        self.confirmed = all_values;
+        Some(self)
     }
 
-    fn is_as_predicted(&self, lookup: &Lookup<'_>, new_values: &NewValues, actual: &Output) -> bool {
+    /// Whether the `edits` that were made in the end are as predicted too. If a workload was left out, they are only a
+    /// step, in which that workload may inherit a value from another.
+    pub(crate) fn still_holds(&self, lookup: &Lookup<'_>, edits: &Edits) -> bool {
+        let edited = Snapshot { edits, ..lookup.snapshot };
+        // Without new values, or with others than the probe has followed, no prediction was used for the result.
+        let Some((build, values)) = self.edited(lookup.catalog, edited) else { return true };
+        values == self.confirmed || self.is_as_predicted(lookup, edited, &build, &values)
+    }
+
+    fn edited(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<(Build, NewValues)> {
+        let build = self.pipeline.resolve(catalog, snapshot).ok()?.leaf;
+        let values = self.new_values(catalog, snapshot, &build)?;
+        Some((build, values))
+    }
+
+    fn is_as_predicted(
+        &self,
+        lookup: &Lookup<'_>,
+        edited: Snapshot<'_>,
+        build: &Build,
+        new_values: &NewValues,
+    ) -> bool {
+        let actual = lookup.catalog.renderer.render_uncached(edited, build, lookup.live.release.as_ref());
         if actual.incomplete_reason.is_some() || actual.objects.len() != self.output.objects.len() {
             return false;
         }

@@ -155,10 +155,14 @@ impl Renderer {
     pub(crate) fn trim_cache(&self) {
         const MAX_CACHED: usize = 128;
         if self.outputs.len() > MAX_CACHED + self.reserved.load(Ordering::Relaxed) {
-            self.outputs.clear();
-            self.charts.clear();
-            self.reserved.store(0, Ordering::Relaxed);
+            self.clear_cache();
         }
+    }
+
+    pub(crate) fn clear_cache(&self) {
+        self.outputs.clear();
+        self.charts.clear();
+        self.reserved.store(0, Ordering::Relaxed);
     }
 
     /// Keeps what `render_ahead` caches, in place of what an earlier call has kept.

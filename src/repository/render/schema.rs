@@ -1,5 +1,5 @@
 //! Validation against a chart's values schema. Helm downloads a schema's references each time, so such a schema is
-//! checked once for each command. A schema without any is checked with each edit, which costs no request.
+//! checked once, with all edits. A schema without any is checked with each edit, which costs no request.
 
 use std::sync::LazyLock;
 
@@ -26,7 +26,6 @@ pub(super) enum Validation {
 /// What is known about some values beyond their render.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SchemaCheck {
-    /// They match the schema, or nothing asks for that.
     Passed,
     Failed,
     /// The schema's references are unavailable, or have been downloaded for other values.
@@ -51,27 +50,36 @@ impl Renderer {
         }
     }
 
-    /// Makes the check that ordinary renders leave out, if it is the first for this chart.
+    /// Whether ordinary renders leave out a check that is wanted.
+    pub(crate) fn leaves_out_schema(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> bool {
+        let unpacked = self.chart(snapshot, &helm.chart, release);
+        self.wants_validation(helm) && unpacked.is_ok_and(|unpacked| unpacked.chart.has_remote_schema)
+    }
+
     pub(crate) fn check_schema(
         &self,
         snapshot: Snapshot<'_>,
         helm: &HelmBuild,
         release: Option<&Value>,
     ) -> SchemaCheck {
-        let Ok(unpacked) = self.chart(snapshot, &helm.chart, release) else { return SchemaCheck::Passed };
-        if !self.wants_validation(helm) || !unpacked.chart.has_remote_schema {
-            return SchemaCheck::Passed;
+        let Ok(unpacked) = self.chart(snapshot, &helm.chart, release) else { return SchemaCheck::NotChecked };
+        match self.run_template(snapshot, helm, release, &unpacked, Validation::Check) {
+            Ok(_) => SchemaCheck::Passed,
+            Err(ToolError::InvalidInput(_, SCHEMA_MISMATCH)) => SchemaCheck::Failed,
+            Err(_) => SchemaCheck::NotChecked,
         }
+    }
 
+    /// Only the first values of each chart are checked.
+    pub(crate) fn check_schema_once(
+        &self,
+        snapshot: Snapshot<'_>,
+        helm: &HelmBuild,
+        release: Option<&Value>,
+    ) -> SchemaCheck {
         let values = self.effective_values(snapshot, helm, release);
-        let first = self.schema_checks.get_or_compute(helm.chart.clone(), || {
-            let result = match self.run_template(snapshot, helm, release, &unpacked, Validation::Check) {
-                Ok(_) => SchemaCheck::Passed,
-                Err(ToolError::InvalidInput(_, SCHEMA_MISMATCH)) => SchemaCheck::Failed,
-                Err(_) => SchemaCheck::NotChecked,
-            };
-            CheckedValues { values: values.clone(), result }
-        });
+        let check = || CheckedValues { values: values.clone(), result: self.check_schema(snapshot, helm, release) };
+        let first = self.schema_checks.get_or_compute(helm.chart.clone(), check);
         if first.values == values { first.result } else { SchemaCheck::NotChecked }
     }
 }

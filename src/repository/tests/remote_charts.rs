@@ -131,11 +131,17 @@ async fn a_remote_schema_is_checked_once_for_each_chart() {
     let schemas = MockServer::start().await;
     let server = with_remote_schema(&schemas, schema(4)).await;
     let tree = installation(&server, "$own/prod.yaml");
-    let (repository, workload, _) = tree.request();
-    let place = |values| repository.place(&workload, &tree.live, &containers(&[("app", values)]), &tree.options);
+    let (mut repository, workload, _) = tree.request();
+    let mut check = |values| {
+        let placement =
+            repository.place(&workload, &tree.live, &containers(&[("app", values)]), &tree.options).unwrap();
+        assert!(placement.is_schema_unchecked);
+        repository.apply(placement.files.clone());
+        repository.check_schema_once(&placement, &tree.live)
+    };
 
-    assert!(!place("requests.cpu=250m").unwrap().is_schema_unchecked);
-    assert!(place("requests.cpu=300m").unwrap().is_schema_unchecked);
+    assert_eq!(check("requests.cpu=1250m"), SchemaCheck::Failed);
+    assert_eq!(check("requests.cpu=300m"), SchemaCheck::NotChecked);
     assert_eq!(requests(&schemas, "/schema.json").await, 1);
 }
 
@@ -144,7 +150,11 @@ async fn a_remote_schema_is_checked_once_for_each_chart() {
 async fn an_edit_that_a_schema_rejects_is_refused() {
     let schemas = MockServer::start().await;
     let remote = with_remote_schema(&schemas, schema(3)).await;
-    assert!(installation(&remote, "$own/prod.yaml").refusal().ends_with("do not match the chart's schema"));
+    let tree = installation(&remote, "$own/prod.yaml");
+    let (mut repository, workload, desired) = tree.request();
+    repository.check_each_edit();
+    let result = repository.place(&workload, &tree.live, &desired, &tree.options);
+    assert!(matches!(result, Err(PlacementError::SchemaMismatch { .. })), "{result:?}");
 
     let files = [("web/values.schema.json", &*schema(3).to_string()), ("web/templates/web.yaml", &template(BLOCK))];
     let local = serve(archive(&files)).await;
