@@ -7,11 +7,15 @@ use regex::Regex;
 use serde_json::Value;
 
 use super::json::{self, items, last_key, string};
+use crate::core::model::resources::ResourceKey;
 use crate::manifest::path::Segment;
 
 /// An amount as a chart may write it: `2`, `750Mi`, `600MiB` or `0.5`.
 static AMOUNT: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"[0-9][0-9.]*(?:e\+[0-9]+|[kKmMgGT]i?[bB]?)?").expect("the pattern is valid"));
+
+/// How much further than any request or limit a derived amount may move, as by rounding or a fixed reserve.
+const LEEWAY: u128 = 4;
 
 /// Names the field at which two renders of a workload differ, if it is a follower. No name has a value, which may be
 /// secret.
@@ -27,13 +31,14 @@ pub(crate) fn name(old: &Value, new: &Value, path: &[Segment]) -> Option<String>
 
     let inside = &path[container_path.len()..];
     let is_init = container_path.contains(&json::key("initContainers")) && container["restartPolicy"] != "Always";
+    let scale = Scale::between(old, new);
     match (last_key(inside.get(..1)?), &inside[1..]) {
         ("resources", _) if is_init => Some(format!("the resources of init container {name}")),
-        ("args" | "command", [_]) if is_recomputed(json::get(before, inside), json::get(container, inside)) => {
+        ("args" | "command", [_]) if scale.explains(json::get(before, inside), json::get(container, inside)) => {
             Some(format!("an argument of container {name}"))
         }
         ("env", [Segment::Index(index), ..]) => {
-            let variables = derived_variables(items(&before["env"]), items(&container["env"]), *index)?;
+            let variables = derived_variables(items(&before["env"]), items(&container["env"]), *index, scale)?;
             Some(format!("{variables} of container {name}"))
         }
         _ => None,
@@ -50,10 +55,10 @@ fn checksum(path: &[Segment]) -> Option<String> {
 }
 
 /// The variables that explain a difference at `index`, if they are all derived.
-fn derived_variables(old: &[Value], new: &[Value], index: usize) -> Option<String> {
+fn derived_variables(old: &[Value], new: &[Value], index: usize, scale: Scale) -> Option<String> {
     if old.len() == new.len() {
         let is_derived =
-            old[index]["name"] == new[index]["name"] && is_recomputed(&old[index]["value"], &new[index]["value"]);
+            old[index]["name"] == new[index]["name"] && scale.explains(&old[index]["value"], &new[index]["value"]);
         return is_derived.then(|| string(&new[index]["name"]).to_owned());
     }
 
@@ -61,9 +66,10 @@ fn derived_variables(old: &[Value], new: &[Value], index: usize) -> Option<Strin
     let mut names = Vec::new();
     for (own, others) in [(old, new), (new, old)] {
         for variable in own.iter().filter(|variable| !others.contains(variable)) {
-            let is_derived = match others.iter().find(|other| other["name"] == variable["name"]) {
-                Some(other) => is_recomputed(&variable["value"], &other["value"]),
-                None => is_amount(variable),
+            let versions = [old, new].map(|all| all.iter().find(|other| other["name"] == variable["name"]));
+            let is_derived = match versions {
+                [Some(before), Some(after)] => scale.explains(&before["value"], &after["value"]),
+                _ => is_amount(variable),
             };
             if !is_derived {
                 return None;
@@ -80,9 +86,48 @@ fn is_amount(variable: &Value) -> bool {
     without_amounts(&variable["value"]) == "0" || variable["valueFrom"]["resourceFieldRef"].is_object()
 }
 
-/// Whether two texts differ only in their amounts.
-fn is_recomputed(old: &Value, new: &Value) -> bool {
-    !old.is_null() && !new.is_null() && without_amounts(old) == without_amounts(new)
+/// The greatest factors, rounded up, by which a request or limit of the workload falls and rises.
+#[derive(Clone, Copy)]
+struct Scale {
+    down: u128,
+    up: u128,
+}
+
+impl Scale {
+    fn between(old: &Value, new: &Value) -> Self {
+        let mut scale = Self { down: 1, up: 1 };
+        for (path, container) in json::containers(new) {
+            let [before, after] = [json::get(old, &path), container].map(|one| json::resources(&one["resources"]));
+            for (before, after) in ResourceKey::ALL.into_iter().filter_map(|key| before.get(key).zip(after.get(key))) {
+                scale.down = scale.down.max(before.div_ceil(after.max(1)).into());
+                scale.up = scale.up.max(after.div_ceil(before.max(1)).into());
+            }
+        }
+        scale
+    }
+
+    /// Whether two texts differ only in amounts that move with the resources. A chart that expects `1024Mi` may make
+    /// 0 or 1 of `1Gi`.
+    fn explains(self, old: &Value, new: &Value) -> bool {
+        if old.is_null() || new.is_null() || without_amounts(old) != without_amounts(new) {
+            return false;
+        }
+        let [old, new] = [old, new].map(json::scalar_text);
+        let mut pairs = AMOUNT.find_iter(&old).zip(AMOUNT.find_iter(&new));
+        pairs.all(|(before, after)| self.is_plausible(before.as_str(), after.as_str()))
+    }
+
+    fn is_plausible(self, before: &str, after: &str) -> bool {
+        let [before_number, after_number] = [before, after].map(|text| text.trim_end_matches(char::is_alphabetic));
+        let has_same_unit = before[before_number.len()..] == after[after_number.len()..];
+        match (before_number.parse::<u128>(), after_number.parse::<u128>()) {
+            (Ok(1..), Ok(0)) => false,
+            (Ok(before @ 1..), Ok(after)) if has_same_unit => {
+                before <= after.saturating_mul(self.down * LEEWAY) && after <= before.saturating_mul(self.up * LEEWAY)
+            }
+            _ => true,
+        }
+    }
 }
 
 fn without_amounts(value: &Value) -> String {
@@ -113,6 +158,8 @@ mod tests {
         Some("PROCS of container app")
     )]
     #[case("{containers: [{name: app, env: [X {name: A, value: b}]}]}", "", "{name: MODE, value: fast},", None)]
+    #[case("{containers: [{name: app, env: [{name: HEAP, value: X}]}]}", "1800MiB", "0MiB", None)]
+    #[case("{containers: [{name: app, args: [-XmxX]}]}", "3072m", "2m", None)]
     #[case("{containers: [{name: app, image: 'web:X'}]}", "1", "2", None)]
     #[case("{containers: [{name: log, resources: {requests: {cpu: X}}}]}", "1", "2", None)]
     #[case(

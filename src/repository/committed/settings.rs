@@ -105,16 +105,15 @@ fn flatten(value: &Value, path: &str, settings: &mut BTreeMap<String, Vec<String
         Value::Null => {}
         Value::Array(items) => items.iter().for_each(|item| flatten(item, path, settings)),
         Value::Object(fields) => {
-            match (value["name"].as_str().or(value["path"].as_str()), fields.get("value").or(fields.get("op"))) {
-                (Some(name), Some(inner)) => flatten(inner, &below(name), settings),
-                _ => {
-                    // The `resources` of an RBAC rule are kinds of objects.
-                    let is_rule = fields.contains_key("verbs") || fields.contains_key("apiGroups");
-                    for (key, inner) in fields {
-                        let key = if is_rule && key.ends_with("esources") { "kinds" } else { key };
-                        flatten(inner, &below(key), settings);
-                    }
-                }
+            let name = value["name"].as_str().or(value["path"].as_str());
+            if let Some((name, inner)) = name.zip(fields.get("value").or(fields.get("op"))) {
+                return flatten(inner, &below(name), settings);
+            }
+            // The `resources` of an RBAC rule are kinds of objects.
+            let is_rule = fields.contains_key("verbs") || fields.contains_key("apiGroups");
+            for (key, inner) in fields {
+                let key = if is_rule && key.ends_with("esources") { "kinds" } else { key };
+                flatten(inner, &below(key), settings);
             }
         }
         Value::String(text) if text.contains('\n') || text.contains(": ") || text.contains("\":") => {

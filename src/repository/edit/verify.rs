@@ -131,6 +131,16 @@ impl Verifier<'_> {
 
     /// Sorts the unexpected changes of the last build, which has the workload at `position`.
     fn judge(&self, mut changes: Changes<'_>, before: &Value, workload: &Value, position: usize) -> Verdict {
+        let is_invalid = |container: &Value| json::resources(&container["resources"]).request_above_limit().is_some();
+        for (path, container) in json::containers(workload) {
+            let name = json::string(&container["name"]);
+            // A desired container may get its limit from a later edit.
+            if is_invalid(container) && !is_invalid(json::get(before, &path)) && !self.targets.contains_key(name) {
+                let field = format!("a request of container {name} to more than its limit");
+                return Verdict::SideEffect { field, blocks: BTreeSet::new() };
+            }
+        }
+
         let follower = |path: &[Segment]| match self.block_with(path) {
             Some(_) => None,
             None => followers::name(before, workload, path),

@@ -49,6 +49,7 @@ fn incomplete_reason(snapshot: Snapshot<'_>, helm: &HelmBuild, unpacked: &Unpack
     }
     // In a git repository, a missing file may be in a submodule, and override the edit.
     if let ChartSource::Git(_) = helm.chart
+        && !unpacked.is_stored
         && let Some(file) = helm.chart_files.iter().find(|file| !unpacked.root.join(&file.path).is_file())
     {
         return Some(format!("the chart's repository has no values file {}", file.path));

@@ -26,6 +26,8 @@ pub(crate) struct Unpacked {
     pub(super) directory: PathBuf,
     /// The directory that the paths of `HelmBuild::chart_files` start from.
     pub(super) root: PathBuf,
+    /// It comes from the Secret of a release, and has the values of `HelmBuild::chart_files` in its defaults.
+    pub(super) is_stored: bool,
     /// Why a dependency is missing.
     pub(super) incomplete_reason: Option<String>,
     /// Removes a copy when it is dropped. A download stays for the whole command.
@@ -72,7 +74,7 @@ impl Renderer {
         let chart = Chart::read(&directory);
         let chart = chart.map_err(|error| Output::unavailable(format!("a subchart cannot be read: {error}")))?;
         let incomplete_reason = incomplete_reasons.into_iter().next();
-        Ok(Unpacked { chart, directory, root, incomplete_reason, _copy: copy })
+        Ok(Unpacked { chart, directory, root, is_stored: stored.is_some(), incomplete_reason, _copy: copy })
     }
 
     /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart, and the reason is

@@ -8,6 +8,8 @@ use super::*;
 const INIT: &str = "\n      initContainers: [{name: db, resources: {{ toJson .Values.resources }} }]";
 const VARIABLE: &str = "\n        env: [{name: CPU, value: {{ .Values.resources.requests.cpu }} }]";
 
+const LIMITED_INIT: &str = "\n      initContainers: [{name: db, resources: {limits: {cpu: 200m}, requests: {{ toJson .Values.resources.requests }} }}]";
+
 /// `more` follows the container's resources in the template.
 fn chart(more: &str) -> WorkTree {
     environments(&format!("{BLOCK}{more}"), RESOURCES, "zone: a\n")
@@ -59,4 +61,12 @@ fn a_value_with_a_follower_can_be_taken_out_again() {
     let (repository, workload, _) = tree.request();
     let placement = repository.place(&workload, &tree.live, &base, &tree.options).unwrap();
     assert_eq!(placement.files["chart/values-prod.yaml"], "zone: a\n");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn an_init_container_does_not_follow_beyond_its_limit() {
+    let mut tree = chart(LIMITED_INIT);
+    tree.options.allow_shared = true;
+    assert!(tree.refusal().ends_with("a request of container db to more than its limit"));
 }
