@@ -97,7 +97,7 @@ impl Chooser<'_> {
         }
         let mut choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence).await?;
         if let Choice::Placed(item) | Choice::Refused(item, _) = &mut choice {
-            review.saving = (saving(&item.placement.changes, present.pods.len()), present.pods.len());
+            review.saving = (saving(&item.placement.changes, &live.template, present.pods.len()), present.pods.len());
             let before =
                 item.placement.changes.iter().map(|change| (change.container.clone(), change.before)).collect();
             let (replaced, uid) = (restrict_to_keys(&before, &values), live.uid.clone());
@@ -179,10 +179,12 @@ impl Chooser<'_> {
     }
 }
 
-fn saving(changes: &[InjectedChange], pods: usize) -> RequestsDelta {
+/// The `template` has the values that the source leaves to a default.
+fn saving(changes: &[InjectedChange], template: &ContainerResources, pods: usize) -> RequestsDelta {
     let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| {
         let delta = |change: &InjectedChange| {
-            let old = change.before.with_implied_requests().get(key).unwrap_or(0);
+            let live = template.get(&change.container).copied().unwrap_or_default();
+            let old = change.before.with_implied_requests().get(key).or(live.get(key)).unwrap_or(0);
             i128::from(change.changed.get(key).unwrap_or(old)) - i128::from(old)
         };
         i64::try_from(changes.iter().map(delta).sum::<i128>() * pods as i128).unwrap_or_default()

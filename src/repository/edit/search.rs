@@ -27,6 +27,8 @@ use crate::repository::render::build::{Build, plugin_reason};
 /// The most locations that are tried for one container.
 const MAX_LOCATIONS: usize = 24;
 
+const PRESET_WARNING: &str = "if the container has its resources from a preset, this edit drops the others";
+
 /// The new contents of files, and their effect.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Placement {
@@ -93,6 +95,9 @@ pub(crate) fn place(
     let targets = desired.keys().map(path_of).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
     let mut verifier = Verifier { lookup, selected: &selected, targets, goal: ContainerResources::new() };
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
+    let may_drop_preset = selected.rendered.is_none() && has_unknown_defaults(&lookup, &current);
+    let unverified =
+        unverified.map(|reason| if may_drop_preset { format!("{reason}; {PRESET_WARNING}") } else { reason });
     reject_plugin_mismatch(&lookup, &leaf, &current, desired)?;
     let desired = &without_implied_requests(&lookup, &current);
     for ((name, target), original) in desired.iter().zip(current.values()) {
@@ -115,6 +120,12 @@ pub(crate) fn place(
     let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
     containers.try_for_each(|container| search.place_container(container))?;
     Ok(search.into_placement(&leaf, current, changes))
+}
+
+/// Whether a container has resources in the cluster, and none in the source.
+fn has_unknown_defaults(lookup: &Lookup<'_>, current: &ContainerResources) -> bool {
+    let is_set = |name| json::container_resources(&lookup.live.workload, name).is_some_and(|live| !live.is_empty());
+    current.iter().any(|(name, values)| values.is_empty() && is_set(name.as_str()))
 }
 
 /// The desired values that the source must spell out. A request that only the live template has would outlast a deploy,

@@ -65,7 +65,10 @@ impl<'a> Committed<'a> {
             workload,
             commit: item.short_commit().unwrap_or_default(),
             deploy: &item.placement.deploy,
-            needs_adopt: !item.is_adopted && item.owner.is_none() && workload.kind.rolls_out_template(),
+            needs_adopt: !item.is_adopted
+                && item.owner.is_none()
+                && item.placement.followers.is_empty()
+                && workload.kind.rolls_out_template(),
             was_reviewed: item.evidence.undone.as_ref().is_some_and(|run| run.started.is_from_git()),
             proposed: item.evidence.is_proposal().then(|| item.recommendation.containers()),
         }
