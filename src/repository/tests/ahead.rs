@@ -64,3 +64,25 @@ fn a_side_effect_that_was_not_predicted_refuses_only_its_workload(#[case] more: 
     let (results, _) = place_all(&umbrella(more), true);
     assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, true, true], "{results:?}");
 }
+
+#[test]
+#[ignore = "needs helm"]
+fn a_step_in_which_a_workload_inherits_a_value_is_found_out() {
+    let inherits = "{{ toJson (.Values.b.resources | default .Values.a.resources) }}";
+    let heir = super::helm::template(inherits).replace("{{ .Release.Name }}", "heir");
+    let own = super::helm::template("{{ toJson .Values.a.resources }}").replace("{{ .Release.Name }}", "a");
+    let tree = umbrella("").with(&[("chart/templates/web.yaml", &format!("{own}---\n{heir}"))]);
+    let (mut repository, web, desired) = tree.request();
+    let requests = ["a", "heir"].map(|name| Request {
+        workload: WorkloadRef { name: name.to_owned(), ..web.clone() },
+        live: tree.live.clone(),
+        desired: desired.clone(),
+    });
+    let promises = repository.render_ahead(&requests, &tree.options, || ());
+    let place = |repository: &Repository| repository.place(&requests[0].workload, &tree.live, &desired, &tree.options);
+
+    repository.apply(place(&repository).unwrap().files);
+    assert!(!repository.keeps(&promises[0], &tree.options));
+    repository.check_each_edit();
+    assert!(matches!(place(&repository), Err(PlacementError::SideEffect { .. })));
+}
