@@ -125,6 +125,10 @@ impl CommandError {
         matches!(self.error.downcast_ref(), Some(PreflightError::Denied { .. } | PreflightError::Branch { .. }))
     }
 
+    pub(crate) fn needs_new_pods(&self) -> bool {
+        self.error.downcast_ref().is_some_and(PreflightError::needs_new_pods)
+    }
+
     /// The outcome of a workload whose command ended with this error.
     pub(crate) fn outcome(&self) -> Outcome {
         match &self.kind {

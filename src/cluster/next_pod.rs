@@ -104,7 +104,7 @@ fn name_like_controller(metadata: &mut Value, workload: &WorkloadView) {
             ("statefulset.kubernetes.io/pod-name", format!("{name}-{UNUSED_ORDINAL}")),
             ("apps.kubernetes.io/pod-index", UNUSED_ORDINAL.to_owned()),
         ],
-        WorkloadKind::ReplicaSet | WorkloadKind::Job => Vec::new(),
+        WorkloadKind::ReplicaSet | WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => Vec::new(),
     };
     for (label, value) in labels {
         metadata["labels"][label] = value.into();

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
 use super::args::workload::parse;
-use super::manifest_input::{diagnostic, read_input};
+use super::manifest_input::{diagnostic, read_input, require_template};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::status::history::read_workload_record;
@@ -98,6 +98,9 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
     if items.len() > 1 && !matches!(args.format, Format::Kustomize | Format::Ssa | Format::Recommendation) {
         let message = format!("this format supports one recommendation, but {} were given", items.len());
         return Err(CommandError::usage(message).hint("name the workload as TYPE/NAME"));
+    }
+    if args.format != Format::Recommendation {
+        require_template(items.iter().map(|item| &item.recommendation.workload))?;
     }
     let is_merge_patch = matches!(args.format, Format::Kustomize | Format::Strategic | Format::Ssa);
     let mut workloads = items.iter().map(|item| &item.recommendation.workload);

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
-use super::manifest_input::{diagnostic, read_input};
+use super::manifest_input::{diagnostic, read_input, require_template};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::ui::progress;
@@ -89,6 +89,7 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         Some((name, text)) if from_flags.is_empty() => from_function_config(name, text, &scope.namespace)?,
         _ => from_flags,
     };
+    require_template(recommendations.iter().map(|loaded| &loaded.recommendation.workload))?;
     let injections = recommendations.iter().map(|loaded| Injection {
         recommendation: &loaded.recommendation,
         any_namespace: !loaded.has_namespace && !scope.is_namespace_given,

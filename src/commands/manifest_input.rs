@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 
 use crate::commands::environment;
+use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::source::SourceError;
 use crate::source::diagnostic::InputError;
@@ -31,4 +32,11 @@ pub(crate) fn read_input(file: &str) -> CommandResult<String> {
 /// Adds the file name and source location to an error that was found in `text`.
 pub(crate) fn diagnostic(error: InputError, file: &str, text: &str) -> CommandError {
     SourceError::from(Box::new(error.in_source(file, text))).into()
+}
+
+/// `export` and `inject` know only the templates of the kinds that can be resized.
+pub(crate) fn require_template<'a>(mut workloads: impl Iterator<Item = &'a WorkloadRef>) -> CommandResult<()> {
+    let Some(workload) = workloads.find(|workload| !workload.kind.is_resizable()) else { return Ok(()) };
+    Err(CommandError::usage(format!("this command cannot write the values of {workload}"))
+        .hint("`commit -f` can; or name the other workloads after the file"))
 }

@@ -67,6 +67,11 @@ fn message(error: &PreflightError) -> String {
         }
         E::NotAdoptable(inner) => message(inner),
         E::OperatorManaged { workload, reason } => format!("{workload} {reason}"),
+        E::NotResizable(workload) => {
+            let reason =
+                if workload.kind.is_custom() { "its operator sets the resources" } else { "each Job starts new pods" };
+            format!("{workload} cannot be resized in place: {reason}")
+        }
         E::OperatorManagedType { kind, name, source: ResourceSource { operator, field, object } } => format!(
             "{kind} {name:?} cannot be resized in place: {operator} sets the resources of its pods; \
              change {field} of {object}"
@@ -146,6 +151,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         | E::MetricsUnavailable(_)
         | E::OperatorManaged { .. }
         | E::OperatorManagedType { .. } => Vec::new(),
+        E::NotResizable(_) => vec!["write the values to git with `commit -f`".into()],
         E::Adoption(error) => adoption_hints(error),
         E::Values(error) => values::hints(error),
         E::EvictionFallback(error) => eviction_fallback_hints(error),
@@ -381,7 +387,12 @@ fn rollout_blocker(workload: &WorkloadRef) -> (&'static str, Hint) {
         WorkloadKind::Rollout => {
             ("is paused, or in the middle of an update", argo::get_rollout_command(workload).into())
         }
-        WorkloadKind::Deployment | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
+        WorkloadKind::Deployment
+        | WorkloadKind::DaemonSet
+        | WorkloadKind::ReplicaSet
+        | WorkloadKind::Job
+        | WorkloadKind::CronJob
+        | WorkloadKind::Custom(_) => {
             ("is paused", Suggestion::kubectl("rollout").operand("resume").on(workload).into())
         }
     }

@@ -317,9 +317,14 @@ impl RecommendationFile {
 impl Workload {
     fn kind(&self, document: &Document<'_>) -> Result<WorkloadKind, InputError> {
         let given = &self.kind.value;
-        let names = [&WorkloadKind::VPA_AND_KRR_KINDS[..], &[WorkloadKind::Job]].concat();
+        let names = [&WorkloadKind::VPA_AND_KRR_KINDS[..], &[WorkloadKind::Job, WorkloadKind::CronJob]].concat();
         let names = names.into_iter().map(WorkloadKind::name).collect::<Vec<_>>();
-        let known = WorkloadKind::from_kind(given);
+        let known = WorkloadKind::from_kind(given).or((given == "CronJob").then_some(WorkloadKind::CronJob));
+        let custom = self.api_version.as_ref().and_then(|version| WorkloadKind::custom(&version.value, given));
+        // An operator may have a kind with the name of a built-in one. Only Argo's own group has Rollouts.
+        if let Some(custom) = custom.filter(|custom| custom.group() != WorkloadKind::Rollout.group()) {
+            return Ok(custom);
+        }
         // Report a wrong `apiVersion` first, because it may explain an unknown kind.
         let expected = known.unwrap_or(WorkloadKind::Deployment).api_version();
         if let Some(version) = self.api_version.as_ref().filter(|version| version.value != expected) {

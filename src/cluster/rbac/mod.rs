@@ -144,7 +144,7 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("statefulsets.apps", LIST, "select workloads by namespace or label"),
     optional("daemonsets.apps", LIST, "select workloads by namespace or label"),
     optional("rollouts.argoproj.io", LIST, "select workloads by namespace or label"),
-    optional("cronjobs.batch", LIST, "recommend values for CronJobs"),
+    optional("cronjobs.batch", &["get", "list"], "recommend and commit values for CronJobs"),
     optional("replicasets.apps", &["watch"], "share one watch across a fleet"),
     optional("configmaps", &["watch"], "share one watch across a fleet"),
     optional("nodes", &["get"], "check that the target fits the pod's node").cluster_wide(),

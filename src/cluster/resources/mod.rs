@@ -10,6 +10,7 @@ pub(crate) mod names;
 pub(crate) mod namespaces;
 pub(crate) mod node_autoscalers;
 pub(crate) mod nodes;
+pub(crate) mod operators;
 pub(crate) mod other_pods;
 pub(crate) mod pdbs;
 pub(crate) mod pod_config;

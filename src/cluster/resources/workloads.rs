@@ -6,11 +6,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
 use kube::core::{Selector, SelectorExt};
 use kube::{Api, Client};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::argo;
 use super::keda::autoscalers;
 use super::revisions::{StoredTemplate, controller_revisions, in_order};
+use super::{argo, operators};
 use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
@@ -35,6 +35,9 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
     if reference.kind.is_argo_rollout() {
         return argo::rollout(client, reference).await;
     }
+    if !reference.kind.is_resizable() {
+        return manifest_json(client, reference).await?.map(|object| view_of_json(reference, &object)).transpose();
+    }
     let Some(object) = get(client, reference).await? else { return Ok(None) };
     let view = view(reference, &object);
     Ok(Some(match reference.kind {
@@ -52,8 +55,21 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
             WorkloadView { replicas: desired.unwrap_or(1), ..with_controller_revisions(client, view).await }
         }
         WorkloadKind::ReplicaSet => with_owner(client, view, &object.metadata).await,
-        WorkloadKind::Job => view,
+        WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => view,
     }))
+}
+
+/// For a kind whose template may be anywhere.
+fn view_of_json(reference: &WorkloadRef, object: &Value) -> Result<WorkloadView, ClusterError> {
+    let template = WorkloadKind::template_keys(reference.kind.name()).iter().fold(object, |node, key| &node[key]);
+    let plain =
+        json!({"metadata": object["metadata"], "spec": {"replicas": object["spec"]["replicas"], "template": template}});
+    // The error could quote an environment variable.
+    let object = serde_json::from_value::<PartialWorkload>(plain).map_err(|_| ClusterError::Unknown {
+        operation: format!("cannot read {reference} in namespace {}", reference.namespace),
+        reason: "its pod template is invalid".to_owned(),
+    })?;
+    Ok(view(reference, &object))
 }
 
 /// Adds a ReplicaSet's owning workload to its view.
@@ -78,10 +94,17 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
 
 /// The workload as stored, without resolving a Rollout's `workloadRef`. `None` if it does not exist.
 pub(crate) async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
+    Ok(manifest_json(client, reference).await?.map(|object| object.to_string()))
+}
+
+async fn manifest_json(client: &Client, reference: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
+    if reference.kind.is_custom() {
+        return operators::pods_as_workload(client, reference).await;
+    }
     let resource = resource(reference.kind);
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource);
     let object = api.get_opt(&reference.name).await.map_err(|error| read_error(reference, &error))?;
-    Ok(object.as_ref().map(|object| json!(object).to_string()))
+    Ok(object.map(|object| json!(object)))
 }
 
 pub(crate) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> ClusterError {

@@ -10,7 +10,7 @@ use clap::{Args, ValueHint};
 
 use super::policy::PolicyFlags;
 use super::resources::ResourceFlags;
-use super::workload::parse_all;
+use super::workload::{parse_all, parse_in_file};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::names;
@@ -115,7 +115,8 @@ impl SourceArgs {
         session: Option<&Session>,
     ) -> CommandResult<Vec<LoadedRecommendation>> {
         let namespace = &scope.namespace;
-        let mut named = parse_all(&self.workload, namespace)?;
+        let parse = if self.filename.is_empty() { parse_all } else { parse_in_file };
+        let mut named = parse(&self.workload, namespace)?;
         let mut recommendations = self.load_from_source(scope, &named, session).await?;
         for named in named.iter_mut().filter(|_| !scope.is_namespace_given && !self.filename.is_empty()) {
             // Without -n, a name that the file has in only one namespace needs none.

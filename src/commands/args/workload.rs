@@ -44,13 +44,22 @@ pub(crate) fn full_name(workload: &WorkloadRef) -> String {
 
 /// Parses `TYPE/NAME…` or `TYPE NAME…`, dropping duplicates.
 pub(crate) fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, CommandError> {
+    parse_each(words, namespace, None)
+}
+
+/// Like [`parse_all`], for the workloads of a recommendation file, which can also be `CronJob`s.
+pub(crate) fn parse_in_file(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, CommandError> {
+    parse_each(words, namespace, Some(WorkloadKind::CronJob))
+}
+
+fn parse_each(words: &[String], namespace: &str, also: Option<WorkloadKind>) -> Result<Vec<WorkloadRef>, CommandError> {
     let (kind, names) = match words {
         [kind, names @ ..] if !names.is_empty() && !kind.contains('/') => (Some(kind), names),
         _ => (None, words),
     };
     let mut workloads = Vec::new();
     for name in names {
-        let workload = parse(&kind.into_iter().chain([name]).cloned().collect::<Vec<_>>(), namespace)?;
+        let workload = parse_with(&kind.into_iter().chain([name]).cloned().collect::<Vec<_>>(), namespace, also)?;
         if !workloads.contains(&workload) {
             workloads.push(workload);
         }
@@ -60,6 +69,15 @@ pub(crate) fn parse_all(words: &[String], namespace: &str) -> Result<Vec<Workloa
 
 /// Parses one workload.
 pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandError> {
+    parse_with(words, namespace, None)
+}
+
+/// `also`: a kind that is accepted although it cannot be resized.
+pub(crate) fn parse_with(
+    words: &[String],
+    namespace: &str,
+    also: Option<WorkloadKind>,
+) -> Result<WorkloadRef, CommandError> {
     // For users who type `rollout undo`, as in kubectl.
     if words.first().is_some_and(|word| word == "undo") {
         return Err(CommandError::usage(UNDO));
@@ -80,7 +98,7 @@ pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, Co
             " | grep 'Controlled By'"
         ]));
     }
-    let Some(kind) = WorkloadKind::parse(kind) else {
+    let Some(kind) = also.filter(|also| also.is_spelled(kind)).or_else(|| WorkloadKind::parse(kind)) else {
         let known = "deployment, statefulset, daemonset, replicaset, job and rollout";
         let unknown = || CommandError::usage(format!("{kind:?} cannot be resized in place: known types are {known}"));
         return Err(managed_type_error(kind, name).map_or_else(unknown, Into::into));

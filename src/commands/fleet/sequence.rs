@@ -13,7 +13,8 @@ use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
 use crate::render::fleet::PlanTable;
 
-/// Changes nothing if any workload would be refused, except for values that an earlier run has denied: those are left out.
+/// Changes nothing if any workload would be refused, except for values that an earlier run has denied, or that only new
+/// pods can get: those are left out.
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: super::Options<'_>) -> CommandResult {
     let mut workloads = survey(targets, clusters, PreflightDepth::Run).await;
     await_room(&mut workloads, true);
@@ -21,7 +22,7 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     if has_work || workloads.iter().any(|surveyed| surveyed.error.is_some()) {
         show_plan(&workloads, options);
     }
-    let blocks = |error: &mut CommandError| !(has_work && error.is_denial());
+    let blocks = |error: &mut CommandError| !(has_work && (error.is_denial() || error.needs_new_pods()));
     if let Some(error) = workloads.iter_mut().find_map(|surveyed| surveyed.error.take_if(blocks)) {
         return Err(
             error.hint("no workload was changed; to roll out the others, name them after -f FILE, or add --parallel 1")

@@ -44,9 +44,7 @@ enum Arguments {
 }
 
 fn is_cron_job(resource_type: &str) -> bool {
-    let resource_type = resource_type.to_ascii_lowercase();
-    let name = [".v1.batch", ".batch"].iter().find_map(|group| resource_type.strip_suffix(group));
-    matches!(name.unwrap_or(&resource_type), "cronjob" | "cronjobs" | "cj")
+    WorkloadKind::CronJob.is_spelled(resource_type)
 }
 
 impl Arguments {

@@ -104,7 +104,7 @@ fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
         WorkloadKind::Deployment => ("strategy", ["RollingUpdate", "Recreate"]),
         WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => ("updateStrategy", ["RollingUpdate", "OnDelete"]),
         WorkloadKind::Rollout => return argo::unsupported_strategy(snapshot),
-        WorkloadKind::ReplicaSet | WorkloadKind::Job => return None,
+        WorkloadKind::ReplicaSet | WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => return None,
     };
     let name = snapshot.workload["spec"][field]["type"].as_str().filter(|name| !supported.contains(name))?;
     Some(format!("has {field} {name}, but adopt supports only {}", supported.join(" and ")))
@@ -145,7 +145,7 @@ fn rollout_in_progress(snapshot: &WorkloadSnapshot, adopted: &ResourceBlocks) ->
             };
             Some(format!("has pods of an older template ({names}): {reason}"))
         }
-        WorkloadKind::ReplicaSet | WorkloadKind::Job => {
+        WorkloadKind::ReplicaSet | WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => {
             Some("does not roll out template changes: put the values into its manifest".to_owned())
         }
     }

@@ -152,9 +152,12 @@ fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateR
     match snapshot.kind {
         WorkloadKind::Deployment => settle_replica_sets(adoption, snapshot, template),
         WorkloadKind::Rollout => argo::settle(adoption, snapshot, template),
-        WorkloadKind::StatefulSet | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
-            settle_pods(adoption, snapshot)
-        }
+        WorkloadKind::StatefulSet
+        | WorkloadKind::DaemonSet
+        | WorkloadKind::ReplicaSet
+        | WorkloadKind::Job
+        | WorkloadKind::CronJob
+        | WorkloadKind::Custom(_) => settle_pods(adoption, snapshot),
     }
 }
 

@@ -25,7 +25,10 @@ impl PodNames {
     pub(crate) fn of(workload: &WorkloadRef) -> Self {
         let prefix = format!("{}-", workload.name);
         let (stem, middle) = match workload.kind {
-            WorkloadKind::StatefulSet => return Self { stem: prefix, suffix: "[0-9]+".to_owned() },
+            WorkloadKind::StatefulSet | WorkloadKind::Custom(_) => {
+                return Self { stem: prefix, suffix: "[0-9]+".to_owned() };
+            }
+            WorkloadKind::CronJob => return Self::of_cron_job(&workload.name),
             WorkloadKind::Deployment | WorkloadKind::Rollout => {
                 (truncate(&prefix, MAX_PREFIX), template_hash(MAX_PREFIX.saturating_sub(prefix.len())))
             }
@@ -56,6 +59,11 @@ impl PodNames {
             return Self { stem: pod.to_owned(), suffix: String::new() };
         };
         Self { stem: stem.to_owned(), suffix }
+    }
+
+    /// The name of the pods with this pattern, for an owner that has pods with `patterns` different ones.
+    pub(crate) fn group_name<'a>(&'a self, owner: &'a str, patterns: usize) -> &'a str {
+        if patterns > 1 { self.stem.trim_end_matches('-') } else { owner }
     }
 
     /// Whether the name ends in a random suffix.

@@ -6,13 +6,16 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadView};
+use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 
 /// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OperatorOwner {
     /// The API group, such as `apps.kruise.io`.
     pub group: String,
+    /// Empty in a record.
+    #[serde(skip)]
+    pub version: String,
     pub kind: String,
     pub name: String,
     /// Where the operator takes pod resources from; `None` if its behavior is unknown.
@@ -138,13 +141,14 @@ impl OperatorOwner {
     /// handled separately, and a `CronJob` never changes an existing Job.
     pub fn of(meta: &Value) -> Option<Self> {
         let references = meta["ownerReferences"].as_array()?.iter().filter_map(|reference| {
-            let (group, _) = reference["apiVersion"].as_str()?.split_once('/')?;
+            let (group, version) = reference["apiVersion"].as_str()?.split_once('/')?;
             let (kind, name) = (reference["kind"].as_str()?, reference["name"].as_str()?);
             let resource_source = find_resource_source(group, kind, name, meta);
             let is_rollout = group == WorkloadKind::Rollout.group() && kind == WorkloadKind::Rollout.name();
             let is_controller = reference["controller"] == true && !is_rollout;
             let owner = Self {
                 group: group.to_owned(),
+                version: version.to_owned(),
                 kind: kind.to_owned(),
                 name: name.to_owned(),
                 resource_source,
@@ -154,6 +158,12 @@ impl OperatorOwner {
         });
         // Prefer a known operator to the controller reference: not every operator sets `controller: true`.
         references.max_by_key(|owner| (owner.resource_source.is_some(), owner.is_controller))
+    }
+
+    /// The custom resource itself.
+    pub(crate) fn reference(&self, namespace: &str) -> Option<WorkloadRef> {
+        let kind = WorkloadKind::custom(&format!("{}/{}", self.group, self.version), &self.kind)?;
+        Some(WorkloadRef { kind, namespace: namespace.to_owned(), name: self.name.clone() })
     }
 
     pub(crate) const fn decides_template(&self) -> bool {

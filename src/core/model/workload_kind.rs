@@ -7,8 +7,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The kinds whose pods can be resized in place.
+use super::recommendation::is_valid_name;
+
+/// The kinds that a recommendation can be for. Only those of [`Self::ALL`] can be resized in place.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(into = "&'static str")]
 pub enum WorkloadKind {
     Deployment,
     StatefulSet,
@@ -17,6 +20,23 @@ pub enum WorkloadKind {
     Job,
     /// An Argo Rollout, which manages ReplicaSets like a Deployment.
     Rollout,
+    CronJob,
+    /// A custom resource, for the pods that it owns directly. No record has one.
+    #[serde(skip_deserializing)]
+    Custom(&'static CustomKind),
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct CustomKind {
+    kind: String,
+    singular: String,
+    api_version: String,
+}
+
+impl From<WorkloadKind> for &'static str {
+    fn from(kind: WorkloadKind) -> Self {
+        kind.name()
+    }
 }
 
 impl WorkloadKind {
@@ -37,7 +57,25 @@ impl WorkloadKind {
             Self::ReplicaSet => ["ReplicaSet", "replicaset", "replicasets", "rs", Self::APPS_API_VERSION],
             Self::Job => ["Job", "job", "jobs", "job", "batch/v1"],
             Self::Rollout => ["Rollout", "rollout", "rollouts", "ro", "argoproj.io/v1alpha1"],
+            Self::CronJob => ["CronJob", "cronjob", "cronjobs", "cj", "batch/v1"],
+            // Only discovery knows its plural.
+            Self::Custom(custom) => {
+                let singular = custom.singular.as_str();
+                [custom.kind.as_str(), singular, singular, singular, custom.api_version.as_str()]
+            }
         }
+    }
+
+    /// `None` unless these can be the names of a custom resource. The names are leaked, so that every kind is `Copy`.
+    pub(crate) fn custom(api_version: &str, kind: &str) -> Option<Self> {
+        let (group, version) = api_version.split_once('/')?;
+        let is_word = |text: &str| is_valid_name(text, 63) && !text.contains('.');
+        let singular = kind.to_ascii_lowercase();
+        if !group.contains('.') || !is_valid_name(group, 253) || !is_word(version) || !is_word(&singular) {
+            return None;
+        }
+        let custom = CustomKind { kind: kind.to_owned(), singular, api_version: api_version.to_owned() };
+        Some(Self::Custom(Box::leak(Box::new(custom))))
     }
 
     pub const fn name(self) -> &'static str {
@@ -64,28 +102,46 @@ impl WorkloadKind {
         self.api_version().rsplit('/').next().unwrap_or_default()
     }
 
-    /// Parses a manifest's `kind`.
+    /// Parses the manifest `kind` of a workload that can be resized.
     pub(crate) fn from_kind(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// Parses any spelling that kubectl accepts: kind, plural or short name, with or without the group.
+    /// Parses a kind that can be resized.
     pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.is_spelled(text))
+    }
+
+    /// For any spelling that kubectl accepts: kind, plural or short name, with or without the group.
+    pub(crate) fn is_spelled(self, text: &str) -> bool {
         let text = text.to_ascii_lowercase();
-        Self::ALL.into_iter().find(|kind| {
-            let (group, version) = (kind.group(), kind.version());
-            let suffixes = [format!(".{version}.{group}"), format!(".{group}")];
-            let resource = suffixes.iter().find_map(|suffix| text.strip_suffix(suffix)).unwrap_or(&text);
-            let [_, singular, plural, short_name, _] = kind.names();
-            [singular, plural, short_name].contains(&resource)
-        })
+        let (group, version) = (self.group(), self.version());
+        let suffixes = [format!(".{version}.{group}"), format!(".{group}")];
+        let resource = suffixes.iter().find_map(|suffix| text.strip_suffix(suffix)).unwrap_or(&text);
+        let [_, singular, plural, short_name, _] = self.names();
+        [singular, plural, short_name].contains(&resource)
+    }
+
+    pub(crate) fn is_resizable(self) -> bool {
+        Self::ALL.contains(&self)
+    }
+
+    pub(crate) const fn is_custom(self) -> bool {
+        matches!(self, Self::Custom(_))
+    }
+
+    /// The keys that lead to the pod template in a manifest of this `kind`.
+    pub(crate) fn template_keys(kind: &str) -> &'static [&'static str] {
+        if kind == Self::CronJob.name() { &["spec", "jobTemplate", "spec", "template"] } else { &["spec", "template"] }
     }
 
     /// Whether the API server serves it without a CRD, and so normalizes its template.
     pub(crate) const fn is_built_in(self) -> bool {
         match self {
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job => true,
-            Self::Rollout => false,
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job | Self::CronJob => {
+                true
+            }
+            Self::Rollout | Self::Custom(_) => false,
         }
     }
 
@@ -93,7 +149,13 @@ impl WorkloadKind {
     pub(crate) const fn is_argo_rollout(self) -> bool {
         match self {
             Self::Rollout => true,
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job => false,
+            Self::Deployment
+            | Self::StatefulSet
+            | Self::DaemonSet
+            | Self::ReplicaSet
+            | Self::Job
+            | Self::CronJob
+            | Self::Custom(_) => false,
         }
     }
 
@@ -101,7 +163,9 @@ impl WorkloadKind {
     pub(crate) const fn has_replica_sets(self) -> bool {
         match self {
             Self::Deployment | Self::Rollout => true,
-            Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job => false,
+            Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job | Self::CronJob | Self::Custom(_) => {
+                false
+            }
         }
     }
 
@@ -109,7 +173,13 @@ impl WorkloadKind {
     pub(crate) const fn may_have_parent(self) -> bool {
         match self {
             Self::ReplicaSet => true,
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::Job | Self::Rollout => false,
+            Self::Deployment
+            | Self::StatefulSet
+            | Self::DaemonSet
+            | Self::Job
+            | Self::Rollout
+            | Self::CronJob
+            | Self::Custom(_) => false,
         }
     }
 
@@ -117,7 +187,13 @@ impl WorkloadKind {
     pub(crate) const fn runs_per_node(self) -> bool {
         match self {
             Self::DaemonSet => true,
-            Self::Deployment | Self::StatefulSet | Self::ReplicaSet | Self::Job | Self::Rollout => false,
+            Self::Deployment
+            | Self::StatefulSet
+            | Self::ReplicaSet
+            | Self::Job
+            | Self::Rollout
+            | Self::CronJob
+            | Self::Custom(_) => false,
         }
     }
 
@@ -125,7 +201,13 @@ impl WorkloadKind {
     pub(crate) const fn runs_to_completion(self) -> bool {
         match self {
             Self::Job => true,
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Rollout => false,
+            Self::Deployment
+            | Self::StatefulSet
+            | Self::DaemonSet
+            | Self::ReplicaSet
+            | Self::Rollout
+            | Self::CronJob
+            | Self::Custom(_) => false,
         }
     }
 
@@ -133,7 +215,13 @@ impl WorkloadKind {
     pub(crate) const fn has_immutable_template(self) -> bool {
         match self {
             Self::Job => true,
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Rollout => false,
+            Self::Deployment
+            | Self::StatefulSet
+            | Self::DaemonSet
+            | Self::ReplicaSet
+            | Self::Rollout
+            | Self::CronJob
+            | Self::Custom(_) => false,
         }
     }
 
@@ -141,7 +229,13 @@ impl WorkloadKind {
     pub(crate) const fn needs_controller_revisions(self) -> bool {
         match self {
             Self::DaemonSet => true,
-            Self::Deployment | Self::StatefulSet | Self::ReplicaSet | Self::Job | Self::Rollout => false,
+            Self::Deployment
+            | Self::StatefulSet
+            | Self::ReplicaSet
+            | Self::Job
+            | Self::Rollout
+            | Self::CronJob
+            | Self::Custom(_) => false,
         }
     }
 
@@ -151,7 +245,7 @@ impl WorkloadKind {
             Self::Deployment | Self::Rollout => Some(HoldMethod::Pause),
             Self::StatefulSet => Some(HoldMethod::Partition),
             Self::DaemonSet => Some(HoldMethod::OnDelete),
-            Self::ReplicaSet | Self::Job => None,
+            Self::ReplicaSet | Self::Job | Self::CronJob | Self::Custom(_) => None,
         }
     }
 

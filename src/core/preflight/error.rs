@@ -75,6 +75,8 @@ pub enum PreflightError {
     /// An operator sets the workload's resources. `reason` continues a sentence that starts with the workload, and is
     /// also one of the reasons of `NotPersistable`.
     OperatorManaged { workload: WorkloadRef, reason: String },
+    /// A `CronJob`, or the pods of a custom resource.
+    NotResizable(WorkloadRef),
     /// The resource type on the command line is an operator's custom resource.
     OperatorManagedType { kind: &'static str, name: String, source: ResourceSource },
     /// The stable pods of an Argo Rollout are about to be replaced.
@@ -153,6 +155,18 @@ pub enum StartupCheckError {
 }
 
 impl PreflightError {
+    /// Whether only new pods can get the values, as with those of `recommend --all-values`.
+    pub(crate) fn needs_new_pods(&self) -> bool {
+        if let Self::NoEligiblePods { reasons, .. } = self {
+            let is_best_effort = |reason: &IneligibleReason| {
+                matches!(reason, IneligibleReason::QosWouldChange { from: "BestEffort", .. })
+            };
+            return reasons.iter().any(|(_, _, reason)| is_best_effort(reason));
+        }
+        matches!(self, Self::Irreversible(IrreversibleChange::AddsKey { key, .. }) if !key.is_limit())
+            || matches!(self, Self::NotResizable(_) | Self::OperatorManaged { .. })
+    }
+
     /// Whether lowering the values of another workload could remove this refusal.
     pub(crate) fn is_lack_of_room(&self) -> bool {
         matches!(self, Self::QuotaExceeded { .. } | Self::WouldPreempt { .. })

@@ -4,8 +4,11 @@ use super::error::PreflightError;
 use crate::core::model::operator_owner::{OperatorOwner, operator_managed_type, operator_owner};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 
-/// The error for a workload whose resources an operator manages.
+/// The error for a workload whose resources an operator manages, or whose kind cannot be resized.
 pub(crate) fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {
+    if !workload.reference.kind.is_resizable() {
+        return Some(PreflightError::NotResizable(workload.reference.clone()));
+    }
     owner_error(operator_owner(workload)?, &workload.reference)
 }
 

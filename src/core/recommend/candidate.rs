@@ -130,9 +130,9 @@ impl Candidate {
         for pod in pods.iter().filter(|pod| is_running(pod)) {
             groups.entry(PodNames::like(&pod.name)).or_default().push(pod.clone());
         }
-        let has_several = groups.len() > 1;
+        let patterns = groups.len();
         let candidates = groups.into_iter().map(|(names, pods)| {
-            let name = if has_several { names.stem.trim_end_matches('-') } else { &owner.name };
+            let name = names.group_name(&owner.name, patterns);
             let subject = Subject { kind: owner.kind.clone(), namespace: namespace.to_owned(), name: name.to_owned() };
             Self {
                 subject,

@@ -96,9 +96,9 @@ impl TrialContext {
         match kind {
             WorkloadKind::StatefulSet => Some(TrialBlocker::StatefulSet),
             WorkloadKind::DaemonSet => Some(TrialBlocker::DaemonSet),
-            WorkloadKind::Job => Some(TrialBlocker::Job),
+            WorkloadKind::Job | WorkloadKind::CronJob => Some(TrialBlocker::Job),
             WorkloadKind::ReplicaSet => Some(TrialBlocker::ReplicaSet),
-            WorkloadKind::Deployment | WorkloadKind::Rollout => {
+            WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::Custom(_) => {
                 (self.workload["spec"]["strategy"]["type"] == "Recreate").then_some(TrialBlocker::RecreateStrategy)
             }
         }

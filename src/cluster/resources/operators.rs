@@ -1,0 +1,82 @@
+//! Reads of the custom resources that own workloads and pods. kapr never writes one.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::{Api, Client};
+use serde_json::{Value, json};
+
+use super::workloads::PAGE_SIZE;
+use crate::cluster::ClusterError;
+use crate::core::analysis::pod_names::PodNames;
+use crate::core::model::operator_owner::OperatorOwner;
+use crate::core::model::workload::WorkloadRef;
+
+/// The manifest of [`pod_groups`] that has the kind and name of `reference`.
+pub(super) async fn pods_as_workload(client: &Client, reference: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
+    let mut groups = pod_groups(client, &reference.namespace).await?.into_iter();
+    let is_named = |own: &WorkloadRef| {
+        own.name == reference.name
+            && own.kind.name() == reference.kind.name()
+            && own.kind.group() == reference.kind.group()
+    };
+    Ok(groups.find(|group| is_named(&group.reference)).map(|group| group.manifest))
+}
+
+/// The running pods that a custom resource owns directly, and whose names have one pattern.
+pub(crate) struct PodGroup {
+    /// It has the name of their row in `recommend`.
+    pub reference: WorkloadRef,
+    /// Like that of a workload, with one of the pods for its template.
+    pub manifest: Value,
+}
+
+pub(crate) async fn pod_groups(client: &Client, namespace: &str) -> Result<Vec<PodGroup>, ClusterError> {
+    let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
+    let mut params = ListParams::default().fields("status.phase=Running").limit(PAGE_SIZE);
+    let mut by_owner = BTreeMap::<WorkloadRef, BTreeMap<PodNames, Vec<Value>>>::new();
+    loop {
+        let page = api.list(&params).await.map_err(|error| ClusterError::of("cannot list pods", &error))?;
+        for pod in page.items.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
+            let owner = OperatorOwner::of(&json!(pod.metadata)).and_then(|owner| owner.reference(namespace));
+            if let Some(owner) = owner {
+                let names = PodNames::like(pod.metadata.name.as_deref().unwrap_or_default());
+                by_owner.entry(owner).or_default().entry(names).or_default().push(json!(pod));
+            }
+        }
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            break;
+        }
+    }
+
+    let mut groups = Vec::new();
+    for (owner, by_pattern) in &by_owner {
+        for (names, pods) in by_pattern {
+            let name = names.group_name(&owner.name, by_pattern.len()).to_owned();
+            let reference = WorkloadRef { name, ..owner.clone() };
+            groups.extend(as_workload(&reference, pods).map(|manifest| PodGroup { reference, manifest }));
+        }
+    }
+    Ok(groups)
+}
+
+fn as_workload(reference: &WorkloadRef, pods: &[Value]) -> Option<Value> {
+    let pod = pods.first()?;
+    let mut metadata = pod["metadata"].clone();
+    let mut owners = metadata["ownerReferences"].as_array()?.iter();
+    let mut owner = owners.find(|owner| owner["kind"] == reference.kind.name())?.clone();
+
+    // Nothing else decides what these pods get.
+    owner["controller"] = true.into();
+    metadata["name"] = reference.name.as_str().into();
+    metadata["uid"] = owner["uid"].clone();
+    metadata["ownerReferences"] = json!([owner]);
+    Some(json!({
+        "apiVersion": reference.kind.api_version(),
+        "kind": reference.kind.name(),
+        "metadata": metadata,
+        "spec": {"replicas": pods.len(), "template": {"spec": pod["spec"]}},
+    }))
+}
