@@ -11,6 +11,7 @@ use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::fleet::RequestsDelta;
 use crate::core::journal::{RunStarted, RunSummary};
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
 
@@ -121,6 +122,8 @@ pub(crate) struct CommitEvidence {
 pub(crate) struct Review {
     /// It has values of the file that no run has validated.
     pub is_proposal: bool,
+    /// Set if no canary can test them.
+    pub new_pods: Option<NewPods>,
     /// The file's comments on the values.
     pub reasons: Vec<String>,
     /// The change in requests, and the number of pods.
@@ -140,6 +143,7 @@ impl Review {
             lines.push(format!("In total: {pods}{change}."));
             lines.extend(self.reasons.iter().take(MAX_REASONS).map(|reason| format!("- {reason}")));
             lines.push(NOT_VALIDATED.to_owned());
+            lines.extend(self.new_pods.map(|effect| format!("They get none, and {effect}.")));
         }
         lines.iter().map(|line| text::sanitize(line).into_owned()).collect()
     }
@@ -153,6 +157,11 @@ impl CommitEvidence {
 
     pub(crate) fn is_proposal(&self) -> bool {
         self.review.as_ref().is_some_and(|review| review.is_proposal)
+    }
+
+    /// Set for proposed values that no canary can test.
+    pub(crate) fn new_pods(&self) -> Option<NewPods> {
+        self.review.as_ref()?.new_pods
     }
 
     /// What the values are, as an adjective.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::workload::WorkloadKind;
 use crate::manifest::edit::parse_quantity;
 use crate::manifest::export::merge;
 use crate::manifest::path::Segment;
@@ -158,10 +159,19 @@ pub(crate) fn resources(block: &Value) -> Resources {
     resources
 }
 
+/// Where an object of this kind has its pod template.
+pub(crate) fn template_path(object: &Value) -> JsonPath {
+    WorkloadKind::template_keys(string(&object["kind"])).iter().copied().map(key).collect()
+}
+
+pub(crate) fn template(object: &Value) -> &Value {
+    get(object, &template_path(object))
+}
+
 /// The containers and init containers of a workload, with their paths.
 pub(crate) fn containers(workload: &Value) -> impl Iterator<Item = (JsonPath, &Value)> {
     ["containers", "initContainers"].into_iter().flat_map(move |list| {
-        let path = ["spec", "template", "spec", list].map(key);
+        let path = [template_path(workload), vec![key("spec"), key(list)]].concat();
         let containers = items(get(workload, &path)).iter().enumerate();
         containers.map(move |(index, container)| ([&path[..], &[Segment::Index(index)]].concat(), container))
     })

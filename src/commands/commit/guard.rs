@@ -12,6 +12,7 @@ use crate::commands::branch::{BranchReader, Survey, workloads_in};
 use crate::commands::session::{Session, warn};
 use crate::commands::ui::signals;
 use crate::commands::validated_values::Present;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::review::{Action, Gate, Objection, Unvalidated, Upstream};
 use crate::core::standing::Verdict;
@@ -91,6 +92,7 @@ async fn check_branch(
     for namespace in workloads.iter().map(|workload| workload.namespace.clone()).collect::<BTreeSet<_>>() {
         workloads.extend(workloads_in(session, &namespace).await.unwrap_or_default());
     }
+    workloads.retain(|workload| workload.kind.is_resizable());
     let pushed = newer_push(git, &head).await.unwrap_or_default().map(|pushed| (pushed.name(), pushed.commit));
     let mut problems = Vec::new();
     for (name, commit) in [("HEAD".to_owned(), head)].into_iter().chain(pushed) {
@@ -182,6 +184,7 @@ async fn unvalidated(
         for (age, proposal) in own.iter().enumerate() {
             let reason = match present.standing.verdict(&live.template, &proposal.values) {
                 Verdict::Accepted => continue,
+                Verdict::Open if NewPods::of(live, &present.pods, &proposal.values).is_some() => continue,
                 Verdict::Open => "no run has validated the values".to_owned(),
                 Verdict::Failed(reason) => reason,
             };

@@ -10,6 +10,7 @@ use super::selection::workload_label;
 use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, print as print_text, stderr_columns, warn, write_stderr};
 use crate::commands::ui::printer::document;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
@@ -66,7 +67,8 @@ impl CommitItem {
             "notVerifiedReason": self.placement.unverified,
             "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
             "alsoChanges": self.placement.also_changes(),
-            "replacesPods": !self.placement.followers.is_empty(),
+            "replacesPods": !self.placement.followers.is_empty() || self.evidence.new_pods().is_some_and(NewPods::replaces_pods),
+            "withoutCanary": self.evidence.new_pods(),
             "unsyncedFiles": self.placement.unsynced,
             "commit": self.commit,
             "staged": self.is_staged,

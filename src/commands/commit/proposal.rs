@@ -2,14 +2,16 @@
 
 use std::fmt::Write as _;
 
-use crate::commands::args::workload::parse;
+use crate::commands::args::workload::parse_with;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::render::term::text::sanitize;
 use crate::repository::git::{Git, GitError};
 use crate::source::{LoadedRecommendation, from_set};
 
 const WORKLOAD: &str = "Kapr-Workload: ";
+/// Only for a custom resource: `GROUP/VERSION/KIND`.
+const KIND: &str = "Kapr-Kind: ";
 const VALUES: &str = "Kapr-Proposed: ";
 const FROM: &str = "Kapr-From: ";
 const FILE: &str = "Kapr-File: ";
@@ -65,7 +67,11 @@ impl Proposal {
         let read = |block: &[&str]| {
             let field = |name| block.iter().filter_map(move |line| line.strip_prefix(name)).map(str::to_owned);
             let (namespace, name) = block.first()?.strip_prefix(WORKLOAD)?.split_once('/')?;
-            let workload = parse(&[name.to_owned()], namespace).ok()?;
+            let custom = field(KIND).next().and_then(|text| {
+                let (api_version, kind) = text.rsplit_once('/')?;
+                WorkloadKind::custom(api_version, kind)
+            });
+            let workload = parse_with(&[name.to_owned()], namespace, custom.or(Some(WorkloadKind::CronJob))).ok()?;
             let [values, replaced] = [VALUES, REPLACED].map(|name| {
                 let loaded = from_set(&field(name).collect::<Vec<_>>(), workload.clone());
                 loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default()
@@ -78,6 +84,10 @@ impl Proposal {
 
     pub(super) fn trailers(&self) -> String {
         let mut text = format!("{WORKLOAD}{}/{}\n", self.workload.namespace, self.workload);
+        let kind = self.workload.kind;
+        if kind.is_custom() {
+            let _ = writeln!(text, "{KIND}{}/{}", kind.api_version(), kind.name());
+        }
         for (trailer, all) in [(VALUES, &self.values), (REPLACED, &self.replaced)] {
             for (name, values) in all {
                 let _ = writeln!(text, "{trailer}{name}={values}");
@@ -114,6 +124,16 @@ mod tests {
         let proposal = Proposal::in_message("0a1b", message).remove(0);
         assert_eq!(proposal.values, containers(&[("app", "requests.cpu=40m")]));
         assert!(message.ends_with(&proposal.trailers()), "{proposal:?}");
+    }
+
+    #[test]
+    fn kinds_that_are_not_resized_are_read_back() {
+        for trailers in [
+            "Kapr-Workload: shop/cronjob/backup\n",
+            "Kapr-Workload: shop/cluster/db\nKapr-Kind: postgresql.cnpg.io/v1/Cluster\n",
+        ] {
+            assert_eq!(Proposal::in_message("0a1b", trailers)[0].trailers(), trailers);
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::commands::branch::Reading;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::fleet::RequestsDelta;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{
     ContainerResources, ResourceKey, entries, format_values, from_entries, restrict_to_keys, value_of,
 };
@@ -97,6 +98,9 @@ impl Chooser<'_> {
         }
         let mut choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence).await?;
         if let Choice::Placed(item) | Choice::Refused(item, _) = &mut choice {
+            if review.is_proposal {
+                review.new_pods = NewPods::of(live, &present.pods, &values);
+            }
             review.saving = (saving(&item.placement.changes, &live.template, present.pods.len()), present.pods.len());
             let before =
                 item.placement.changes.iter().map(|change| (change.container.clone(), change.before)).collect();

@@ -37,7 +37,7 @@ pub(super) struct Selection {
 pub(super) struct Edits {
     pub items: Vec<CommitItem>,
     pub refused: Vec<Refused>,
-    /// Those that no tracked file produces. A repository need not contain everything that runs in a cluster.
+    /// Those that no tracked file produces, unless `-f` names them. A repository need not contain everything that runs in a cluster.
     pub absent: Vec<Refused>,
 }
 
@@ -168,6 +168,7 @@ async fn plan_each(
             Ok(Choice::Refused(item, refusal))
                 if args.workloads.is_empty()
                     && args.from.is_none()
+                    && proposed.is_none_or(|proposed| proposed.of(&present.reference).is_none())
                     && matches!(refusal.error, PlacementError::Absent { .. }) =>
             {
                 absent.push(Refused::new(&present.reference, &refusal::explain(*refusal, &item, args, git)));
@@ -266,6 +267,11 @@ fn report(name: &str, item: &CommitItem) {
     let unsynced = placement.unsynced.iter().map(|file| format!("{name}: {}", unsynced_text(file)));
     let followers = followers_text(&placement.followers).map(|text| format!("{name}: {text}"));
     warn(&unverified.chain(shared).chain(followers).chain(unsynced).collect::<Vec<_>>());
+    if let Some(effect) = item.evidence.new_pods()
+        && !placement.changes.is_empty()
+    {
+        write_stderr(&format!("{name}: no canary; {effect}\n"));
+    }
 }
 
 /// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other

@@ -337,7 +337,7 @@ impl Rendition {
     pub(crate) fn other_changes(&self, other: &Self) -> Vec<OtherChange> {
         match (&self.content, &other.content) {
             (Content::Rendered(one), Content::Rendered(other)) => {
-                let template = ["spec", "template"].map(json::key);
+                let template = json::template_path(one);
                 let mut changed = json::differences(json::get(one, &template), json::get(other, &template));
                 changed.retain(|path| !is_container_quantity(path));
                 let name = |path: &JsonPath| followers::name(one, other, &[&template[..], path].concat());

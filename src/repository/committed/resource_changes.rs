@@ -37,7 +37,7 @@ pub(super) fn outside_containers(before: &Value, after: &Value) -> Vec<ResourceC
     let rest = |own: &Value, other: &Value| {
         let is_in_both = |container: &Value| json::resources_path(other, json::string(&container["name"])).is_some();
         let only_own = json::containers(own).map(|(_, container)| container).filter(|one| !is_in_both(one));
-        json!({"resources": own["spec"]["template"]["spec"]["resources"], "containers": only_own.collect::<Vec<_>>()})
+        json!({"resources": json::template(own)["spec"]["resources"], "containers": only_own.collect::<Vec<_>>()})
     };
     between(&rest(before, after), &rest(after, before), "the pod")
 }

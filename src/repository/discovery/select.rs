@@ -226,7 +226,7 @@ impl<'a> Lookup<'a> {
     fn label_mismatch(&self, selected: &CandidateSource) -> Option<String> {
         let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
         let [rendered, live] = [selected.rendered.as_ref()?, &self.live.workload]
-            .map(|workload| &workload["spec"]["template"]["metadata"]["labels"]);
+            .map(|workload| &json::template(workload)["metadata"]["labels"]);
         (live.is_object() && contradictions(rendered, live) > 0)
             .then(|| format!("{origin} renders pod labels that the live workload does not have"))
     }

@@ -105,7 +105,7 @@ fn words(text: &str) -> Vec<String> {
 
 /// The names of the fields that a patch sets in a workload, its pod template, its containers or its Helm values.
 fn patched_fields(patch: &Value) -> Vec<String> {
-    const ENCLOSING: [&str; 6] = ["spec", "template", "containers", "initcontainers", "values", "name"];
+    const ENCLOSING: [&str; 7] = ["spec", "jobtemplate", "template", "containers", "initcontainers", "values", "name"];
     let pointers = items(patch).iter().map(|operation| string(&operation["path"]).to_owned());
     let paths = leaves(&patch["spec"]).into_keys().map(|path| dotted(&path));
     let field = |path: String| words(&path).into_iter().find(|word| !ENCLOSING.contains(&word.as_str()));

@@ -209,7 +209,7 @@ pub(super) fn for_container(
 
 /// Whether the desired containers are the first of their lists, in the order in which they are edited.
 fn is_prefix(workload: &Value, lookup: &Lookup<'_>) -> bool {
-    let spec = &workload["spec"]["template"]["spec"];
+    let spec = &json::template(workload)["spec"];
     ["containers", "initContainers"].iter().all(|list| {
         let names = json::items(&spec[list]).iter().map(|entry| string(&entry["name"])).collect::<Vec<_>>();
         let desired = lookup.desired.keys().map(String::as_str).filter(|name| names.contains(name));

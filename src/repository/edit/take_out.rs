@@ -165,8 +165,10 @@ impl Remover<'_> {
             _ => (objects.remove(self.lookup.workload_index(&objects)?), None),
         };
         // A patch moves its containers to the front.
-        if let Some(Value::Array(containers)) = own.pointer_mut("/spec/template/spec/containers") {
+        let list = [json::template_path(&own), vec![json::key("spec"), json::key("containers")]].concat();
+        if let Value::Array(mut containers) = json::get(&own, &list).clone() {
             containers.sort_by_key(|container| container["name"].to_string());
+            json::set(&mut own, &list, containers.into());
         }
         let lookup = Lookup { desired: &self.take_out.rejected, ..self.lookup };
         let mut values = ContainerResources::new();

@@ -122,10 +122,16 @@ fn selects(target: &PatchTarget, resource: &Resource) -> bool {
 /// Whether a JSON patch operation at this pointer can change requests, limits or Helm values.
 fn can_change_resources(pointer: &str) -> bool {
     let keys = pointer.split('/').skip(1).collect::<Vec<_>>();
+    // A job template is laid out like a workload.
+    let keys = keys.strip_prefix(&["spec", "jobTemplate"]).unwrap_or(&keys);
     match keys[..] {
         ["spec", "template", "spec", "containers" | "initContainers", _, field, ..] => field == "resources",
         ["spec", "template", "spec", list, ..] => ["containers", "initContainers"].contains(&list),
-        _ => ["spec", "template", "spec"].starts_with(&keys) || keys.iter().any(|key| key.starts_with("values")),
+        _ => {
+            ["spec", "template", "spec"].starts_with(keys)
+                || keys.contains(&"resources")
+                || keys.iter().any(|key| key.starts_with("values"))
+        }
     }
 }
 

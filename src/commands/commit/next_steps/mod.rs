@@ -61,16 +61,18 @@ impl<'a> Committed<'a> {
     /// A workload whose values git has, from this command or an earlier commit.
     pub(super) fn in_git(item: &'a CommitItem) -> Self {
         let workload = &item.recommendation.workload;
+        let is_in_place = item.evidence.new_pods().is_none();
         Self {
             workload,
             commit: item.short_commit().unwrap_or_default(),
             deploy: &item.placement.deploy,
-            needs_adopt: !item.is_adopted
+            needs_adopt: is_in_place
+                && !item.is_adopted
                 && item.owner.is_none()
                 && item.placement.followers.is_empty()
                 && workload.kind.rolls_out_template(),
             was_reviewed: item.evidence.undone.as_ref().is_some_and(|run| run.started.is_from_git()),
-            proposed: item.evidence.is_proposal().then(|| item.recommendation.containers()),
+            proposed: (is_in_place && item.evidence.is_proposal()).then(|| item.recommendation.containers()),
         }
     }
 }
