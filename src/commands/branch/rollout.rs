@@ -59,6 +59,7 @@ pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandRes
     let mut survey = Survey::new(Gate::Rollout { require_canary }, args.policy.allow_unhealthy == Some(true));
     survey.namespace = is_whole_namespace.then(|| namespace.clone());
     survey.asks_admission = rollout.dry_run != DryRun::Client;
+    survey.may_add_requests = args.policy.allow_one_way == Some(true);
     survey.read_all(session, &reader, workloads).await?;
     survey.require_a_source(namespace, &git)?;
     session.warn(&survey.warnings(session, &git, &reader.head).await?);

@@ -42,6 +42,8 @@ pub(crate) struct Survey {
     allow_unhealthy: bool,
     /// That takes a server dry run.
     pub(super) asks_admission: bool,
+    /// `--allow-one-way`.
+    pub(super) may_add_requests: bool,
     pub(super) touched: Vec<Touched>,
     pub(super) unreadable: Vec<(WorkloadRef, Problem)>,
     pub(super) removed: Vec<WorkloadRef>,
@@ -63,6 +65,7 @@ impl Survey {
             gate,
             allow_unhealthy,
             asks_admission: true,
+            may_add_requests: false,
             touched: Vec::new(),
             unreadable: Vec::new(),
             removed: Vec::new(),
@@ -128,7 +131,8 @@ impl Survey {
                     None => self.untouched.push(workload),
                 }
             }
-            Reading::Read(source) => {
+            Reading::Read(mut source) => {
+                source.values.may_add_requests = self.may_add_requests;
                 self.add_deployed(&source.deployed);
                 let mut review = self.review(session, &workload, &source).await?;
                 if let Some(revision) = unknown_revision {

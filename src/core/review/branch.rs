@@ -33,6 +33,8 @@ pub struct BranchValues {
     pub has_own_commits: bool,
     /// Set if the branch changes the number of replicas.
     pub new_replicas: Option<u64>,
+    /// `--allow-one-way` lets a canary add a request.
+    pub may_add_requests: bool,
 }
 
 /// A field of the pod template that is no request or limit of a container.

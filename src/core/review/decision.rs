@@ -39,6 +39,8 @@ pub(crate) enum Untested {
         values: ContainerResources,
         obstacle: Obstacle,
     },
+    /// The workload is scaled to zero.
+    NoPods(ContainerResources),
     NotResizable(ResourceChange),
     /// An owner is to sync this revision, which the clone lacks.
     UnknownRevision(String),
@@ -79,6 +81,7 @@ impl Untested {
             Self::RemovedValue(_) => "RemovedValue",
             Self::NotRunning(_) => "ContainerNotRunning",
             Self::NotInPlace { .. } => "NotInPlace",
+            Self::NoPods(_) => "NoPods",
             Self::NotResizable(_) => "NotResizable",
             Self::UnknownRevision(_) => "UnknownRevision",
             Self::OtherFields => "OtherFields",
@@ -120,6 +123,7 @@ impl fmt::Display for Untested {
                 write!(f, "{}: a new container or an init container is not resized", format_values(values))
             }
             Self::NotInPlace { values, obstacle } => write!(f, "{}: {obstacle}", format_values(values)),
+            Self::NoPods(values) => write!(f, "{}: it is scaled to zero", format_values(values)),
             Self::NotResizable(change) => write!(f, "{change}, which kapr cannot resize"),
             Self::UnknownRevision(name) => write!(f, "revision {name} is not checked, because this clone lacks it"),
             Self::OtherFields => f.write_str("its template changes, but no request or limit"),

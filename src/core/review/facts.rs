@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{BranchValues, Checkout, Objection, Rejection, StaleValue, Untested};
 use crate::core::journal::Record;
+use crate::core::model::new_pods::added_requests;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::{Amounts, ContainerResources, Setting, Slot, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
-use crate::core::preflight::in_place::InPlace;
+use crate::core::preflight::in_place::{InPlace, Obstacle};
 use crate::core::report::RequestsChange;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::timeline::RejectionKind;
@@ -121,6 +122,34 @@ impl Facts<'_> {
             .collect()
     }
 
+    /// Takes the `unproven` values that only new pods can get out of `target`.
+    pub(super) fn exclude_for_new_pods(
+        &self,
+        target: &mut ContainerResources,
+        unproven: &ContainerResources,
+        pods: &[PodView],
+    ) -> Option<Untested> {
+        let open: ContainerResources = target.settings().filter(|setting| unproven.has(setting)).collect();
+        let has_no_pods = self.workload.replicas == 0;
+        let values = if has_no_pods {
+            open
+        } else if self.branch.may_add_requests {
+            return None;
+        } else {
+            added_requests(&open, &current_pods(self.workload, pods))
+        };
+        if values.is_empty() {
+            return None;
+        }
+
+        *target = target.settings().filter(|setting| !values.has(setting)).collect();
+        Some(if has_no_pods {
+            Untested::NoPods(values)
+        } else {
+            Untested::NotInPlace { values, obstacle: Obstacle::AddsKey }
+        })
+    }
+
     /// A removed request is one, and so is an added limit. A container that comes or goes is none.
     pub(super) fn is_cut(&self, untested: &Untested) -> bool {
         match untested {
@@ -128,7 +157,7 @@ impl Facts<'_> {
                 self.branch.head.contains_key(&slot.container)
                     && Direction::of(slot.key, self.branch.base.amount(slot), None) == Direction::Cut
             }
-            Untested::NotRunning(values) | Untested::NotInPlace { values, .. } => {
+            Untested::NotRunning(values) | Untested::NoPods(values) | Untested::NotInPlace { values, .. } => {
                 !lowered(values, [&self.branch.base]).is_empty()
             }
             Untested::NotResizable(change) => change.is_cut(),
@@ -194,11 +223,15 @@ pub(super) fn exclude_not_in_place(
         untested.push(Untested::NotRunning(others));
         *target = target.settings().filter(is_running).collect();
     }
-    let is_current = |pod: &&PodView| workload.owns(pod) && resize::gone_reason(pod).is_none();
-    let pods = pods.iter().filter(is_current).cloned().collect::<Vec<_>>();
-    // An added request or limit can be tested. The run's preflight asks for `--allow-one-way`.
+    let pods = current_pods(workload, pods);
+    // An added limit can be tested. The run's preflight asks for `--allow-one-way`.
     let in_place = InPlace { pods: &pods, pod_level: &workload.pod_level, allow_one_way: true };
     let excluded = in_place.exclude(target);
     untested.extend(excluded.into_iter().map(|(obstacle, values)| Untested::NotInPlace { values, obstacle }));
     untested
+}
+
+fn current_pods(workload: &WorkloadView, pods: &[PodView]) -> Vec<PodView> {
+    let is_current = |pod: &&PodView| workload.owns(pod) && resize::gone_reason(pod).is_none();
+    pods.iter().filter(is_current).cloned().collect()
 }

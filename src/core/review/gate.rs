@@ -122,6 +122,8 @@ impl Review {
             Some(Objection::BelowPin(self.pin_violations.clone()))
         } else if let Some(Untested::UnknownRevision(revision)) = &self.untested_cut {
             Some(Objection::UnknownRevision(revision.clone()))
+        } else if let Some(Untested::NoPods(values)) = &self.untested_cut {
+            Some(Objection::NoPods(values.clone()))
         } else {
             self.untested_cut.as_ref().map(|cut| Objection::UntestedCut(cut.to_string()))
         }

@@ -187,11 +187,12 @@ impl Review {
         let leftovers = facts.leftovers(&changed);
         let put_back = leftovers.iter().filter_map(|leftover| leftover.put_back.clone());
         let mut target = changes.settings().chain(put_back).collect();
+        let unproven = standing.unproven(&workload.template, &changes);
         let mut untested = facts.removals(&changed);
         untested.extend(exclude_not_in_place(&mut target, workload, pods));
+        untested.extend(facts.exclude_for_new_pods(&mut target, &unproven, pods));
         untested.extend(branch.outside_containers.iter().cloned().map(Untested::NotResizable));
 
-        let unproven = standing.unproven(&workload.template, &changes);
         let rejections = facts.rejections(&unproven);
         let lacks_canary = |setting: &Setting| unproven.has(setting) || !changed.contains(&setting.slot);
         let unvalidated: ContainerResources = target.settings().filter(lacks_canary).collect();
@@ -202,7 +203,6 @@ impl Review {
             (!rejections.is_empty()).then(|| Objection::Rejected(rejections.clone())),
             branch.invalidity(),
             not_on_branch(&leftovers),
-            (!unvalidated.is_empty() && workload.replicas == 0).then(|| Objection::NoPods(unvalidated.clone())),
         ];
         let unvalidated = Unvalidated::of(unvalidated, &branch.base);
         let is_deployed = changed.iter().all(|slot| workload.template.amount(slot) == branch.head.amount(slot));
@@ -221,7 +221,7 @@ impl Review {
             other_changes,
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
-            may_restart: true,
+            may_restart: workload.replicas > 0 || branch.new_replicas.is_some(),
             changes,
             target,
             untested,

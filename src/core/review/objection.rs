@@ -39,7 +39,7 @@ pub enum Objection {
         /// The last run, which makes the name of that branch a new one.
         run: u32,
     },
-    /// The workload is scaled to zero, and these values need a canary.
+    /// The workload is scaled to zero, and `--require-canary` asks for a canary of these values.
     NoPods(ContainerResources),
     Unhealthy {
         pods: Vec<UnhealthyPod>,

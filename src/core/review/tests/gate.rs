@@ -117,7 +117,7 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 #[case(undo("", "", MERGED), "Refused EmptyUndo", "pass no no no pass no")]
 #[case(undo("cpu=50m", "cpu=50m", MERGED), "Refused EmptyUndo", "pass no no no pass pass")]
 #[case(undo_without_fetch(), "Refused EmptyUndo", "pass no no no pass no")]
-#[case(at_zero(), "Refused NoPods", "roll no no no no pass")]
+#[case(at_zero(), "CannotBeTested NoPods", "pass no pass no pass pass")]
 #[case(crashed(cut(VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
 #[case(crashed(only(NO_LIMIT, VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
 #[case(not_admitted(cut(&[])), "Refused NotAdmitted", "roll no no no no pass")]
