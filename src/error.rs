@@ -374,6 +374,10 @@ impl From<PlacementError> for CommandError {
             PlacementError::ContainerNotInSource { .. } => {
                 "deploy the current manifest first, then validate the values again"
             }
+            PlacementError::NoBlock { .. } => {
+                "set the values by hand, or wait until the operator has applied the custom resource"
+            }
+            PlacementError::SeveralBlocks { .. } => "set the values by hand in the block of this container",
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
             PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",
             PlacementError::NoEffect { is_hard_coded: true, .. } | PlacementError::Consumed { .. } => {

@@ -1,6 +1,12 @@
 //! Reasons why no edit can be placed for a workload. An `origin` is the label of the source that renders it.
 
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde_json::Value;
+
 use super::consumers::{Consumer, Usage};
+use super::json;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
 use crate::source::diagnostic::{Diagnostic, InputError};
@@ -30,6 +36,10 @@ pub enum PlacementError {
     UnknownValuesPathContainer { workload: WorkloadRef, container: String, present: Vec<String> },
     #[error("{workload} has no container {container:?} in {origin}; it has {}", list(present))]
     ContainerNotInSource { workload: String, container: String, origin: String, present: Vec<String> },
+    #[error("no resources block of {owner} equals that of container {container:?}")]
+    NoBlock { owner: String, container: String },
+    #[error("several resources blocks of {owner} equal that of container {container:?}: {}", paths.join(", "))]
+    SeveralBlocks { owner: String, container: String, paths: Vec<String> },
     #[error("{origin}: {reason}")]
     AboveLimit { origin: String, reason: String },
     #[error("cannot find the values key for container {container:?}: {reason}")]
@@ -46,7 +56,7 @@ pub enum PlacementError {
     #[error("{consumer} appears to {}", describe_usage(file, consumer.usage))]
     Consumed { file: String, consumer: Consumer },
     #[error("editing {file} would also change {field}")]
-    SideEffect { file: String, field: String },
+    SideEffect { file: String, field: String, shared: Option<SharedBlock> },
     #[error("editing {file} would also change {}, which replaces the pods", list(followers))]
     ReplacesPods { file: String, followers: Vec<String> },
     #[error("{file} is generated{}", generator.as_ref().map_or_else(String::new, |by| format!(" by {by}")))]
@@ -60,6 +70,34 @@ pub enum PlacementError {
     /// The file is valid, but is a template that cannot take the edit.
     #[error(transparent)]
     InTemplate(Box<Diagnostic>),
+}
+
+/// The resources of other containers are all that would change with those of `container`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SharedBlock {
+    pub container: String,
+    pub sharers: BTreeSet<Sharer>,
+}
+
+/// A container that takes its resources from the same place as another.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Sharer {
+    pub kind: String,
+    pub name: String,
+    pub container: String,
+}
+
+impl Sharer {
+    pub(super) fn of(workload: &Value, container: &str) -> Self {
+        let kind = json::string(&workload["kind"]).to_owned();
+        Self { kind, name: json::name(workload).to_owned(), container: container.to_owned() }
+    }
+}
+
+impl fmt::Display for Sharer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "container {} of {} {}", self.container, self.kind, self.name)
+    }
 }
 
 impl PlacementError {

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::discovery::owner::application_sources;
 use super::files::join;
 use super::json::{self, string};
+use super::operated::Operated;
 use crate::core::model::managed_by::Deployer;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,6 +96,8 @@ impl fmt::Display for GitOpsOwner {
 pub struct LiveSource {
     /// `null` if the workload no longer exists.
     pub workload: Value,
+    /// Set if `workload` is a custom resource, from which an operator makes the pods.
+    pub operated: Option<Operated>,
     /// The owners that could be read: the workload's owner and, if that is a `HelmRelease`, the owner that deploys it.
     pub owners: Vec<Value>,
     /// The deployed Helm release, decoded from its Secret.
@@ -106,6 +109,11 @@ pub struct LiveSource {
 }
 
 impl LiveSource {
+    /// The live object that has the containers.
+    pub(crate) fn with_pods(&self) -> &Value {
+        self.operated.as_ref().map_or(&self.workload, |operated| &operated.workload)
+    }
+
     pub fn owner(&self) -> Option<GitOpsOwner> {
         GitOpsOwner::owner_of(&self.workload)
     }

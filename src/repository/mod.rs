@@ -26,6 +26,7 @@ mod git_tree;
 mod json;
 pub mod live;
 mod memo;
+pub(crate) mod operated;
 mod render;
 
 pub use self::advice::Advice;
@@ -38,7 +39,7 @@ use self::edit::generated::ScriptOutputs;
 pub(crate) use self::edit::search::Placement;
 use self::edit::search::place;
 pub use self::edit::take_out::TakeOut;
-use self::error::PlacementError;
+use self::error::{PlacementError, Sharer};
 use self::files::{Edits, Files, Snapshot};
 use self::live::LiveSource;
 pub use self::render::Renderer;
@@ -73,6 +74,8 @@ pub struct PlacementOptions {
     pub allow_shared: bool,
     /// Accept an edit that also changes what follows the values in their own workload, and so replaces its pods.
     pub allow_followers: bool,
+    /// The containers that are meant to get the same values from the same edit.
+    pub sharers: BTreeSet<Sharer>,
     /// Refuse an edit that is not verified by rendering.
     pub strict: bool,
     /// Only find out what the source has.
@@ -310,7 +313,7 @@ fn check_values_paths(
     desired: &ContainerResources,
     options: &PlacementOptions,
 ) -> Result<(), PlacementError> {
-    let names = json::containers(&live.workload).map(|(_, container)| json::string(&container["name"]).to_owned());
+    let names = json::containers(live.with_pods()).map(|(_, container)| json::string(&container["name"]).to_owned());
     let present = names.chain(desired.keys().cloned()).collect::<BTreeSet<_>>();
     let Some(container) = options.values_paths.keys().find(|name| !present.contains(*name)) else { return Ok(()) };
     let (workload, container) = (workload.clone(), container.clone());

@@ -17,6 +17,7 @@ mod stale_clone;
 mod take_out;
 mod write;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -273,6 +274,7 @@ fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOpt
         values_paths: parse_values_paths(&args.values_path)?,
         allow_shared: args.allow_shared,
         allow_followers: false,
+        sharers: BTreeSet::new(),
         strict: args.strict,
         only_reads: false,
         take_out: None,

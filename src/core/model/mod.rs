@@ -9,6 +9,7 @@ mod implied_requests;
 pub mod ineligible;
 pub(crate) mod managed_by;
 pub(crate) mod new_pods;
+pub(crate) mod operator_fields;
 pub(crate) mod operator_owner;
 pub mod pod;
 pub(crate) mod pod_health;

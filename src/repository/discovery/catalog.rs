@@ -10,6 +10,7 @@ use super::helmfile::Helmfiles;
 use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
 use super::release::is_manifest;
+use crate::core::model::workload::WorkloadKind;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
 use crate::repository::consumers::stages::stages;
@@ -253,8 +254,23 @@ impl Catalog {
 
     /// The files that may define an object, allowing for name prefixes and suffixes.
     pub(crate) fn definitions(&self, kind: &str, name: &str) -> BTreeSet<&str> {
+        let is_indexed = WorkloadKind::from_kind(kind).is_some() || ["CronJob", "HelmRelease"].contains(&kind);
+        if !is_indexed {
+            return self.custom_definitions(kind, name);
+        }
         let fits = |(defined_kind, defined): &(String, String)| defined_kind == kind && may_become(defined, name);
         self.definitions.iter().filter(|(key, _)| fits(key)).flat_map(|(_, files)| files).map(String::as_str).collect()
+    }
+
+    /// Few commands ask for a custom resource, so these are not indexed.
+    fn custom_definitions(&self, kind: &str, name: &str) -> BTreeSet<&str> {
+        let snapshot = Snapshot { files: &self.files, edits: &Edits::new() };
+        let defines = |file: &str| {
+            let documents = objects(snapshot.cached_documents(file).to_vec());
+            documents.iter().any(|object| object["kind"] == kind && may_become(json::name(object), name))
+        };
+        let mentions = self.files.texts().filter(|(_, text)| text.contains(kind)).map(|(file, _)| file);
+        mentions.filter(|file| !self.files.is_chart_template(file) && defines(file)).collect()
     }
 
     /// The builds of a chart: one with only its defaults, and one for each values file beside `values.yaml`.

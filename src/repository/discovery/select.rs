@@ -17,7 +17,7 @@ use crate::repository::PlacementOptions;
 use crate::repository::edit::forecast::Forecast;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, default_values, is_kustomization};
-use crate::repository::json::{self, leaves, merge_maps, string};
+use crate::repository::json::{self, JsonPath, leaves, merge_maps, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::helm::is_name_with_version;
@@ -160,7 +160,9 @@ impl<'a> Lookup<'a> {
 
     /// Whether an object has the workload's kind and name.
     pub(super) fn is_named(&self, object: &Value) -> bool {
-        object["kind"] == self.workload.kind.name() && json::name(object) == self.workload.name
+        let kind = self.workload.kind;
+        let is_in_group = !kind.is_custom() || string(&object["apiVersion"]).split('/').next() == Some(kind.group());
+        is_in_group && object["kind"] == kind.name() && json::name(object) == self.workload.name
     }
 
     /// The index of the workload among rendered objects.
@@ -168,6 +170,14 @@ impl<'a> Lookup<'a> {
         let find =
             |namespace| objects.iter().position(|object| self.is_named(object) && json::namespace(object) == namespace);
         find(Some(&self.workload.namespace)).or_else(|| find(None))
+    }
+
+    /// Where the `rendered` workload or custom resource has the resources of a container.
+    pub(crate) fn resources_path(&self, rendered: &Value, container: &str) -> Result<Option<JsonPath>, PlacementError> {
+        match &self.live.operated {
+            Some(operated) => operated.block(&self.live.workload, rendered, container).map(Some),
+            None => Ok(json::resources_path(rendered, container)),
+        }
     }
 
     /// The files that may define the workload.

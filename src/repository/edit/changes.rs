@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::Value;
 
 use crate::manifest::path::{Segment, dotted};
+use crate::repository::error::Sharer;
 use crate::repository::json::{self, JsonPath, differences, string};
 
 /// A field that differs.
@@ -126,6 +127,22 @@ impl<'a> Changes<'a> {
             is_unnamed
         });
         names
+    }
+
+    /// Removes the requests and limits of the `expected` containers in a namespace. Returns the other containers, if
+    /// only their requests and limits differ.
+    pub(super) fn take_sharers(&mut self, expected: &BTreeSet<Sharer>, namespace: &str) -> BTreeSet<Sharer> {
+        let new = self.new;
+        let sharer = |Change { object, path }: &Change| {
+            let workload = &new[*object];
+            let (_, container) = json::containers(workload).find(|(own, _)| path.starts_with(own))?;
+            let is_amount = json::resource_key(path).is_some() && !json::get(workload, path).is_null();
+            let is_in_namespace = json::namespace(workload).is_none_or(|own| own == namespace);
+            (is_amount && is_in_namespace).then(|| Sharer::of(workload, string(&container["name"])))
+        };
+
+        self.fields.retain(|change| sharer(change).is_none_or(|sharer| !expected.contains(&sharer)));
+        self.fields.iter().map(sharer).collect::<Option<_>>().unwrap_or_default()
     }
 
     /// Whether nothing but requests and limits differs.

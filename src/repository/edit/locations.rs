@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::custom;
 use super::helmfile::in_release;
 use super::order::has_other_purpose;
 use super::patches::{self, Addition};
@@ -120,7 +121,7 @@ pub(super) fn collect_documents(file: &str, prefix: &[Segment], text: &str, docu
 }
 
 /// The values of the JSON patch operations that set `target`, a part of it, or something that contains it.
-fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) -> Vec<EditLocation> {
+pub(super) fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) -> Vec<EditLocation> {
     let segment = |part: &str| part.parse().map_or_else(|_| key(part), Segment::Index);
     let mut locations = Vec::new();
     let operations = items(&document.value).iter().enumerate().rev();
@@ -152,6 +153,10 @@ pub(crate) fn in_manifests(
 ) -> Vec<EditLocation> {
     let leaf = narrow(lookup.catalog, &resolved.leaf, &lookup.definitions());
     let builds = resolved.parents.last().map(|stage| &stage.build).into_iter().chain([&leaf]).collect::<Vec<_>>();
+    if lookup.live.operated.is_some() {
+        let documents = input_documents(lookup, &builds, &[string(&workload["kind"]), "/spec"]);
+        return custom::locations(lookup, &leaf, &documents, workload, container);
+    }
     // "ontainers" matches both `containers` and `initContainers`.
     let documents = input_documents(lookup, &builds, &["ontainers"]);
     let is_container = |(_, entry): &(JsonPath, &Value)| entry["name"] == container;

@@ -15,13 +15,24 @@ use crate::repository::json::{self, key, string};
 use crate::repository::render::build::Build;
 use crate::source::diagnostic::InputError;
 
-/// How a patch gets a container's values.
+/// How a patch, or a custom resource, gets a container's values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Addition {
     /// An item in the containers of a strategic merge patch.
     Container,
+    /// An item in the list of containers that the location leads to.
+    Item,
     /// The operations of a JSON patch.
     Operations,
+}
+
+/// The container that an addition is for.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub workload: &'a Value,
+    pub container: &'a str,
+    /// The path of its resources in `workload`.
+    pub block: &'a [Segment],
 }
 
 impl Addition {
@@ -30,14 +41,13 @@ impl Addition {
         self,
         text: &str,
         at: &[Segment],
-        (workload, container): (&Value, &str),
+        Subject { workload, container, block }: Subject<'_>,
         current: &Resources,
         values: &Resources,
         layout: Layout,
     ) -> Result<String, InputError> {
-        let block = json::resources_path(workload, container).unwrap_or_default();
         let (entry, list) = (&block[..block.len().saturating_sub(1)], &block[..block.len().saturating_sub(2)]);
-        if self == Self::Container {
+        if self != Self::Operations {
             let mut item = json!({"name": container});
             for (name, value) in values.present() {
                 json::set(
@@ -46,20 +56,25 @@ impl Addition {
                     name.exact(value).into(),
                 );
             }
-            return path::append(text, &[at, list].concat(), &[item], layout);
+            let list = if self == Self::Item { at.to_vec() } else { [at, list].concat() };
+            return path::append(text, &list, &[item], layout);
         }
         let operation = |op: &str, path: &[Segment], value: Value| {
             let pointer = dotted(path).replace(['.', '['], "/").replace(']', "");
             json!({"op": op, "path": format!("/{pointer}"), "value": value})
         };
         // The test makes kustomize fail if the base reorders its containers.
-        let mut operations = vec![operation("test", &[entry, &[key("name")]].concat(), container.into())];
+        let name = [entry, &[key("name")]].concat();
+        let mut operations = Vec::new();
+        if json::get(workload, &name).is_string() {
+            operations.push(operation("test", &name, json::get(workload, &name).clone()));
+        }
         let mut patched = workload.clone();
         for (name, _) in current.present() {
-            json::set(&mut patched, &[block.clone(), json::key_path(name)].concat(), true.into());
+            json::set(&mut patched, &[block, &json::key_path(name)].concat(), true.into());
         }
         for (name, value) in values.present() {
-            let leaf = [block.clone(), json::key_path(name)].concat();
+            let leaf = [block, &json::key_path(name)].concat();
             for parent in [&leaf[..block.len()], &leaf[..=block.len()]] {
                 if json::get(&patched, parent).is_null() {
                     json::set(&mut patched, parent, json!({}));
@@ -161,6 +176,12 @@ impl<'a> Overlay<'a> {
         Some(EditLocation { setup: [(self.file.to_owned(), listed), (patch, text)].into(), ..location })
     }
 
+    /// A new JSON patch for each identity.
+    fn new_json_patches(&self) -> Vec<EditLocation> {
+        let kind = self.object["kind"].as_str();
+        self.identities.iter().filter_map(|(name, _)| self.new_patch(name, None, kind, &[])).collect()
+    }
+
     /// A new strategic merge patch for each identity.
     fn new_merge_patches(&self, path: &[Segment]) -> Vec<EditLocation> {
         let patch = |&(name, namespace): &(&str, Option<&str>)| {
@@ -198,9 +219,7 @@ pub(super) fn for_container(
         let (addition, new) = if is_first && !would_reorder {
             (Addition::Container, overlay.new_merge_patches(&[]))
         } else {
-            let kind = workload["kind"].as_str();
-            let new = overlay.identities.iter().filter_map(|(name, _)| overlay.new_patch(name, None, kind, &[]));
-            (Addition::Operations, new.collect())
+            (Addition::Operations, overlay.new_json_patches())
         };
         locations.extend(new.into_iter().map(|location| EditLocation { addition: Some(addition), ..location }));
     }
@@ -217,7 +236,19 @@ fn is_prefix(workload: &Value, lookup: &Lookup<'_>) -> bool {
     })
 }
 
-/// Locations at `path` in a new patch of a `HelmRelease`.
+/// Locations in a new JSON patch of an object.
+pub(super) fn new_operations(
+    lookup: &Lookup<'_>,
+    build: &Build,
+    documents: &[SourceDocument],
+    object: &Value,
+) -> Vec<EditLocation> {
+    let overlays = Overlay::all(lookup, build, documents, object);
+    let patches = overlays.iter().flat_map(Overlay::new_json_patches);
+    patches.map(|location| EditLocation { addition: Some(Addition::Operations), ..location }).collect()
+}
+
+/// Locations at `path` in a new patch of a `HelmRelease` or another custom resource.
 pub(super) fn for_values(
     lookup: &Lookup<'_>,
     build: &Build,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::target::Target;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
@@ -71,7 +72,7 @@ impl Probe {
         for attempt in 0..MAX_TRIALS {
             let Some(mut candidates) = pending.pop() else { break };
             let output = render(with_markers(helm, &values, &candidates));
-            if workload_names(&output).is_superset(&workloads) {
+            if !output.objects.is_empty() && workload_names(&output).is_superset(&workloads) {
                 trials.push(Trial { candidates, output });
             } else if candidates.len() > 1 {
                 let has_both = attempt == 0 && !declared.is_empty() && !guessed.is_empty();
@@ -83,11 +84,11 @@ impl Probe {
     }
 
     /// The values paths that set the `desired` keys of a container.
-    pub(crate) fn keys(&self, lookup: &Lookup<'_>, container: &str, desired: &Resources) -> BTreeSet<Candidate> {
+    pub(crate) fn keys(&self, lookup: &Lookup<'_>, target: &Target, desired: &Resources) -> BTreeSet<Candidate> {
         let mut keys = BTreeSet::new();
         for trial in &self.trials {
             let workload = lookup.workload_index(&trial.output.objects).map(|index| &trial.output.objects[index]);
-            let rendered = workload.and_then(|workload| json::container_resources(workload, container));
+            let rendered = workload.map(|workload| target.read(workload));
             keys.extend(desired.present().filter_map(|(key, _)| trial.candidate_behind(key, rendered?.get(key)?)));
         }
         keys

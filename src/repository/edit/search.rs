@@ -12,13 +12,14 @@ use super::templates::{in_templates, is_hard_coded};
 use super::verify::{Verdict, Verifier};
 use super::write::{Write, is_chart_template};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::WorkloadRef;
 use crate::manifest::inject::{InjectedChange, request_above_limit_message};
 use crate::manifest::path::{self, Shape, dotted};
 use crate::repository::consumers::{Consumer, Consumers};
 use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::select::Lookup;
-use crate::repository::error::PlacementError;
+use crate::repository::error::{PlacementError, SharedBlock};
 use crate::repository::files::{Edits, Snapshot, is_kustomization};
 use crate::repository::json;
 use crate::repository::live::OwnerKind;
@@ -53,6 +54,8 @@ pub struct Placement {
     /// The chart has a values schema that was not checked for this edit.
     pub is_schema_unchecked: bool,
     pub deploy: DeployMethod,
+    /// The custom resource that is edited in place of the workload.
+    pub custom_resource: Option<WorkloadRef>,
     /// The source that the edit was verified with.
     pub(in crate::repository) source: Option<Pipeline>,
 }
@@ -114,7 +117,8 @@ pub(crate) fn place(
     let edits = lookup.snapshot.edits.clone();
     // Without a way to tell them apart, each of these Helmfile environments gets the edit.
     let twins = selected.twins.iter().filter(|twin| twin.root.helmfile().is_some() && !changes.is_empty());
-    let risks = Risks { unverified, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
+    let mut risks = Risks { unverified, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
+    risks.check_operated(&verifier, &changes)?;
     let mut search =
         Search { verifier: &verifier, script_outputs, consumers, desired, edits, current: current.clone(), risks };
     let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
@@ -133,7 +137,11 @@ fn has_unknown_defaults(lookup: &Lookup<'_>, current: &ContainerResources) -> bo
 fn without_implied_requests(lookup: &Lookup<'_>, current: &ContainerResources) -> ContainerResources {
     let mut desired = lookup.desired.clone();
     for (name, values) in &mut desired {
-        let live = json::container_resources(&lookup.live.workload, name).unwrap_or_default();
+        let live = json::container_resources(lookup.live.with_pods(), name).unwrap_or_default();
+        // An operator may drop its defaults once the block has any value.
+        if lookup.live.operated.is_some() && current[name].is_empty() {
+            *values = live.overlaid(values);
+        }
         *values = values.without_requests_implied_by(&[current[name], live]);
     }
     desired
@@ -149,7 +157,7 @@ fn reject_plugin_mismatch(
 ) -> Result<(), PlacementError> {
     let Build::Manifests(manifests) = leaf else { return Ok(()) };
     let agrees = |(name, current): (&String, &Resources)| {
-        let live = json::container_resources(&lookup.live.workload, name).unwrap_or_default();
+        let live = json::container_resources(lookup.live.with_pods(), name).unwrap_or_default();
         let goal = live.overlaid(&desired[name]);
         ResourceKey::ALL.into_iter().all(|key| [live.get(key), goal.get(key)].contains(&current.get(key)))
     };
@@ -194,6 +202,7 @@ impl Search<'_> {
             unknown_consumers: self.risks.unknown_consumers,
             unsynced,
             is_schema_unchecked: false,
+            custom_resource: lookup.live.operated.as_ref().map(|operated| operated.owner.clone()),
             source: Some(selected.pipeline.clone()),
         }
     }
@@ -324,7 +333,8 @@ impl Search<'_> {
         let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
         let path_and_file = options.values_paths.get(container).zip(options.named_file());
-        let probe = || Probe::of(lookup, selected).keys(lookup, container, &self.remaining(container));
+        let probe =
+            || Probe::of(lookup, selected).keys(lookup, &self.verifier.targets[container], &self.remaining(container));
         let mut candidates = match (&resolved.leaf, &selected.rendered, path_and_file) {
             (_, None, _) => {
                 let keys = self.verifier.targets[container].keys();
@@ -407,8 +417,10 @@ impl Search<'_> {
                     can_write_whole_block = false;
                     continue;
                 }
-                Verdict::SideEffect { field, .. } => {
-                    return Err(PlacementError::SideEffect { file: location.file.clone(), field });
+                Verdict::SideEffect { field, sharers, .. } => {
+                    let shared =
+                        (!sharers.is_empty()).then(|| SharedBlock { container: container.to_owned(), sharers });
+                    return Err(PlacementError::SideEffect { file: location.file.clone(), field, shared });
                 }
             };
             // Retry without the values that had no effect here.

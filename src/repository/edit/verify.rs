@@ -14,8 +14,10 @@ use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::error::Sharer;
 use crate::repository::files::{Edits, Snapshot, base_name, child, default_values, folder, is_kustomization, join};
 use crate::repository::json::JsonPath;
+use crate::repository::operated::needs_item;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::render::helm::user_values;
@@ -49,6 +51,8 @@ pub(crate) enum Verdict {
         field: String,
         /// The desired containers whose own resources change in another way than intended.
         blocks: BTreeSet<String>,
+        /// The other containers whose resources change, if nothing else does.
+        sharers: BTreeSet<Sharer>,
     },
 }
 
@@ -104,7 +108,7 @@ impl Verifier<'_> {
             };
             let [old_siblings, new_siblings] = [old, new].map(|stage| stage.siblings(old_tree.files));
             if let Some(field) = Changes::between(&old_siblings, &new_siblings, |_, _| false, rerender).first() {
-                return Verdict::SideEffect { field, blocks: BTreeSet::new() };
+                return Verdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
             }
         }
         let focus = self.lookup.definitions().union(edited).copied().collect();
@@ -137,7 +141,7 @@ impl Verifier<'_> {
             // A desired container may get its limit from a later edit.
             if is_invalid(container) && !is_invalid(json::get(before, &path)) && !self.targets.contains_key(name) {
                 let field = format!("a request of container {name} to more than its limit");
-                return Verdict::SideEffect { field, blocks: BTreeSet::new() };
+                return Verdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
             }
         }
 
@@ -146,6 +150,7 @@ impl Verifier<'_> {
             None => followers::name(before, workload, path),
         };
         let followers = changes.take_named(position, follower);
+        let sharers = changes.take_sharers(&self.lookup.options.sharers, &self.lookup.workload.namespace);
 
         let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();
         let drops_own_value = changes
@@ -154,7 +159,7 @@ impl Verifier<'_> {
         // `--allow-shared` permits changes to other requests and limits, but to no other field.
         let is_allowed = self.lookup.options.allow_shared && changes.are_only_resources() && !drops_own_value;
         match changes.first() {
-            Some(field) if !is_allowed => Verdict::SideEffect { field, blocks },
+            Some(field) if !is_allowed => Verdict::SideEffect { field, blocks, sharers },
             _ => Verdict::Clean { resources: self.resources(workload), side_effects: changes.by_workload(), followers },
         }
     }
@@ -191,8 +196,17 @@ impl Verifier<'_> {
             goal.get(key).is_some() && json::quantity(key, json::get(object, path)) == goal.get(key)
         };
         self.targets.iter().any(|(name, target)| {
-            target.key_at(path).zip(self.goal.get(name)).is_some_and(|(key, goal)| has_goal_value(goal, key))
+            let is_new_item = matches!(target, Target::Block(block) if self.names_new_item(block, path))
+                && json::get(object, path) == name;
+            is_new_item
+                || target.key_at(path).zip(self.goal.get(name)).is_some_and(|(key, goal)| has_goal_value(goal, key))
         })
+    }
+
+    /// Whether `path` is the name of the item that a custom resource needs to have this block.
+    fn names_new_item(&self, block: &[Segment], path: &[Segment]) -> bool {
+        let is_missing = self.selected.rendered.as_ref().is_some_and(|rendered| needs_item(rendered, block));
+        is_missing && path == [&block[..block.len() - 1], &[json::key("name")]].concat()
     }
 
     /// Whether the edit reaches every environment that the cluster may be.

@@ -6,6 +6,8 @@ use serde_json::Value;
 
 use super::helmfile::set_in_template;
 use super::locations::EditLocation;
+use super::patches::Subject;
+use super::target::Target;
 use super::verify::Verifier;
 use crate::core::model::resources::Resources;
 use crate::manifest::path::{self, Content};
@@ -35,12 +37,15 @@ impl Write<'_> {
         edits.extend(location.setup.clone());
 
         let snapshot = Snapshot { edits: &edits, ..verifier.lookup.snapshot };
-        let text = if let Some((workload, addition)) = verifier.selected.rendered.as_ref().zip(location.addition) {
+        let text = if let Some((workload, addition)) = verifier.selected.rendered.as_ref().zip(location.addition)
+            && let Target::Block(block) = &verifier.targets[*container]
+        {
             // A new patch follows the kustomization that lists it.
             let example = location.setup.keys().find(|other| *other != file).unwrap_or(file);
             let layout = verifier.lookup.catalog.layout_near(example);
             let text = snapshot.text(file).unwrap_or_default();
-            let written = addition.write(&text, &location.path, (workload, container), current, values, layout);
+            let written =
+                addition.write(&text, &location.path, Subject { workload, container, block }, current, values, layout);
             written.map_err(|error| PlacementError::uneditable(error, file))?
         } else {
             set(verifier, snapshot, location, Content::Values(location.shape, values))?

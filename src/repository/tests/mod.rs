@@ -4,6 +4,7 @@
 mod ahead;
 mod confinement;
 mod consumers;
+mod custom_resources;
 mod downloads;
 mod followers;
 mod helm;

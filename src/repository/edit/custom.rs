@@ -1,0 +1,84 @@
+//! The edit of a custom resource: its candidate locations in manifests, and what else it changes.
+
+use serde_json::Value;
+
+use super::locations::{EditLocation, Preference, SourceDocument, in_json_patch};
+use super::patches::{self, Addition};
+use super::risks::Risks;
+use super::verify::Verifier;
+use crate::manifest::inject::InjectedChange;
+use crate::manifest::path::{Segment, Shape};
+use crate::repository::discovery::catalog::may_become;
+use crate::repository::discovery::select::Lookup;
+use crate::repository::error::{PlacementError, SharedBlock};
+use crate::repository::json;
+use crate::repository::operated::{needs_item, translate};
+use crate::repository::render::build::Build;
+
+pub(super) fn locations(
+    lookup: &Lookup<'_>,
+    build: &Build,
+    documents: &[SourceDocument],
+    rendered: &Value,
+    container: &str,
+) -> Vec<EditLocation> {
+    let Ok(Some(block)) = lookup.resources_path(rendered, container) else { return Vec::new() };
+    let mut locations = Vec::new();
+    for document in documents {
+        locations.extend(in_json_patch(document, &block, Shape::Resources));
+
+        let value = &document.value;
+        if value["kind"] != rendered["kind"] || !may_become(json::name(value), json::name(rendered)) {
+            continue;
+        }
+        let Some(path) = translate(&block, rendered, value, container) else { continue };
+        locations.push(if needs_item(value, &path) {
+            let location = document.location(&path[..path.len() - 2], Shape::Container, Preference::Nearby);
+            EditLocation { addition: Some(Addition::Item), ..location }
+        } else if json::get(value, &path).is_null() {
+            document.location(&path, Shape::Resources, Preference::Nearby)
+        } else {
+            document.location(&path, Shape::Resources, Preference::Existing)
+        });
+    }
+
+    // Kustomize does not know how to merge the lists of a custom resource, and would replace them.
+    if block.iter().any(|segment| matches!(segment, Segment::Index(_))) {
+        locations.extend(patches::new_operations(lookup, build, documents, rendered));
+    } else {
+        locations.extend(patches::for_values(lookup, build, documents, rendered, &block, Shape::Resources));
+    }
+    locations
+}
+
+impl Risks {
+    /// No render shows which other containers an operator gives the same block.
+    pub(super) fn check_operated(
+        &mut self,
+        Verifier { lookup, selected, .. }: &Verifier<'_>,
+        changes: &[InjectedChange],
+    ) -> Result<(), PlacementError> {
+        let Some(operated) = &lookup.live.operated else { return Ok(()) };
+        let live = &lookup.live.workload;
+        if !live["spec"].is_object() {
+            self.unverified.get_or_insert_with(|| format!("{} cannot be read in the cluster", operated.owner));
+        }
+        if lookup.options.only_reads {
+            return Ok(());
+        }
+
+        for InjectedChange { container, .. } in changes {
+            let all = operated.sharers(live, selected.rendered.as_ref().unwrap_or(&Value::Null), container);
+            let sharers = &all - &lookup.options.sharers;
+            if let Some(first) = sharers.first()
+                && !lookup.options.allow_shared
+            {
+                let field = format!("the resources of {first}");
+                let shared = Some(SharedBlock { container: container.clone(), sharers });
+                return Err(PlacementError::SideEffect { file: selected.pipeline.label(), field, shared });
+            }
+            self.shared_with.extend(sharers.iter().map(ToString::to_string));
+        }
+        Ok(())
+    }
+}
