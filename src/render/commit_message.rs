@@ -80,6 +80,8 @@ pub(crate) struct EditSummary {
     pub changes: Vec<String>,
     /// Why the edit was not verified by rendering.
     pub unverified: Option<String>,
+    /// The custom resource that is edited in place of the workload.
+    pub custom_resource: Option<WorkloadRef>,
     /// The other workloads and environments that change.
     pub shared_with: Vec<String>,
     /// What follows the values inside their workload.
@@ -95,6 +97,9 @@ impl EditSummary {
             || "The edit was verified by rendering.".to_owned(),
             |reason| format!("The edit was not verified: {reason}"),
         ));
+        if let Some(resource) = &self.custom_resource {
+            lines.push(format!("It is in {resource}, and the operator's reaction was not tested."));
+        }
         lines.extend(followers_text(&self.followers).map(|text| format!("Note: {text}.")));
         lines.extend(self.unsynced.iter().map(|file| format!("Note: {}.", unsynced_text(file))));
         if !self.shared_with.is_empty() {
@@ -274,6 +279,7 @@ mod tests {
             unverified: Some(
                 "kubectl kustomize failed: invalid YAML; run it in the work tree to see the error".to_owned(),
             ),
+            custom_resource: None,
             shared_with: vec!["Deployment mail".to_owned(), "Deployment pdf".to_owned()],
             followers: ["GOMEMLIMIT of container app".to_owned()].into(),
             unsynced: vec!["argocd/web.yaml".to_owned()],

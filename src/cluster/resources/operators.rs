@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
@@ -12,6 +13,9 @@ use crate::cluster::ClusterError;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::workload::WorkloadRef;
+
+/// The longest chain of owners that is followed. Knative has three.
+const MAX_OWNERS: usize = 4;
 
 /// The manifest of [`pod_groups`] that has the kind and name of `reference`.
 pub(super) async fn pods_as_workload(client: &Client, reference: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
@@ -79,4 +83,36 @@ fn as_workload(reference: &WorkloadRef, pods: &[Value]) -> Option<Value> {
         "metadata": metadata,
         "spec": {"replicas": pods.len(), "template": {"spec": pod["spec"]}},
     }))
+}
+
+/// The custom resource that decides the resources of a workload: its owner, or the owner of that.
+pub(crate) struct TopOwner {
+    pub reference: WorkloadRef,
+    /// `None` if it cannot be read.
+    pub object: Option<Value>,
+}
+
+/// `None` unless an operator sets the template of the workload with this `metadata`.
+pub(crate) async fn top_owner(client: &Client, namespace: &str, metadata: &Value) -> Option<TopOwner> {
+    let owner_of =
+        |metadata: &Value| OperatorOwner::of(metadata).filter(OperatorOwner::decides_template)?.reference(namespace);
+    let mut reference = owner_of(metadata)?;
+    let mut object = custom_resource(client, &reference).await;
+    for _ in 1..MAX_OWNERS {
+        let Some(next) = object.as_ref().and_then(|object| owner_of(&object["metadata"])) else { break };
+        object = custom_resource(client, &next).await;
+        reference = next;
+    }
+    Some(TopOwner { reference, object })
+}
+
+async fn custom_resource(client: &Client, reference: &WorkloadRef) -> Option<Value> {
+    let kind = reference.kind;
+    let gvk = GroupVersionKind::gvk(kind.group(), kind.version(), kind.name());
+    let (resource, capabilities) = pinned_kind(client, &gvk).await.ok()?;
+    let api = match capabilities.scope {
+        Scope::Namespaced => Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource),
+        Scope::Cluster => Api::all_with(client.clone(), &resource),
+    };
+    Some(json!(api.get(&reference.name).await.ok()?))
 }

@@ -22,7 +22,7 @@ pub(super) async fn check(chooser: &Chooser<'_>, present: &Present, item: Commit
 async fn objection(session: &Session, present: &Present, item: &CommitItem) -> Option<String> {
     let is_proposal = item.evidence.is_proposal();
     let is_undo = item.evidence.validated.is_empty() && !is_proposal;
-    let has_template = present.reference.kind.is_resizable();
+    let has_template = present.reference.kind.is_resizable() && item.placement.custom_resource.is_none();
     if is_undo || !has_template {
         return None;
     }

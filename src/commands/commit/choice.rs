@@ -122,6 +122,8 @@ impl Chooser<'_> {
             evidence,
             owner: live.and_then(WorkloadView::owner),
             placement: Placement::default(),
+            sharers: self.planner.options().sharers.clone(),
+            left_out: Vec::new(),
             commit: None,
             is_staged: false,
             objection: None,

@@ -5,6 +5,7 @@ mod choice;
 pub(super) mod guard;
 mod history;
 mod next_steps;
+pub(super) mod operated;
 mod output;
 mod overwrite;
 pub(super) mod planner;
@@ -13,6 +14,7 @@ pub(super) mod proposal;
 mod refusal;
 mod review;
 mod selection;
+mod shared;
 mod stale_clone;
 mod take_out;
 mod write;
@@ -151,6 +153,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         BranchReader::open_at(session, &git, tools.clone(), "HEAD".to_owned()).await?.with_options(options.clone());
     let opening = Planner::open(session, &git, options, tools.clone(), &signals);
     let planner = during(session.mode(), "reading the repository", None, opening).await?;
+    let planner = if proposed.is_some() { planner.following_operators() } else { planner };
     let chooser = Chooser { args, session, git: &git, planner: &planner, reader: &reader, signals: &signals };
     let tally = Tally::new(selected.len());
     let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally);
@@ -175,6 +178,7 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     warn_if_shallow(chooser, &items).await;
     output::note_scripts(&items);
     output::note_schemas(&items);
+    output::note_operators(&items);
     if items.is_empty() && some_not_planned {
         output::print(session, git, &items, &refused, String::new)?;
         write_stderr("nothing was committed: every workload with values to commit was refused\n");

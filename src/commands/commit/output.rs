@@ -18,6 +18,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{sanitize, wrap_hanging};
 use crate::repository::Placement;
+use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::git::Git;
 
 /// The most names in a note.
@@ -37,6 +38,10 @@ pub(crate) struct CommitItem {
     pub objection: Option<String>,
     /// The edit that writes the values to the repository. Empty until it is planned.
     pub placement: Placement,
+    /// The containers that get the same values from the same edit.
+    pub sharers: BTreeSet<Sharer>,
+    /// Why the values of some containers are not part of the edit.
+    pub left_out: Vec<PlacementError>,
     /// The commit ID, once committed.
     pub commit: Option<String>,
     /// `--no-commit` has staged the edit.
@@ -63,6 +68,7 @@ impl CommitItem {
             "proposed": self.evidence.is_proposal(),
             "changes": changes.collect::<Vec<_>>(),
             "files": self.placement.files.keys().collect::<Vec<_>>(),
+            "customResource": self.placement.custom_resource,
             "verified": self.placement.unverified.is_none(),
             "notVerifiedReason": self.placement.unverified,
             "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
@@ -87,10 +93,18 @@ pub(crate) struct Refused {
 impl Refused {
     /// Also warns about it.
     pub(super) fn skip(workload: &WorkloadRef, error: &CommandError) -> Self {
-        let refused = Self::new(workload, error);
-        let hint = refused.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
-        warn(&[format!("{} is skipped: {}{hint}", workload_label(workload), refused.reason)]);
-        refused
+        Self::new(workload, error).warned("is skipped")
+    }
+
+    /// Like [`Self::skip`], for one container of a workload whose other values are committed.
+    pub(super) fn partly(workload: &WorkloadRef, error: &CommandError) -> Self {
+        Self::new(workload, error).warned("is partly skipped")
+    }
+
+    fn warned(self, what: &str) -> Self {
+        let hint = self.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
+        warn(&[format!("{} {what}: {}{hint}", workload_label(&self.workload), self.reason)]);
+        self
     }
 
     pub(super) fn new(workload: &WorkloadRef, error: &CommandError) -> Self {
@@ -131,6 +145,15 @@ pub(super) fn note_schemas(items: &[CommitItem]) {
             "note: not checked against the chart's values schema, which needs a download for each check: {}\n",
             name_list(names, MAX_NAMES)
         ));
+    }
+}
+
+pub(super) fn note_operators(items: &[CommitItem]) {
+    let edited = items.iter().filter(|item| !item.placement.changes.is_empty());
+    let names = edited.filter_map(|item| item.placement.custom_resource.as_ref()).map(ToString::to_string);
+    let names = name_list(names.collect::<BTreeSet<_>>(), MAX_NAMES);
+    if !names.is_empty() {
+        write_stderr(&format!("note: the operator's reaction to the edit of {names} was not tested\n"));
     }
 }
 

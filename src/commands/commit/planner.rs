@@ -1,23 +1,26 @@
 //! The planning phase of `commit`: reads each workload's owner from the cluster, then searches for the edit on a
 //! blocking thread. Also the helpers that let a signal interrupt `commit`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
+use tokio::sync::Mutex as AsyncMutex;
 
+use super::operated::CustomResource;
 use super::output::CommitItem;
 use super::progress::Tally;
 use super::proposal::Proposal;
 use crate::cluster::{discovery, gitops};
 use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
+use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::repository::error::PlacementError;
+use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
@@ -32,8 +35,16 @@ pub(crate) struct Planner {
     options: PlacementOptions,
     tools: Tools,
     cluster_id: Option<String>,
+    /// By namespace. Set if the custom resource of an operator is edited in place of its workload.
+    custom_resources: Option<Arc<AsyncMutex<BTreeMap<String, Vec<CustomResource>>>>>,
     /// The files that are modified or untracked.
     pub dirty: Vec<String>,
+}
+
+/// Where the resources of a workload may come from.
+struct Sources {
+    own: LiveSource,
+    of_operator: Option<LiveSource>,
 }
 
 /// Why a workload has no edit, and what the user can do about it.
@@ -92,7 +103,14 @@ impl Planner {
             blocking(&tools, signals, build_index).await?.map_err(|error| CommandError::refused(error.to_string()))?;
         let cluster_id = gitops::cluster_id(&session.connection).await;
         let dirty = signals.interruptible("interrupted", git.dirty()).await??;
-        Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster_id, dirty })
+        Ok(Self {
+            repository: Arc::new(Mutex::new(repository)),
+            options,
+            tools,
+            cluster_id,
+            custom_resources: None,
+            dirty,
+        })
     }
 
     pub(super) const fn options(&self) -> &PlacementOptions {
@@ -108,6 +126,16 @@ impl Planner {
     /// For values that no pod has yet, so that no pod was to be kept.
     pub(super) fn allowing_followers(&self, allow_followers: bool) -> Self {
         Self { options: PlacementOptions { allow_followers, ..self.options.clone() }, ..self.clone() }
+    }
+
+    /// For the values of `-f`. Those of a run stay with the workload that was resized.
+    pub(super) fn following_operators(self) -> Self {
+        Self { custom_resources: Some(Arc::default()), ..self }
+    }
+
+    /// A planner whose edits may also change these containers, and with `allow_shared` any others.
+    pub(super) fn sharing(&self, sharers: BTreeSet<Sharer>, allow_shared: bool) -> Self {
+        Self { options: PlacementOptions { sharers, allow_shared, ..self.options.clone() }, ..self.clone() }
     }
 
     pub(super) fn with_take_out(&self, take_out: Option<TakeOut>) -> Self {
@@ -148,13 +176,54 @@ impl Planner {
         recommendation: &Recommendation,
         signals: &Signals,
     ) -> CommandResult<Result<Placement, Box<Refusal>>> {
-        let live = signals
-            .interruptible("interrupted", live_source(session, self.cluster_id.as_deref(), &recommendation.workload))
-            .await??;
+        let reading = self.sources(session, &recommendation.workload);
+        let Sources { own, of_operator } = signals.interruptible("interrupted", Box::pin(reading)).await??;
+        if let Some(live) = of_operator {
+            let result = self.place_in(live, recommendation, signals).await?;
+            let is_elsewhere = |refusal: &Refusal| {
+                matches!(refusal.error, PlacementError::Absent { .. } | PlacementError::NotRead { .. })
+            };
+            // Some controllers only take over a workload whose manifest is in git.
+            if recommendation.workload.kind.is_custom() || !result.as_ref().is_err_and(|refusal| is_elsewhere(refusal))
+            {
+                return Ok(result);
+            }
+        }
+        self.place_in(own, recommendation, signals).await
+    }
+
+    async fn sources(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<Sources> {
+        let cluster_id = self.cluster_id.as_deref();
+        let own = live_source(session, cluster_id, workload).await?;
+        let has_operator = OperatorOwner::of(&own.workload["metadata"]).is_some_and(|owner| owner.decides_template());
+        let (Some(known), true) = (&self.custom_resources, has_operator) else {
+            return Ok(Sources { own, of_operator: None });
+        };
+
+        let mut known = known.lock().await;
+        let namespace = &workload.namespace;
+        if !known.contains_key(namespace) {
+            known.insert(namespace.clone(), CustomResource::all(session, namespace).await?);
+        }
+        let Some(resource) = known[namespace].iter().find(|resource| resource.has(&own.workload)) else {
+            return Ok(Sources { own, of_operator: None });
+        };
+        let operated = Some(resource.operating(own.workload.clone()));
+        let of_operator = Some(LiveSource { operated, ..resource.source(session, cluster_id).await });
+        Ok(Sources { own, of_operator })
+    }
+
+    async fn place_in(
+        &self,
+        live: LiveSource,
+        recommendation: &Recommendation,
+        signals: &Signals,
+    ) -> CommandResult<Result<Placement, Box<Refusal>>> {
         let (repository, desired, options) = (self.repository.clone(), recommendation.clone(), self.options.clone());
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            let (workload, values) = (&desired.workload, desired.containers());
+            let workload = live.operated.as_ref().map_or(&desired.workload, |operated| &operated.owner);
+            let values = desired.containers();
             repository.place(workload, &live, values, &options).map_err(|error| {
                 Box::new(Refusal { advice: repository.advise(workload, &live, values, &options, &error), error })
             })
@@ -171,9 +240,12 @@ impl Planner {
         actual: Edits,
         signals: &Signals,
     ) -> CommandResult<Result<(), String>> {
-        let workload = item.recommendation.workload.clone();
-        let reading = live_source(session, self.cluster_id.as_deref(), &workload);
-        let live = signals.interruptible("interrupted", reading).await??;
+        let reading = self.sources(session, &item.recommendation.workload);
+        let Sources { own, of_operator } = signals.interruptible("interrupted", Box::pin(reading)).await??;
+        let (workload, live) = match item.placement.custom_resource.clone().zip(of_operator) {
+            Some(custom) => custom,
+            None => (item.recommendation.workload.clone(), own),
+        };
         let repository = self.repository.clone();
         let placement = item.placement.clone();
         let work = move || {
@@ -253,7 +325,10 @@ pub(crate) async fn live_source(
     workload: &WorkloadRef,
 ) -> CommandResult<LiveSource> {
     let text = session.cluster.manifest(workload).await?.unwrap_or_default();
-    let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
+    Ok(with_owners(session, cluster_id, serde_json::from_str(&text).unwrap_or_default()).await)
+}
+
+pub(super) async fn with_owners(session: &Session, cluster_id: Option<&str>, object: Value) -> LiveSource {
     let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     // If the cluster ID is not readable, the workload's UID also tells clusters apart.
     let cluster = cluster_id.map_or(workload_uid, str::to_owned);
@@ -278,7 +353,7 @@ pub(crate) async fn live_source(
     if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| may_be_helm) {
         live.release = gitops::helm_release(&session.connection, namespace, name).await;
     }
-    Ok(live)
+    live
 }
 
 async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {

@@ -29,7 +29,11 @@ pub(super) fn explain(
         values_file.or_else(|| Some(format!("--file {}", path(options.file.as_ref()?))))
     };
     let owner = item.owner.as_deref().filter(|_| matches!(error, PlacementError::Absent { .. }));
+    let is_shared_block = matches!(error, PlacementError::SideEffect { shared: Some(_), .. });
     let mut error = CommandError::from(error);
+    if is_shared_block && !args.filename.is_empty() {
+        error.hints = vec!["give the containers that share these resources the same keys in the file".into()];
+    }
     if let Some(owner) = owner {
         error.hints = vec![owner_advice(owner).into()];
     } else if !advice.sources.is_empty() {

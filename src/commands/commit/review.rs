@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
 use super::proposal::{Proposal, file_name};
+use super::shared::Fitted;
 use crate::commands::args::recommendation::SourceArgs;
 use crate::commands::branch::Reading;
 use crate::commands::session::Session;
@@ -96,10 +97,16 @@ impl Chooser<'_> {
         {
             planner = planner.with_take_out(Some(self.additions(&source, &old).await));
         }
-        let mut choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence).await?;
+        let chooser = Chooser { planner: &planner, ..*self };
+        let Fitted { mut choice, values } = if review.is_proposal {
+            Box::pin(chooser.place_fitted(present, proposed, &all, values, &evidence)).await?
+        } else {
+            Fitted { choice: chooser.place(present, all, evidence).await?, values }
+        };
         if let Choice::Placed(item) | Choice::Refused(item, _) = &mut choice {
             if review.is_proposal {
-                review.new_pods = NewPods::of(live, &present.pods, &values);
+                let by_operator = item.placement.custom_resource.as_ref().map(|_| NewPods::ByOperator);
+                review.new_pods = by_operator.or_else(|| NewPods::of(live, &present.pods, &values));
             }
             review.saving = (saving(&item.placement.changes, &live.template, present.pods.len()), present.pods.len());
             let before =

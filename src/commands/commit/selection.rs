@@ -188,6 +188,9 @@ async fn plan_each(
             Ok(item) => {
                 present.warn(present.standing.notes().filter(|_| proposed.is_none()));
                 report(&name, &item);
+                refused.extend(
+                    item.left_out.iter().map(|error| Refused::partly(&present.reference, &error.clone().into())),
+                );
                 planner.update(|repository| repository.apply(item.placement.files.clone()));
                 items.push(item);
             }
@@ -213,7 +216,8 @@ async fn render_ahead(
         return Ok(Vec::new());
     }
     let expected = |present: &Present| {
-        let template = &present.workload.as_ref()?.template;
+        // Its source is a custom resource.
+        let template = &present.workload.as_ref().filter(|live| live.owner().is_none())?.template;
         let mut values = match proposed {
             Some(proposed) => proposed.of(&present.reference)?.recommendation.containers().clone(),
             None => present.standing.values_with_all_restored(),

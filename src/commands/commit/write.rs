@@ -35,7 +35,13 @@ impl Chooser<'_> {
         let edit = EditSummary {
             changes: changes.collect(),
             unverified: placement.unverified.clone(),
-            shared_with: placement.shared_with.iter().cloned().collect(),
+            custom_resource: placement.custom_resource.clone(),
+            shared_with: placement
+                .shared_with
+                .iter()
+                .cloned()
+                .chain(item.sharers.iter().map(ToString::to_string))
+                .collect(),
             followers: placement.followers.clone(),
             unsynced: placement.unsynced.iter().cloned().collect(),
         };
@@ -99,6 +105,7 @@ impl Chooser<'_> {
             let is_outdated = |(file, text): (&String, &String)| git.read(file).as_ref() != Some(text);
             if commits > 0 && item.placement.original_files.iter().any(is_outdated) {
                 let planner = planner.allowing_followers(!item.placement.followers.is_empty());
+                let planner = planner.sharing(item.sharers.clone(), self.args.allow_shared);
                 let placement = planner.place(session, &item.recommendation, signals).await?;
                 item.placement = placement.map_err(|refusal| failed(refusal.error.into()))?;
             }

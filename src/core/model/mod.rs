@@ -21,6 +21,7 @@ pub mod resize;
 pub(crate) mod resize_errors;
 pub mod resources;
 pub mod revision;
+pub(crate) mod shared_block;
 pub mod stable_hash;
 pub mod steps;
 pub mod team_settings;

@@ -1,0 +1,79 @@
+//! Reads the custom resources of a namespace that configure workloads or pods.
+
+use std::collections::BTreeMap;
+
+use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
+use serde_json::{Value, json};
+
+use super::planner::with_owners;
+use crate::cluster::resources::operators::{TopOwner, pod_groups, top_owner};
+use crate::cluster::resources::other_pods::cron_jobs;
+use crate::commands::branch::workloads_in;
+use crate::commands::session::{CONCURRENT_READS, Session};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::error::CommandResult;
+use crate::repository::live::LiveSource;
+use crate::repository::operated::Operated;
+
+/// A custom resource with its live workloads.
+pub(crate) struct CustomResource {
+    owner: TopOwner,
+    workloads: Vec<Value>,
+}
+
+/// The `CronJob`s of a namespace. None for a user who may not list them.
+pub(crate) async fn cron_jobs_in(session: &Session, namespace: &str) -> Vec<WorkloadRef> {
+    let listed = cron_jobs(&session.connection.read, Some(namespace), "").await.unwrap_or_default();
+    listed
+        .into_iter()
+        .map(|job| WorkloadRef { kind: WorkloadKind::CronJob, namespace: job.namespace, name: job.name })
+        .collect()
+}
+
+impl CustomResource {
+    pub(crate) async fn all(session: &Session, namespace: &str) -> CommandResult<Vec<Self>> {
+        let client = &session.connection.read;
+        let mut references = workloads_in(session, namespace).await?;
+        references.extend(cron_jobs_in(session, namespace).await);
+        let reads = iter(&references).map(|reference| session.cluster.manifest(reference));
+        let texts = reads.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?;
+        let mut manifests: Vec<Value> =
+            texts.iter().flatten().filter_map(|text| serde_json::from_str(text).ok()).collect();
+        manifests.extend(pod_groups(client, namespace).await?.into_iter().map(|group| group.manifest));
+
+        let mut by_owner = BTreeMap::<WorkloadRef, Self>::new();
+        for manifest in manifests {
+            if let Some(owner) = top_owner(client, namespace, &manifest["metadata"]).await {
+                let entry = by_owner.entry(owner.reference.clone()).or_insert(Self { owner, workloads: Vec::new() });
+                entry.workloads.push(manifest);
+            }
+        }
+        Ok(by_owner.into_values().collect())
+    }
+
+    pub(crate) const fn reference(&self) -> &WorkloadRef {
+        &self.owner.reference
+    }
+
+    /// Whether it configures this live workload.
+    pub(super) fn has(&self, workload: &Value) -> bool {
+        let identity = |one: &Value| [one["kind"].clone(), one["metadata"]["name"].clone()];
+        self.workloads.iter().any(|own| identity(own) == identity(workload))
+    }
+
+    /// The custom resource with its own GitOps owner.
+    pub(crate) async fn source(&self, session: &Session, cluster_id: Option<&str>) -> LiveSource {
+        let reference = &self.owner.reference;
+        let object = self.owner.object.clone().unwrap_or_else(|| {
+            // Many operators copy the labels and annotations that name the deployer.
+            let mut metadata = self.workloads[0]["metadata"].clone();
+            metadata["name"] = reference.name.as_str().into();
+            json!({"apiVersion": reference.kind.api_version(), "kind": reference.kind.name(), "metadata": metadata})
+        });
+        with_owners(session, cluster_id, object).await
+    }
+
+    pub(super) fn operating(&self, workload: Value) -> Operated {
+        Operated { owner: self.owner.reference.clone(), workload, workloads: self.workloads.clone() }
+    }
+}

@@ -1,0 +1,125 @@
+//! Fits the values of `-f` to their source: containers that share one block get the highest of their values, and a
+//! container without a block does not stop the others.
+
+use std::collections::BTreeSet;
+
+use super::choice::{Choice, Chooser};
+use super::review::Proposed;
+use crate::commands::session::write_stderr;
+use crate::commands::validated_values::Present;
+use crate::core::model::resources::{ContainerResources, Resources, format_values};
+use crate::core::model::shared_block::highest;
+use crate::core::name_list::name_list;
+use crate::error::CommandResult;
+use crate::render::commit_message::CommitEvidence;
+use crate::repository::error::{PlacementError, SharedBlock, Sharer};
+
+/// The most sharers that a message names.
+const MAX_NAMES: usize = 3;
+
+pub(super) struct Fitted {
+    pub choice: Choice,
+    /// The proposed values that it writes.
+    pub values: ContainerResources,
+}
+
+impl Chooser<'_> {
+    /// Places the proposed `values`, beside the others of `all`.
+    pub(super) async fn place_fitted(
+        &self,
+        present: &Present,
+        proposed: &Proposed,
+        all: &ContainerResources,
+        mut values: ContainerResources,
+        evidence: &CommitEvidence,
+    ) -> CommandResult<Fitted> {
+        let mut beside = all.clone();
+        let mut sharers = BTreeSet::new();
+        let mut left_out = Vec::new();
+        let mut allow_shared = false;
+        // Each round leaves out a container, adds a sharer, or is the last.
+        let mut choice = loop {
+            let planner = self.planner.sharing(sharers.clone(), allow_shared);
+            let all = beside.settings().chain(values.settings()).collect();
+            let choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence.clone()).await?;
+            let Choice::Refused(_, refusal) = &choice else { break choice };
+
+            if let PlacementError::NoBlock { container, .. } | PlacementError::SeveralBlocks { container, .. } =
+                &refusal.error
+                && values.len() > 1
+                && values.remove(container).is_some()
+            {
+                beside.remove(container);
+                left_out.push(refusal.error.clone());
+            } else if let PlacementError::SideEffect { shared: Some(shared), .. } = &refusal.error
+                && let Some(listed) = Self::share(present, proposed, shared, &mut values)
+            {
+                for name in values.keys() {
+                    beside.remove(name);
+                }
+                sharers.extend(listed);
+            } else if self.args.allow_shared && !allow_shared {
+                allow_shared = true;
+            } else {
+                break choice;
+            }
+        };
+
+        if let Choice::Placed(item) = &mut choice {
+            item.left_out = left_out;
+            if !sharers.is_empty() && !item.placement.changes.is_empty() {
+                let (workload, others) =
+                    (&present.reference, name_list(sharers.iter().map(ToString::to_string), MAX_NAMES));
+                write_stderr(&format!(
+                    "{workload} shares its resources with {others}: all get {}\n",
+                    format_values(&values)
+                ));
+            }
+        }
+        Ok(Fitted { choice, values })
+    }
+
+    /// Gives the container the highest values of the sharers that the files have, and returns those. `None` if there are
+    /// none, or if no change would be left.
+    fn share(
+        present: &Present,
+        proposed: &Proposed,
+        SharedBlock { container, sharers }: &SharedBlock,
+        values: &mut ContainerResources,
+    ) -> Option<BTreeSet<Sharer>> {
+        let live = present.workload.as_ref().and_then(|workload| workload.template.get(container));
+        let current = live.copied().unwrap_or_default();
+        let own = values.get(container)?;
+
+        let mut claims = vec![*own];
+        let mut listed = BTreeSet::new();
+        for sharer in sharers {
+            if let Some(wanted) = wanted_by(proposed, present, sharer) {
+                claims.push(wanted);
+                listed.insert(sharer.clone());
+            }
+        }
+        let shared = highest(&current, &claims);
+        if listed.is_empty() || shared.is_empty() {
+            return None;
+        }
+
+        let is_own =
+            |sharer: &&Sharer| sharer.kind == present.reference.kind.name() && sharer.name == present.reference.name;
+        for name in listed.iter().filter(is_own).map(|sharer| &sharer.container).chain([container]) {
+            values.insert(name.clone(), shared);
+        }
+        Some(listed)
+    }
+}
+
+fn wanted_by(proposed: &Proposed, present: &Present, sharer: &Sharer) -> Option<Resources> {
+    let mut listed = proposed.loaded.iter().map(|loaded| &loaded.recommendation);
+    let found = listed.find(|one| {
+        let workload = &one.workload;
+        workload.namespace == present.reference.namespace
+            && workload.kind.name() == sharer.kind
+            && workload.name == sharer.name
+    });
+    found?.containers().get(&sharer.container).copied()
+}
