@@ -51,6 +51,8 @@ pub(crate) struct Survey {
     unknown: Vec<(WorkloadRef, Review)>,
     /// The workloads whose source is in the repository and unchanged.
     pub(super) untouched: Vec<WorkloadRef>,
+    /// The sources of `CronJob`s and custom resources that the branch touches.
+    other_sources: Vec<BranchSource>,
     /// The other objects that the merge changes.
     pub(super) outside: BTreeMap<RenderedObject, ObjectChange>,
     /// Set if all of a namespace is selected, and so also its objects of other kinds.
@@ -71,6 +73,7 @@ impl Survey {
             removed: Vec::new(),
             unknown: Vec::new(),
             untouched: Vec::new(),
+            other_sources: Vec::new(),
             outside: BTreeMap::new(),
             namespace: None,
             deployed: Vec::new(),
@@ -85,6 +88,12 @@ impl Survey {
     ) -> CommandResult<()> {
         for workload in workloads {
             Box::pin(self.read(session, reader, workload)).await?;
+        }
+        if let Some(namespace) = self.namespace.clone() {
+            for source in Box::pin(reader.other_sources(&namespace)).await? {
+                self.add_deployed(&source.deployed);
+                self.other_sources.push(source);
+            }
         }
         // All workloads may be an operator's.
         if self.deployed.is_empty()
@@ -149,7 +158,8 @@ impl Survey {
         for deployed in &self.deployed {
             self.outside.extend(reader.changed_objects(deployed).await?);
         }
-        for (object, change) in self.touched.iter().flat_map(|touched| &touched.source.objects) {
+        let sources = self.touched.iter().map(|touched| &*touched.source).chain(&self.other_sources);
+        for (object, change) in sources.flat_map(|source| &source.objects) {
             let is_known = |(known, own): (&RenderedObject, &ObjectChange)| {
                 known.kind == object.kind && known.name == object.name && own == change
             };
@@ -251,6 +261,7 @@ impl Survey {
         let decided = self.other_objects().filter(|(_, review)| !review.untested.is_empty());
         let mut checked = decided.filter_map(|(object, _)| object.source).collect::<BTreeSet<_>>();
         checked.extend(self.touched.iter().flat_map(|touched| touched.source.rendered_files.clone()));
+        checked.extend(self.other_sources.iter().flat_map(|source| source.rendered_files.clone()));
         let mut files = BTreeSet::new();
         for deployed in &self.deployed {
             for file in deployed.changed.difference(&checked) {

@@ -1,5 +1,6 @@
 //! Reads what HEAD, its merge base and the deployed branch give a workload. It reads commits, not the work tree.
 
+mod others;
 pub(super) mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};
