@@ -2,6 +2,7 @@
 //! effects.
 
 pub(crate) mod adopt;
+mod all_values;
 mod analysis;
 pub mod eviction;
 pub(crate) mod final_check;

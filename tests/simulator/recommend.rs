@@ -170,3 +170,18 @@ async fn only_an_hpa_that_can_scale_bounds_the_values(#[case] max_replicas: u32,
     let (plan, _) = cluster.run("plan deployment/web --set requests.cpu=1,limits.cpu=1").await;
     assert_eq!(plan.contains("adds pods only above 1320m"), bounds, "{plan}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn all_values_follow_the_resizable_ones() {
+    let only_cpu = r#"{"requests": {"cpu": "2"}}"#;
+    let cluster = Cluster::with([deployment("web", None, 1, only_cpu), deployment("api", None, 1, "{}")]).await;
+    let (plain, _) = cluster.run("recommend -o yaml").await;
+    assert!(plain.contains("name: web") && !plain.contains("name: api"), "{plain}");
+
+    let (values, findings) = cluster.run("recommend --all-values -o yaml").await;
+    let document = |name| values.split("---").find(|document| document.contains(name)).unwrap();
+    assert!(document("name: api").contains("cpu: 230m") && !document("name: api").contains("limits"), "{values}");
+    assert!(!document("name: web").contains("memory:"), "{values}");
+    assert!(findings.contains("deployment/api: no canary; the merge replaces the pods"), "{findings}");
+    assert!(findings.contains("deployment/web: left for the next cycle"), "{findings}");
+}

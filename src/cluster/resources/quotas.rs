@@ -11,11 +11,11 @@ use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::preflight::capacity::QuotaUsage;
 
-/// The quotas that are unscoped, or scoped only to long-running pods or to pods with requests; empty if unreadable.
+/// The quotas that are unscoped, or scoped only to long-running pods or to pods with requests; `None` if unreadable.
 /// Quotas with other scopes are checked only by the server dry run.
-pub(crate) async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
+pub(crate) async fn quotas(client: &Client, namespace: &str) -> Option<Vec<QuotaUsage>> {
     let api = Api::<ResourceQuota>::namespaced(client.clone(), namespace);
-    let Ok(quotas) = api.list(&ListParams::default()).await else { return Vec::new() };
+    let quotas = api.list(&ListParams::default()).await.ok()?;
     let quotas = quotas.items.into_iter().filter_map(|quota| {
         let spec = quota.spec?;
         let is_supported = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
@@ -26,7 +26,7 @@ pub(crate) async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> 
             used: quota_resources(&status.used.unwrap_or_default()),
         })
     });
-    quotas.collect()
+    Some(quotas.collect())
 }
 
 /// Parses a quota's `hard` or `used`. `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.

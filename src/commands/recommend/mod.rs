@@ -64,6 +64,9 @@ pub struct RecommendArgs {
     /// In Burstable pods, also lower a memory request that equals its limit, and keep the limit; a pod above its request can be evicted from a full node
     #[arg(long)]
     pub overcommit_memory: bool,
+    /// With -o yaml and -o markdown, also print the values that only new pods can get, for `commit -f`; they get no canary
+    #[arg(long)]
+    pub all_values: bool,
     #[command(flatten)]
     pub prices: PriceFlags,
     #[command(flatten)]
@@ -163,6 +166,9 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let mut workloads = progress::during(mode, "checking recommendations", Some(usage.len()), recommendations).await?;
     for (workload, note) in workloads.iter_mut().zip(selection.workload_notes) {
         workload.notes.extend(NoteKind::Warning.notes(note));
+    }
+    if args.all_values {
+        preflight.include_all_values(candidates, &mut workloads).await;
     }
     let usage_histories = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
     // Largest saving first.

@@ -119,6 +119,17 @@ impl Balance {
         self.held.values().copied().sum()
     }
 
+    /// For a workload whose values only new pods get, and which are in the output.
+    pub(super) fn hold_until_merge(&mut self, freed: Capacity) {
+        let held = self.held.remove(&Rule::Operator).unwrap_or_default();
+        let moved = Capacity { millicores: freed.millicores.min(held.millicores), bytes: freed.bytes.min(held.bytes) };
+        self.hold(Rule::NoCanary, moved);
+        self.hold(
+            Rule::Operator,
+            Capacity { millicores: held.millicores - moved.millicores, bytes: held.bytes - moved.bytes },
+        );
+    }
+
     fn hold(&mut self, rule: Rule, amount: Capacity) {
         if !amount.is_zero() {
             *self.held.entry(rule).or_default() += amount;

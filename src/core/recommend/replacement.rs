@@ -2,10 +2,14 @@
 
 use serde::Serialize;
 
-use super::candidate::Candidate;
+use super::candidate::{Candidate, Controller};
+use super::{Capacity, Subject, WorkloadRecommendation};
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::ContainerRole;
-use crate::core::model::resources::Resources;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// Recommended values that cannot be applied in place.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -17,7 +21,85 @@ pub struct NotResizable {
     pub set_with: String,
 }
 
+/// What the output does with a workload's values that cannot be applied in place.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Inclusion {
+    /// Without `--all-values`, or if the nodes cannot hold them.
+    #[default]
+    ByHand,
+    /// Its resizable values go first, so that they keep their canary.
+    NextCycle,
+    InFile,
+}
+
+impl WorkloadRecommendation {
+    pub(crate) fn not_resizable_values(&self) -> ContainerResources {
+        let containers = self.containers.iter();
+        containers.filter_map(|one| Some((one.name.clone(), one.not_resizable.as_ref()?.values))).collect()
+    }
+
+    /// What `--all-values` is to do with them.
+    pub(crate) fn inclusion_of_all(&self) -> Inclusion {
+        if self.reference.is_none() || self.not_resizable_values().is_empty() {
+            Inclusion::ByHand
+        } else if self.for_canary().is_some() {
+            Inclusion::NextCycle
+        } else {
+            Inclusion::InFile
+        }
+    }
+
+    pub(crate) fn include(&mut self, inclusion: Inclusion) {
+        self.inclusion = inclusion;
+        if inclusion == Inclusion::InFile {
+            self.balance.hold_until_merge(Capacity::freed_by(self.not_resizable_delta));
+        }
+    }
+
+    /// Set if the output has values of it that get no canary.
+    pub(crate) fn without_canary(&self) -> Option<NewPods> {
+        (self.inclusion == Inclusion::InFile).then_some(self.new_pods)
+    }
+
+    /// Whether the output changes it.
+    pub(crate) fn is_changed(&self) -> bool {
+        self.recommendation().is_some() || self.without_canary().is_some()
+    }
+
+    /// The values for a file.
+    pub(crate) fn for_file(&self) -> Option<Recommendation> {
+        match self.inclusion {
+            Inclusion::InFile => Recommendation::new(self.reference.clone()?, self.not_resizable_values()).ok(),
+            Inclusion::ByHand | Inclusion::NextCycle => self.for_canary(),
+        }
+    }
+}
+
 impl Candidate {
+    /// How a recommendation file names it.
+    pub(super) fn reference(&self) -> Option<WorkloadRef> {
+        let Subject { namespace, name, .. } = self.subject.clone();
+        let kind = match &self.controller {
+            Controller::Workload(workload) => workload.reference.kind,
+            Controller::CronJob(_) => WorkloadKind::CronJob,
+            Controller::Operator(owner) => owner.reference(&namespace)?.kind,
+        };
+        Some(WorkloadRef { kind, namespace, name })
+    }
+
+    /// How its pods get the values that no resize applies.
+    pub(super) fn new_pods(&self) -> NewPods {
+        if self.operator().is_some() {
+            NewPods::ByOperator
+        } else if self.is_scaled_to_zero() {
+            NewPods::AfterScaleUp
+        } else if self.pod_template.is_some() {
+            NewPods::NextJob
+        } else {
+            NewPods::Replaced
+        }
+    }
+
     pub(super) fn not_resizable(&self, container: &str, values: Resources) -> NotResizable {
         let reason = match self.operator() {
             Some(OperatorOwner { resource_source: Some(source), .. }) => {

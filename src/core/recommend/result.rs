@@ -7,11 +7,12 @@ use serde::Serialize;
 use super::balance::{Basis, weight};
 use super::candidate::has_equal_memory;
 use super::demand::Demand;
-use super::replacement::NotResizable;
+use super::replacement::{Inclusion, NotResizable};
 use super::{Alternatives, Balance, Candidate, Note, NoteKind, SkipReason, Subject, requests_of};
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::ineligible::PodWarning;
 use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::operator_owner::unknown_owner_warning;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting, format_values};
@@ -24,6 +25,10 @@ use crate::core::usage::{UsageHistory, UsageSummary, WorkloadUsage};
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadRecommendation {
     pub workload: Subject,
+    /// How a file names it.
+    pub(super) reference: Option<WorkloadRef>,
+    pub(super) new_pods: NewPods,
+    pub inclusion: Inclusion,
     /// Set if a rollout can resize the pods.
     pub resizable: Option<WorkloadRef>,
     pub pods: usize,
@@ -104,6 +109,9 @@ impl WorkloadRecommendation {
         let requested = requests_of(&candidate.pods);
         Self {
             workload: candidate.subject.clone(),
+            reference: candidate.reference(),
+            new_pods: candidate.new_pods(),
+            inclusion: Inclusion::ByHand,
             resizable: candidate.resizable().map(|workload| workload.reference.clone()),
             pods: candidate.pods.len(),
             skipped,
@@ -144,8 +152,8 @@ impl WorkloadRecommendation {
         Recommendation::new(self.resizable.clone()?, self.target()).ok()
     }
 
-    /// The values for a file: the changes, and the validated values that the template still lacks.
-    pub(crate) fn for_file(&self) -> Option<Recommendation> {
+    /// The changes in place, and the validated values that the template still lacks.
+    pub(super) fn for_canary(&self) -> Option<Recommendation> {
         let mut values = self.unadopted.clone();
         for setting in self.target().settings() {
             let validated = self.unadopted.amount(&setting.slot);

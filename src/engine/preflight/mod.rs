@@ -166,7 +166,7 @@ impl PreflightRunner<'_> {
             record,
             at: self.clock.now(),
             nodes,
-            quotas,
+            quotas: quotas.unwrap_or_default(),
             heap_checks,
             oversized_volumes,
             surge_warning: None,

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::RecommendView;
 use super::rules::{replacement_fields, replacement_text};
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
 use crate::core::name_list::name_list;
-use crate::core::recommend::{NoteKind, WorkloadRecommendation};
+use crate::core::recommend::{Inclusion, NoteKind, WorkloadRecommendation};
 use crate::render::term::page::Page;
 use crate::render::term::text::plural;
 
@@ -59,6 +60,7 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
     } else {
         page.field("* manual", &format!("{}: -o wide says where to set these values", plural(manual, "workload")));
     }
+    add_new_pods(view, has_details, page);
     let mut skipped = Messages::default();
     for workload in &view.workloads {
         if let Some(reason) = &workload.skipped {
@@ -70,6 +72,28 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
     page.messages("targets", replacements(view));
     page.messages("evictable", each(overcommitted));
     page.messages("at risk", each(risks));
+}
+
+/// What `--all-values` does with the marked values.
+pub(super) fn new_pods(workload: &WorkloadRecommendation) -> Option<String> {
+    if workload.inclusion == Inclusion::NextCycle {
+        return Some("left for the next cycle, so that the other values keep their canary".to_owned());
+    }
+    workload.without_canary().map(|effect| format!("no canary; {effect}"))
+}
+
+fn add_new_pods(view: &RecommendView, has_details: bool, page: &mut Page) {
+    for (marker, replaces_pods) in [("*", false), ("**", true)] {
+        let mut messages = Messages::default();
+        for workload in &view.workloads {
+            if let Some(message) = new_pods(workload)
+                && workload.without_canary().is_some_and(NewPods::replaces_pods) == replaces_pods
+            {
+                messages.add(&view.workload_name(workload), message);
+            }
+        }
+        page.messages(marker, messages.lines(view, has_details));
+    }
 }
 
 fn notes(view: &RecommendView, has_details: bool) -> Vec<String> {
@@ -156,6 +180,9 @@ pub(super) fn overcommitted(workload: &WorkloadRecommendation) -> Vec<String> {
 
 /// How to set the values that have a marker.
 pub(super) fn manual_steps(workload: &WorkloadRecommendation) -> Vec<String> {
+    if workload.inclusion != Inclusion::ByHand {
+        return Vec::new();
+    }
     let others = workload.containers.iter().filter_map(|container| container.not_resizable.as_ref());
     let mut steps = others
         .map(|other| format!("not resizable in place, because {}: {}", other.reason, other.set_with))

@@ -5,6 +5,8 @@ use crate::render::pull_request::{Section, ValueRow, code, document, prose, tota
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
     let mut risks = Section::list("Risks");
+    let mut untested = Section::list("Without a canary");
+    untested.add("In total", totals::without_canary(view));
     let mut evictable = Section::list("Evictable above the new request");
     let mut targets = Section::table("HPA targets", &["Workload", "Step"]);
     let mut values = Section::values();
@@ -16,7 +18,9 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
         for container in &workload.containers {
             for key in KEYS.into_iter().filter(|key| container.changes().get(*key).is_some()) {
                 let usage = container.usage;
-                let by_hand = if marker(workload, container, key).is_empty() { "" } else { " (manual, see the notes)" };
+                let remark = findings::new_pods(workload).unwrap_or_else(|| "manual, see the notes".to_owned());
+                let remark =
+                    if marker(workload, container, key).is_empty() { String::new() } else { format!(" ({remark})") };
                 values.value(&ValueRow {
                     workload: name,
                     container: (workload.containers.len() > 1).then_some(&container.name),
@@ -25,11 +29,12 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
                     new: container.changes().get(key),
                     p95: if key.is_cpu() { usage.cpu_p95 } else { usage.memory_steady },
                     peak: if key.is_cpu() { usage.cpu_peak.or(usage.cpu_busiest) } else { usage.memory_peak },
-                    reason: &(container.reasons.get(&key).cloned().unwrap_or_default() + by_hand),
+                    reason: &(container.reasons.get(&key).cloned().unwrap_or_default() + &remark),
                 });
             }
         }
         risks.add(name, findings::risks(workload));
+        untested.add(name, workload.without_canary());
         evictable.add(name, findings::overcommitted(workload));
         for replacement in &workload.alternatives.hpa_targets {
             let step = [prose(&rules::replacement_text(replacement)), code(&rules::replacement_fields(replacement))];
@@ -39,8 +44,8 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
         notes.add(name, findings::manual_steps(workload));
         notes.add(name, view.note_texts(workload));
     }
-    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
+    let changed = view.workloads.iter().filter(|workload| workload.is_changed()).count();
     let [namespaces, sums, held] = balance::markdown(view);
-    let sections = [risks, evictable, values, skipped, notes, targets, namespaces, sums, held];
+    let sections = [risks, untested, evictable, values, skipped, notes, targets, namespaces, sums, held];
     document(total(changed, &view.totals.change, view.prices.as_ref()), &sections)
 }

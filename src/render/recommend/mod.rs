@@ -20,9 +20,10 @@ use super::term::table::TruncateAt;
 use super::term::text::{self, plural, sanitize};
 use super::usage::charts;
 use crate::core::fleet::RequestsDelta;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
 use crate::core::recommend::{
-    Capacity, ContainerRecommendation, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
+    Capacity, ContainerRecommendation, Inclusion, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
 };
 use crate::core::report::Prices;
 use crate::core::suggestion::{Hint, Suggestion, hint, new_branch};
@@ -108,6 +109,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "balance": balance::sums_json(view, &workload.balance),
             "hpaTargets": workload.alternatives.hpa_targets.iter().map(rules::replacement_json).collect::<Vec<_>>(),
             "requestsDelta": workload.requests_delta,
+            "withoutCanary": workload.without_canary(),
             "nextSteps": workload.next_steps().collect::<Vec<_>>(),
         })
     };
@@ -149,7 +151,8 @@ pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
 
 fn next_steps(view: &RecommendView) -> Vec<Hint> {
     let changed = || view.workloads.iter().filter(|workload| workload.recommendation().is_some());
-    if changed().next().is_none() {
+    let needs_new_pods = view.workloads.iter().any(|workload| workload.inclusion_of_all() == Inclusion::InFile);
+    if changed().next().is_none() && !needs_new_pods {
         let lacks_history = |workload: &WorkloadRecommendation| {
             matches!(workload.skipped, Some(SkipReason::NoHistory(_) | SkipReason::ShortHistory))
         };
@@ -158,19 +161,28 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
     }
     let lacks_flags = view.has_prometheus_flags && view.prometheus_flags.is_empty();
     let flags = if lacks_flags { ", with the same Prometheus flags" } else { "" };
-    let again =
-        Suggestion::kapr("recommend").with_flags(&format!("{}{} -o yaml", view.arguments, view.prometheus_flags));
+    let again = Suggestion::kapr("recommend").with_flags(&format!("{}{}", view.arguments, view.prometheus_flags));
     let mut steps = Vec::<Hint>::new();
     let has_synced = changed().any(|workload| workload.is_synced_from_git);
-    if has_synced {
+    if has_synced || needs_new_pods {
         steps.push(format!("in the repository of the manifests{flags}:").into());
         steps.push(new_branch(view.until).into());
-        steps.push(hint![again.clone(), " | ", Suggestion::kapr("commit").with_flags(" -f - --yes")]);
+        steps.push(hint![
+            again.clone().with_flags(" --all-values -o yaml"),
+            " | ",
+            Suggestion::kapr("commit").with_flags(" -f - --yes")
+        ]);
     }
     if changed().any(|workload| !workload.is_synced_from_git) {
-        let scope = if has_synced { "for workloads without Argo CD or Flux, " } else { "" };
+        let scope = if has_synced {
+            "for workloads without Argo CD or Flux, "
+        } else if needs_new_pods {
+            "or, without git, "
+        } else {
+            ""
+        };
         steps.push(format!("{scope}save the values, and roll them out{flags}:").into());
-        steps.push(hint![again, " > recommended.yaml"]);
+        steps.push(hint![again.with_flags(" -o yaml"), " > recommended.yaml"]);
         steps.push(
             Suggestion::kapr("rollout")
                 .with_flags(" -f recommended.yaml --verify")
@@ -197,10 +209,17 @@ fn change(container: &ContainerRecommendation, key: ResourceKey, arrow: &str) ->
     Some(if before == after { after } else { format!("{before}{arrow}{after}") })
 }
 
-/// The marker of a value that a rollout cannot apply, or that an operator would not keep.
+/// The marker of a value that a rollout cannot apply, or that an operator would not keep. It is doubled if the
+/// output has the value, and its merge replaces pods.
 fn marker(workload: &WorkloadRecommendation, container: &ContainerRecommendation, key: ResourceKey) -> &'static str {
     let is_kept_in_place = container.recommended.get(key).is_some() && workload.owner.is_none();
-    if container.changes().get(key).is_some() && !is_kept_in_place { "*" } else { "" }
+    if container.changes().get(key).is_none() || is_kept_in_place {
+        ""
+    } else if workload.without_canary().is_some_and(NewPods::replaces_pods) {
+        "**"
+    } else {
+        "*"
+    }
 }
 
 /// One line per value, with its reason.
@@ -259,6 +278,12 @@ fn screen_lines(view: &RecommendView, hints: &[Hint]) -> usize {
 pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) -> Vec<String> {
     let mut lines =
         vec![format!("{}: from usage in the {} until {}", workload.workload, short_duration(view.span), view.until)];
+    if let Some(effect) = workload.without_canary() {
+        for container in workload.containers.iter().filter(|container| container.not_resizable.is_some()) {
+            lines.extend(reasons(workload, container).map(|(_, reason)| format!("{}: {reason}", container.name)));
+        }
+        lines.push(format!("{}no canary; {effect}", if effect.replaces_pods() { "** " } else { "* " }));
+    }
     for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {
         let in_place = reasons(workload, container)
             .filter(|(key, _)| container.changes().get(*key) == container.recommended.get(*key));

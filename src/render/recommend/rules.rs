@@ -12,6 +12,7 @@ pub(super) const fn name(rule: Rule) -> &'static str {
         Rule::EqualLimit => "request = limit",
         Rule::Guaranteed => "Guaranteed pod",
         Rule::Operator => "operator",
+        Rule::NoCanary => "no canary",
         Rule::HpaUtilization => "HPA Utilization",
         Rule::HpaAverageValue => "HPA AverageValue",
         Rule::Heap => "heap",
@@ -57,7 +58,8 @@ const fn advice(rule: Rule) -> &'static str {
     match rule {
         Rule::EqualLimit => "other rules hold it too: name a workload with --overcommit-memory to see them",
         Rule::Guaranteed => "only a Burstable pod can request less than its limit: change the manifest",
-        Rule::Operator => "change the custom resource: name a workload to see the values and the field",
+        Rule::Operator => "change the custom resource: --all-values has its values for `commit -f`",
+        Rule::NoCanary => "the merge of the marked values frees it, and the operator may replace pods",
         Rule::HpaUtilization => "an AverageValue target alone does not free it: name a workload to see why",
         Rule::HpaAverageValue => "the values leave room for the target: lower the target first",
         Rule::Heap => "set a smaller heap first, as with -Xmx or --max-old-space-size",

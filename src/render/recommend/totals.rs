@@ -1,6 +1,8 @@
 //! The totals below the recommended values.
 
 use super::RecommendView;
+use crate::core::fleet::RequestsDelta;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::fleet::requests_delta_text;
@@ -13,7 +15,7 @@ pub(super) const RESOURCES: [(ResourceKey, &str); 2] =
 
 pub(super) fn add(view: &RecommendView, page: &mut Page) {
     let change = view.totals.change;
-    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
+    let changed = view.workloads.iter().filter(|workload| workload.is_changed()).count();
     let mut lines = vec![format!("{changed} of {} to change", plural(view.workloads.len(), "workload"))];
     for (key, name) in RESOURCES {
         let Some(before) = change.before.get(key).filter(|before| *before > 0) else { continue };
@@ -24,17 +26,34 @@ pub(super) fn add(view: &RecommendView, page: &mut Page) {
         }
     }
     lines.extend(cost_change(view.prices.as_ref(), &change).map(|cost| format!("cost each month: {cost}")));
+    lines.extend(without_canary(view));
     lines.extend(manual(view));
     page.fields("total", &lines);
 }
 
-/// The change from the values that a rollout cannot apply, which the total leaves out.
+/// The change from the values that a rollout cannot apply and that no file has, which the total leaves out.
 pub(super) fn manual(view: &RecommendView) -> Option<String> {
-    let is_manual =
-        |workload: &&WorkloadRecommendation| workload.containers.iter().any(|one| one.not_resizable.is_some());
-    let count = view.workloads.iter().filter(is_manual).count();
-    let delta = requests_delta_text(view.totals.not_resizable);
-    (count > 0).then(|| format!("not in place (*): {}{delta}", plural(count, "workload")))
+    let is_manual = |workload: &&WorkloadRecommendation| {
+        workload.without_canary().is_none() && !workload.not_resizable_values().is_empty()
+    };
+    not_in_place("not in place (*)", &view.workloads.iter().filter(is_manual).collect::<Vec<_>>())
+}
+
+/// The further change from the values of `--all-values`.
+pub(super) fn without_canary(view: &RecommendView) -> Option<String> {
+    let included = view.workloads.iter().filter(|workload| workload.without_canary().is_some()).collect::<Vec<_>>();
+    let replaced = included.iter().filter(|workload| workload.without_canary().is_some_and(NewPods::replaces_pods));
+    let line = not_in_place("no canary", &included)?;
+    Some(format!("{line}; the merge replaces the pods of {}", plural(replaced.count(), "workload")))
+}
+
+fn not_in_place(label: &str, workloads: &[&WorkloadRecommendation]) -> Option<String> {
+    let delta = workloads
+        .iter()
+        .map(|workload| workload.not_resizable_delta)
+        .fold(RequestsDelta::default(), RequestsDelta::plus);
+    (!workloads.is_empty())
+        .then(|| format!("{label}: {}{}", plural(workloads.len(), "workload"), requests_delta_text(delta)))
 }
 
 fn percent(part: u64, whole: u64) -> String {
