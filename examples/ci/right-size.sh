@@ -10,7 +10,7 @@
 set -euo pipefail
 
 : "${NAMESPACE:?set NAMESPACE}" "${HOLD_TIMEOUT:=10m}" "${MERGE_METHOD:=merge}" "${REQUIRE_CANARY:=true}"
-: "${SUBJECT_PREFIX:=}" "${SIGNOFF:=false}" "${PLAN_FLAGS:=}" "${FORGE_FILE:=}"
+: "${ALL_VALUES:=true}" "${SUBJECT_PREFIX:=}" "${SIGNOFF:=false}" "${PLAN_FLAGS:=}" "${FORGE_FILE:=}"
 branch=right-size/$NAMESPACE
 # The last commit that this script pushed to a branch without other people's work. Authors and messages survive an amend.
 own_ref=refs/kapr/proposed/$NAMESPACE
@@ -182,7 +182,8 @@ try_values() { # START-COMMIT <RECOMMENDATIONS
 
 propose() {
   local start deployed tip file proposed='' note=''
-  pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--lower-limits|--overcommit-memory' "$@"
+  pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--lower-limits|--overcommit-memory|--all-values' "$@"
+  if $ALL_VALUES && [[ " $* " != *' --all-values '* ]]; then set -- "$@" --all-values; fi
   fetch
   start=$(git rev-parse HEAD) deployed=$(git branch --show-current)
   tip=$(git for-each-ref --format='%(objectname)' "refs/remotes/origin/$branch")
@@ -328,6 +329,7 @@ finish() {
 from_git=(--from git) commit_flags=(--subject-prefix="$SUBJECT_PREFIX")
 read -ra plan_flags <<<"${PLAN_FLAGS//$'\n'/ }"
 case $SIGNOFF in true) commit_flags+=(--signoff) ;; false) ;; *) stop 2 "SIGNOFF must be true or false" ;; esac
+case $ALL_VALUES in true | false) ;; *) stop 2 "ALL_VALUES must be true or false" ;; esac
 case $REQUIRE_CANARY in true) from_git+=(--require-canary) ;; false) ;; *) stop 2 "REQUIRE_CANARY must be true or false" ;; esac
 [[ $MERGE_METHOD =~ ^(merge|squash|rebase)$ ]] || stop 2 "MERGE_METHOD must be merge, squash or rebase"
 [[ ${1:-} =~ ^(propose|apply|verify)$ ]] || stop 2 "usage: $0 propose|apply|verify [FLAGS]"

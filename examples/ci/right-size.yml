@@ -26,6 +26,8 @@ env:
   PLAN_FLAGS: --verify
   # Also merges cuts that no canary can test, or without Prometheus.
   # REQUIRE_CANARY: false
+  # Leaves out the values that need new pods, such as missing requests.
+  # ALL_VALUES: false
   # For repositories with rules for commit messages.
   # SUBJECT_PREFIX: "chore: "
   # SIGNOFF: true
