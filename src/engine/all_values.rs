@@ -55,7 +55,8 @@ impl PreflightRunner<'_> {
         let mut trial = room.clone();
         if growing.iter().any(|growth| trial.take(growth).lacks_nodes) {
             let all = nodes.list(client, MAX_NODES).await.unwrap_or_default();
-            let others = all.iter().filter_map(open_node).filter(|name| !own.contains(name)).collect();
+            room.open_nodes = all.iter().filter_map(open_node).collect();
+            let others = room.open_nodes.difference(&own).cloned().collect();
             room.add_nodes(&nodes.read(client, &first.namespace, others, NodeDetail::Pods).await);
         }
         room

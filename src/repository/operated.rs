@@ -131,18 +131,32 @@ fn position(object: &Value, list: &[Segment], name: &str, container: &str) -> Op
 pub(super) fn translate(path: &[Segment], from: &Value, to: &Value, container: &str) -> Option<JsonPath> {
     let mut translated = JsonPath::new();
     for (depth, segment) in path.iter().enumerate() {
-        let Segment::Index(index) = segment else {
+        if !matches!(segment, Segment::Index(_)) {
             translated.push(segment.clone());
             continue;
-        };
+        }
         let item = json::get(from, &path[..=depth]);
         let name = if item.is_null() { Some(container) } else { item["name"].as_str() };
         let listed = items(json::get(to, &translated));
-        let is_unnamed = listed.get(*index).is_some_and(|other| other["name"].is_null());
-        let index = if is_unnamed { *index } else { position(to, &translated, name?, container)? };
+        let has_names = listed.iter().all(|other| other["name"].is_string());
+        let index = match name {
+            Some(name) if has_names => position(to, &translated, name, container)?,
+            Some(_) | None => closest(item, listed)?,
+        };
         translated.push(Segment::Index(index));
     }
     Some(translated)
+}
+
+/// The one of the `listed` items that differs least from `item`, apart from its requests and limits.
+fn closest(item: &Value, listed: &[Value]) -> Option<usize> {
+    let distance =
+        |other| json::differences(item, other).iter().filter(|path| json::resource_key(path).is_none()).count();
+    let distances = listed.iter().map(distance).collect::<Vec<_>>();
+    let least = distances.iter().min()?;
+    let mut closest = (0..listed.len()).filter(|index| distances[*index] == *least);
+    let first = closest.next()?;
+    closest.next().is_none().then_some(first)
 }
 
 /// Whether the block is in an item that the object does not have yet.

@@ -215,8 +215,9 @@ impl Survey {
             conditions.unhealthy = unhealthy_pods(&record.summaries(now), &standing.values(), running, now);
             conditions.can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
         }
-        if self.asks_admission && !review.target.is_empty() {
-            let change = TemplateChange::new(live, pods, standing, &review.target);
+        let values = review.values_to_admit();
+        if self.asks_admission && !values.is_empty() {
+            let change = TemplateChange::new(live, pods, standing, &values);
             let next_pod = match self.gate {
                 Gate::Merge { .. } => session.preflight().require_next_pod(live, &change).await?,
                 Gate::Rollout { .. } | Gate::Deploy | Gate::Commit => {

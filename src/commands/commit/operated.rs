@@ -33,10 +33,13 @@ pub(crate) async fn cron_jobs_in(session: &Session, namespace: &str) -> Vec<Work
 impl CustomResource {
     pub(crate) async fn all(session: &Session, namespace: &str) -> CommandResult<Vec<Self>> {
         let client = &session.connection.read;
-        let mut references = workloads_in(session, namespace).await?;
-        references.extend(cron_jobs_in(session, namespace).await);
+        let references = workloads_in(session, namespace).await?;
         let reads = iter(&references).map(|reference| session.cluster.manifest(reference));
-        let texts = reads.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?;
+        let mut texts = reads.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?;
+        for cron_job in cron_jobs_in(session, namespace).await {
+            // A role of an earlier release may list CronJobs, but not get one.
+            texts.extend(session.cluster.manifest(&cron_job).await.ok());
+        }
         let mut manifests: Vec<Value> =
             texts.iter().flatten().filter_map(|text| serde_json::from_str(text).ok()).collect();
         manifests.extend(pod_groups(client, namespace).await?.into_iter().map(|group| group.manifest));

@@ -178,18 +178,22 @@ impl Planner {
     ) -> CommandResult<Result<Placement, Box<Refusal>>> {
         let reading = self.sources(session, &recommendation.workload);
         let Sources { own, of_operator } = signals.interruptible("interrupted", Box::pin(reading)).await??;
-        if let Some(live) = of_operator {
-            let result = self.place_in(live, recommendation, signals).await?;
-            let is_elsewhere = |refusal: &Refusal| {
-                matches!(refusal.error, PlacementError::Absent { .. } | PlacementError::NotRead { .. })
-            };
-            // Some controllers only take over a workload whose manifest is in git.
-            if recommendation.workload.kind.is_custom() || !result.as_ref().is_err_and(|refusal| is_elsewhere(refusal))
-            {
-                return Ok(result);
+        let Some(live) = of_operator else { return self.place_in(own, recommendation, signals).await };
+        let refusal = match self.place_in(live, recommendation, signals).await? {
+            Err(refusal) if !recommendation.workload.kind.is_custom() => refusal,
+            result => return Ok(result),
+        };
+
+        // Some controllers only take over a workload whose manifest is in git.
+        match refusal.error {
+            PlacementError::Absent { .. } | PlacementError::NotRead { .. } => {
+                self.place_in(own, recommendation, signals).await
             }
+            PlacementError::NoBlock { .. } => {
+                Ok(self.place_in(own, recommendation, signals).await?.map_err(|_| refusal))
+            }
+            _ => Ok(Err(refusal)),
         }
-        self.place_in(own, recommendation, signals).await
     }
 
     async fn sources(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<Sources> {

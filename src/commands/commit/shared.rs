@@ -9,7 +9,9 @@ use crate::commands::session::write_stderr;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, Resources, format_values};
 use crate::core::model::shared_block::highest;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
+use crate::core::standing::Verdict;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::error::{PlacementError, SharedBlock, Sharer};
@@ -52,7 +54,7 @@ impl Chooser<'_> {
                 beside.remove(container);
                 left_out.push(refusal.error.clone());
             } else if let PlacementError::SideEffect { shared: Some(shared), .. } = &refusal.error
-                && let Some(listed) = Self::share(present, proposed, shared, &mut values)
+                && let Some(listed) = self.share(present, proposed, shared, &mut values).await?
             {
                 for name in values.keys() {
                     beside.remove(name);
@@ -81,45 +83,56 @@ impl Chooser<'_> {
 
     /// Gives the container the highest values of the sharers that the files have, and returns those. `None` if there are
     /// none, or if no change would be left.
-    fn share(
+    async fn share(
+        &self,
         present: &Present,
         proposed: &Proposed,
         SharedBlock { container, sharers }: &SharedBlock,
         values: &mut ContainerResources,
-    ) -> Option<BTreeSet<Sharer>> {
+    ) -> CommandResult<Option<BTreeSet<Sharer>>> {
         let live = present.workload.as_ref().and_then(|workload| workload.template.get(container));
-        let current = live.copied().unwrap_or_default();
-        let own = values.get(container)?;
+        let Some(own) = values.get(container) else { return Ok(None) };
 
-        let mut claims = vec![*own];
+        let mut wanted = vec![*own];
         let mut listed = BTreeSet::new();
         for sharer in sharers {
-            if let Some(wanted) = wanted_by(proposed, present, sharer) {
-                claims.push(wanted);
+            if let Some(values) = self.wanted_by(proposed, &present.reference.namespace, sharer).await? {
+                wanted.push(values);
                 listed.insert(sharer.clone());
             }
         }
-        let shared = highest(&current, &claims);
+        let shared = highest(&live.copied().unwrap_or_default(), &wanted);
         if listed.is_empty() || shared.is_empty() {
-            return None;
+            return Ok(None);
         }
 
-        let is_own =
-            |sharer: &&Sharer| sharer.kind == present.reference.kind.name() && sharer.name == present.reference.name;
-        for name in listed.iter().filter(is_own).map(|sharer| &sharer.container).chain([container]) {
+        let own_sharers = listed.iter().filter(|sharer| is_in(sharer, &present.reference));
+        for name in own_sharers.map(|sharer| &sharer.container).chain([container]) {
             values.insert(name.clone(), shared);
         }
-        Some(listed)
+        Ok(Some(listed))
+    }
+
+    /// The values that the files have for a sharer, unless they have failed.
+    async fn wanted_by(
+        &self,
+        proposed: &Proposed,
+        namespace: &str,
+        sharer: &Sharer,
+    ) -> CommandResult<Option<Resources>> {
+        let mut listed = proposed.loaded.iter().map(|loaded| &loaded.recommendation);
+        let Some(found) = listed.find(|one| one.workload.namespace == namespace && is_in(sharer, &one.workload)) else {
+            return Ok(None);
+        };
+        let present = Present::find(self.session, &found.workload).await?;
+        let verdict = present.workload.map(|live| present.standing.verdict(&live.template, found.containers()));
+        if matches!(verdict, Some(Verdict::Failed(_))) {
+            return Ok(None);
+        }
+        Ok(found.containers().get(&sharer.container).copied())
     }
 }
 
-fn wanted_by(proposed: &Proposed, present: &Present, sharer: &Sharer) -> Option<Resources> {
-    let mut listed = proposed.loaded.iter().map(|loaded| &loaded.recommendation);
-    let found = listed.find(|one| {
-        let workload = &one.workload;
-        workload.namespace == present.reference.namespace
-            && workload.kind.name() == sharer.kind
-            && workload.name == sharer.name
-    });
-    found?.containers().get(&sharer.container).copied()
+fn is_in(sharer: &Sharer, workload: &WorkloadRef) -> bool {
+    sharer.kind == workload.kind.name() && sharer.name == workload.name
 }

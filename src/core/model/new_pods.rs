@@ -10,7 +10,7 @@ use super::workload::{WorkloadKind, WorkloadView};
 
 /// How pods get values that no resize applies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub enum NewPods {
+pub(crate) enum NewPods {
     Replaced,
     ByOperator,
     NextJob,

@@ -3,7 +3,7 @@
 //! The workloads are fitted one after the other, because one branch has them all. Nothing that a cut frees is counted,
 //! because its canary may fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Candidate;
@@ -65,6 +65,8 @@ impl Growth {
 #[derive(Clone, Default)]
 pub(crate) struct Room {
     nodes: BTreeMap<Arc<str>, Amounts>,
+    /// The nodes that take any pod. Empty if they are not known.
+    pub open_nodes: BTreeSet<Arc<str>>,
     quotas: BTreeMap<String, Vec<QuotaUsage>>,
 }
 
@@ -102,7 +104,7 @@ impl Room {
         let mut warnings = self.take_quotas(growth);
         let is_unknown = self.nodes.is_empty() || growth.nodes().any(|node| !self.nodes.contains_key(node));
         let homeless = growth.pods.iter().filter(|pod| !self.schedule(pod)).count();
-        if is_unknown {
+        if is_unknown || homeless > 0 && self.open_nodes.is_empty() {
             warnings.push("not checked: whether the nodes have room for the new requests".to_owned());
         } else if homeless > 0 {
             let pods = growth.pods.len();
@@ -118,7 +120,7 @@ impl Room {
         })
     }
 
-    /// On its own node if it can, and else on any other. Selectors and affinities are not considered.
+    /// On its own node if it can, and else on an open one. Selectors and affinities are not considered.
     fn schedule(&mut self, pod: &GrowingPod) -> bool {
         let added = minus(pod.after, pod.before);
         if let Some(free) = pod.node.as_ref().and_then(|node| self.nodes.get_mut(node))
@@ -127,7 +129,8 @@ impl Room {
             *free = minus(*free, added);
             return true;
         }
-        let Some(free) = self.nodes.values_mut().find(|free| holds(**free, pod.after)) else { return false };
+        let mut open = self.nodes.iter_mut().filter(|(name, _)| self.open_nodes.contains(*name));
+        let Some((_, free)) = open.find(|(_, free)| holds(**free, pod.after)) else { return false };
         *free = minus(*free, pod.after);
         true
     }
@@ -184,7 +187,7 @@ mod tests {
 
     fn room(quotas: Vec<QuotaUsage>) -> Room {
         let nodes = [("a".into(), cpu("1").requests), ("b".into(), cpu("2").requests)].into();
-        Room { nodes, quotas: [("shop".into(), quotas)].into() }
+        Room { nodes, open_nodes: ["b".into()].into(), quotas: [("shop".into(), quotas)].into() }
     }
 
     #[test]

@@ -40,6 +40,7 @@ use super::journal::Record;
 use super::model::pod::PodView;
 use super::model::resources::{ContainerResources, Setting, contains_values};
 use super::model::workload::WorkloadView;
+use super::preflight::in_place::Obstacle;
 use super::preflight::next_pod;
 use super::standing::{Standing, lowered};
 use crate::core::model::resources::Slot;
@@ -242,11 +243,25 @@ impl Review {
         let is_on_pods = self.unvalidated.is_none();
         unhealthy.retain(|pod| is_on_pods && self.to_keep.contains_key(&pod.container));
         if let Some(objection) = admission {
+            let is_on_pods = is_on_pods && self.values_to_admit() == self.target;
             self.decision = Decision::Refused(Objection::NotAdmitted { objection, is_on_pods });
         } else if !unhealthy.is_empty() {
             self.decision = Decision::Refused(Objection::Unhealthy { pods: unhealthy, can_roll_back });
         }
         self
+    }
+
+    /// `target`, and the values that a canary would test if there were pods or `--allow-one-way`.
+    pub(crate) fn values_to_admit(&self) -> ContainerResources {
+        let mut values = self.target.clone();
+        for untested in &self.untested {
+            if let Untested::NoPods(more) | Untested::NotInPlace { values: more, obstacle: Obstacle::AddsKey } =
+                untested
+            {
+                more.settings().for_each(|setting| values.set(setting));
+            }
+        }
+        values
     }
 
     /// What a message calls `other_changes`.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::core::review::ResourceChange;
 use crate::repository::json::{self, items};
 
-/// An item of a list that comes or goes is no change, unless it takes the place of another.
+/// An item of a list that comes or goes is no change, unless it takes the place of another, or is an override.
 pub(super) fn between(before: &Value, after: &Value, place: &str) -> Vec<ResourceChange> {
     let mut changes = Vec::new();
     if before == after {
@@ -27,6 +27,8 @@ pub(super) fn between(before: &Value, after: &Value, place: &str) -> Vec<Resourc
     for item in items(after) {
         if let Some(old) = namesake(item, before).or_else(|| gone.next()) {
             changes.extend(between(old, item, item["name"].as_str().unwrap_or(place)));
+        } else if is_override(item) && place == "containers" {
+            changes.extend(between(&Value::Null, item, json::string(&item["name"])));
         }
     }
     changes
@@ -37,9 +39,14 @@ pub(super) fn outside_containers(before: &Value, after: &Value) -> Vec<ResourceC
     let rest = |own: &Value, other: &Value| {
         let is_in_both = |container: &Value| json::resources_path(other, json::string(&container["name"])).is_some();
         let only_own = json::containers(own).map(|(_, container)| container).filter(|one| !is_in_both(one));
-        json!({"resources": json::template(own)["spec"]["resources"], "containers": only_own.collect::<Vec<_>>()})
+        json!({"resources": json::template(own)["spec"]["resources"], "renamed": only_own.collect::<Vec<_>>()})
     };
     between(&rest(before, after), &rest(after, before), "the pod")
+}
+
+/// Whether an item only sets the resources of a container that an operator adds.
+fn is_override(item: &Value) -> bool {
+    item.as_object().is_some_and(|fields| fields.keys().all(|key| key == "name" || key == "resources"))
 }
 
 fn namesake<'a>(item: &Value, list: &'a Value) -> Option<&'a Value> {

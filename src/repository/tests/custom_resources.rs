@@ -86,3 +86,13 @@ fn a_shared_block_needs_values_for_all_its_containers() {
     tree.options.sharers = shared.sharers;
     assert_eq!(new_spec(&tree).unwrap()["resources"]["requests"]["cpu"], "250m");
 }
+
+#[test]
+fn an_item_without_a_name_is_found_after_git_has_moved_it() {
+    let replica = format!("{{role: replica, resources: {ONE_CORE}}}");
+    let both = format!("{{nodes: [{{role: primary, resources: {{requests: {{cpu: 8}}}}}}, {replica}]}}");
+    let mut tree = operated(CACHE, &both, &[stateful_set("db", "main", ONE_CORE)]);
+    tree.live.workload["spec"]["nodes"] = json_documents(&replica).into();
+    let nodes = &new_spec(&tree).unwrap()["nodes"];
+    assert_eq!([0, 1].map(|index| nodes[index]["resources"]["requests"]["cpu"].clone()), [json!(8), json!("250m")]);
+}
