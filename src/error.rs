@@ -375,7 +375,7 @@ impl From<PlacementError> for CommandError {
                 "deploy the current manifest first, then validate the values again"
             }
             PlacementError::NoBlock { .. } => {
-                "set the values by hand, or wait until the operator has applied the custom resource"
+                "set them by hand; the operator's manual says where this container takes its resources from"
             }
             PlacementError::SeveralBlocks { .. } => "set the values by hand in the block of this container",
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",

@@ -145,10 +145,12 @@ impl Review {
             self.taken_out.iter().map(|reason| format!("Takes out proposed values: {reason}.")).collect::<Vec<_>>();
         if self.is_proposal {
             let (change, pods) = (requests_delta_text(self.saving.0), text::plural(self.saving.1, "pod"));
-            lines.push(format!("In total: {pods}{change}."));
+            if self.saving.1 > 0 {
+                lines.push(format!("In total: {pods}{change}."));
+            }
             lines.extend(self.reasons.iter().take(MAX_REASONS).map(|reason| format!("- {reason}")));
             lines.push(NOT_VALIDATED.to_owned());
-            lines.extend(self.new_pods.map(|effect| format!("They get none, and {effect}.")));
+            lines.extend(self.new_pods.map(|effect| format!("They cannot get one, and {effect}.")));
         }
         lines.iter().map(|line| text::sanitize(line).into_owned()).collect()
     }

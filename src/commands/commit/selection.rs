@@ -262,7 +262,9 @@ fn report_left_out(name: &str, reason: Option<String>) {
 
 fn report(name: &str, item: &CommitItem) {
     let placement = &item.placement;
-    if placement.changes.is_empty() {
+    if placement.changes.is_empty() && !item.sharers.is_empty() {
+        write_stderr(&format!("{name}: it shares its resources, which have the highest of the proposed values\n"));
+    } else if placement.changes.is_empty() {
         let other = if item.is_partial && item.evidence.review.is_none() { " other" } else { "" };
         write_stderr(&format!("{name}: git already has the{other} {} values\n", item.evidence.kind()));
     }

@@ -61,11 +61,6 @@ impl WorkloadRecommendation {
         (self.inclusion == Inclusion::InFile).then_some(self.new_pods)
     }
 
-    /// Whether the output changes it.
-    pub(crate) fn is_changed(&self) -> bool {
-        self.recommendation().is_some() || self.without_canary().is_some()
-    }
-
     /// The values for a file.
     pub(crate) fn for_file(&self) -> Option<Recommendation> {
         match self.inclusion {

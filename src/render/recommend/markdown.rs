@@ -44,7 +44,7 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
         notes.add(name, findings::manual_steps(workload));
         notes.add(name, view.note_texts(workload));
     }
-    let changed = view.workloads.iter().filter(|workload| workload.is_changed()).count();
+    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
     let [namespaces, sums, held] = balance::markdown(view);
     let sections = [risks, untested, evictable, values, skipped, notes, targets, namespaces, sums, held];
     document(total(changed, &view.totals.change, view.prices.as_ref()), &sections)

@@ -224,13 +224,13 @@ fn marker(workload: &WorkloadRecommendation, container: &ContainerRecommendation
 
 /// One line per value, with its reason.
 fn reasons(
-    workload: &WorkloadRecommendation,
     container: &ContainerRecommendation,
+    marker: impl Fn(ResourceKey) -> &'static str,
 ) -> impl Iterator<Item = (ResourceKey, String)> {
-    KEYS.into_iter().filter_map(|key| {
+    KEYS.into_iter().filter_map(move |key| {
         let stays = || Some(format!("stays {}", key.display(container.current.get(key)?)));
         let (value, reason) = (change(container, key, " → ").or_else(stays)?, container.reasons.get(&key)?);
-        Some((key, sanitize(&format!("{key} {value}{}: {reason}", marker(workload, container, key))).into_owned()))
+        Some((key, sanitize(&format!("{key} {value}{}: {reason}", marker(key))).into_owned()))
     })
 }
 
@@ -243,7 +243,10 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
     for (container, history) in workload.containers.iter().zip(&view.usage_histories) {
         page.gap();
         page.field("container", &sanitize(&container.name));
-        page.fields("", &reasons(workload, container).map(|(_, line)| line).collect::<Vec<_>>());
+        page.fields(
+            "",
+            &reasons(container, |key| marker(workload, container, key)).map(|(_, line)| line).collect::<Vec<_>>(),
+        );
         page.fields("", &charts(history));
     }
 }
@@ -280,12 +283,12 @@ pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) 
         vec![format!("{}: from usage in the {} until {}", workload.workload, short_duration(view.span), view.until)];
     if let Some(effect) = workload.without_canary() {
         for container in workload.containers.iter().filter(|container| container.not_resizable.is_some()) {
-            lines.extend(reasons(workload, container).map(|(_, reason)| format!("{}: {reason}", container.name)));
+            lines.extend(reasons(container, |_| "").map(|(_, reason)| format!("{}: {reason}", container.name)));
         }
-        lines.push(format!("{}no canary; {effect}", if effect.replaces_pods() { "** " } else { "* " }));
+        lines.push(format!("no canary; {effect}"));
     }
     for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {
-        let in_place = reasons(workload, container)
+        let in_place = reasons(container, |key| marker(workload, container, key))
             .filter(|(key, _)| container.changes().get(*key) == container.recommended.get(*key));
         lines.extend(in_place.map(|(_, reason)| format!("{}: {reason}", container.name)));
     }

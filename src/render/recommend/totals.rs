@@ -15,7 +15,7 @@ pub(super) const RESOURCES: [(ResourceKey, &str); 2] =
 
 pub(super) fn add(view: &RecommendView, page: &mut Page) {
     let change = view.totals.change;
-    let changed = view.workloads.iter().filter(|workload| workload.is_changed()).count();
+    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
     let mut lines = vec![format!("{changed} of {} to change", plural(view.workloads.len(), "workload"))];
     for (key, name) in RESOURCES {
         let Some(before) = change.before.get(key).filter(|before| *before > 0) else { continue };
@@ -43,8 +43,8 @@ pub(super) fn manual(view: &RecommendView) -> Option<String> {
 pub(super) fn without_canary(view: &RecommendView) -> Option<String> {
     let included = view.workloads.iter().filter(|workload| workload.without_canary().is_some()).collect::<Vec<_>>();
     let replaced = included.iter().filter(|workload| workload.without_canary().is_some_and(NewPods::replaces_pods));
-    let line = not_in_place("no canary", &included)?;
-    Some(format!("{line}; the merge replaces the pods of {}", plural(replaced.count(), "workload")))
+    let line = not_in_place("also, without a canary", &included)?;
+    Some(format!("{line}; the merge can replace the pods of {}", plural(replaced.count(), "workload")))
 }
 
 fn not_in_place(label: &str, workloads: &[&WorkloadRecommendation]) -> Option<String> {

@@ -45,6 +45,8 @@ pub(super) struct Committed<'a> {
     deploy: &'a DeployMethod,
     /// Deploying the commit would replace the pods.
     needs_adopt: bool,
+    /// Only new pods can get the values, so it is deployed without a hold.
+    needs_new_pods: bool,
     /// It undoes a pull request, so the deployed branch may take no push.
     was_reviewed: bool,
     /// The values, if they need a canary first.
@@ -58,21 +60,26 @@ impl<'a> Committed<'a> {
         (item.commit.is_some() || item.is_staged || item.evidence.review.is_some()).then(|| Self::in_git(item))
     }
 
+    const fn awaits_deploy(&self) -> bool {
+        self.needs_adopt || self.needs_new_pods
+    }
+
     /// A workload whose values git has, from this command or an earlier commit.
     pub(super) fn in_git(item: &'a CommitItem) -> Self {
         let workload = &item.recommendation.workload;
-        let is_in_place = item.evidence.new_pods().is_none();
+        let can_get_canary = item.evidence.new_pods().is_none();
+        let needs_new_pods = !can_get_canary || !item.placement.followers.is_empty();
         Self {
             workload,
             commit: item.short_commit().unwrap_or_default(),
             deploy: &item.placement.deploy,
-            needs_adopt: is_in_place
+            needs_new_pods,
+            needs_adopt: !needs_new_pods
                 && !item.is_adopted
                 && item.owner.is_none()
-                && item.placement.followers.is_empty()
                 && workload.kind.rolls_out_template(),
             was_reviewed: item.evidence.undone.as_ref().is_some_and(|run| run.started.is_from_git()),
-            proposed: (is_in_place && item.evidence.is_proposal()).then(|| item.recommendation.containers()),
+            proposed: (can_get_canary && item.evidence.is_proposal()).then(|| item.recommendation.containers()),
         }
     }
 }
@@ -182,7 +189,7 @@ impl Checkout {
         if !self.has_remote {
             let mut steps = vec!["the repository has no remote, so the commits are only local".to_owned()];
             steps.extend(self.canary(items));
-            steps.extend(self.direct_steps(items.iter().filter(|item| item.needs_adopt)));
+            steps.extend(self.direct_steps(items.iter().filter(|item| item.awaits_deploy())));
             return format_steps(&steps);
         }
         let git =
@@ -222,7 +229,7 @@ impl Checkout {
         if let Some(adopt) = self.adopt_branch(items) {
             // These go first, because a pipeline may deploy the merge too.
             let is_synced = |item: &&Committed<'_>| matches!(item.deploy, DeployMethod::Sync(_));
-            steps.extend(self.direct_steps(items.iter().filter(|item| item.needs_adopt && !is_synced(item))));
+            steps.extend(self.direct_steps(items.iter().filter(|item| item.awaits_deploy() && !is_synced(item))));
             steps.extend(match self.merge_step(&branch, "--squash") {
                 DeployStep::Command(merge) | DeployStep::Instruction(merge)
                     if !items.iter().any(|item| is_synced(&item)) =>
@@ -278,9 +285,11 @@ impl Checkout {
     fn publish_then_direct_steps(&self, items: &[Committed<'_>], publish: &DeployStep, branch: &str) -> Vec<String> {
         let is_published = |revision: &String| revision == branch || (revision == HEAD && self.is_default(branch));
         let (mut published, mut others) = (Vec::new(), Vec::new());
-        for item in items.iter().filter(|item| item.needs_adopt) {
+        for item in items.iter().filter(|item| item.awaits_deploy()) {
             match item.deploy {
-                DeployMethod::Sync(revisions) if revisions.iter().any(is_published) => published.push(item.workload),
+                DeployMethod::Sync(revisions) if revisions.iter().any(is_published) => {
+                    published.extend(item.needs_adopt.then_some(item.workload))
+                }
                 _ => others.push(item),
             }
         }
@@ -292,7 +301,7 @@ impl Checkout {
     fn direct_steps<'a>(&self, items: impl Iterator<Item = &'a Committed<'a>>) -> Vec<String> {
         let mut by_deploy = BTreeMap::<_, Vec<_>>::new();
         for item in items {
-            by_deploy.entry(self.deploy_step(item)).or_default().push(item.workload);
+            by_deploy.entry(self.deploy_step(item)).or_default().extend(item.needs_adopt.then_some(item.workload));
         }
         let steps =
             by_deploy.iter().flat_map(|(deploy, workloads)| self.adopt_steps(workloads, deploy, by_deploy.len() == 1));

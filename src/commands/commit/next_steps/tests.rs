@@ -38,6 +38,7 @@ fn steps_in(checkout: &Checkout, deploy: &DeployMethod, namespaces: &[&str]) -> 
         commit: "0a1b",
         deploy,
         needs_adopt: true,
+        needs_new_pods: false,
         was_reviewed: false,
         proposed: None,
     });
@@ -152,6 +153,7 @@ fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
         commit: "0a1b",
         deploy,
         needs_adopt: true,
+        needs_new_pods: false,
         was_reviewed: false,
         proposed: None,
     });
