@@ -449,7 +449,10 @@ mod tests {
 
     #[test]
     fn a_wrapped_error_keeps_its_message_and_the_order_of_hints() {
-        let inner = PreflightError::Adoption(AdoptionError::RunUnfinished { workload: workload("").reference, run: 2 });
+        let inner = PreflightError::Adoption(Box::new(AdoptionError::RunUnfinished {
+            workload: workload("").reference,
+            run: 2,
+        }));
         let error = PreflightError::NotAdoptable(Box::new(inner));
         assert_eq!(error.to_string(), "run 2 of deployment/api has not finished");
         let (status, resume) =

@@ -97,8 +97,8 @@ impl Refused {
     }
 
     /// Like [`Self::skip`], for one container of a workload whose other values are committed.
-    pub(super) fn partly(workload: &WorkloadRef, error: &CommandError) -> Self {
-        Self::new(workload, error).warned("is partly skipped")
+    pub(super) fn partly(workload: &WorkloadRef, error: &PlacementError) -> Self {
+        Self::new(workload, &error.clone().into()).warned("is partly skipped")
     }
 
     fn warned(self, what: &str) -> Self {

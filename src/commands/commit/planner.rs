@@ -29,14 +29,17 @@ use crate::repository::{
     Tools,
 };
 
+/// By namespace.
+type CustomResources = BTreeMap<String, Vec<CustomResource>>;
+
 #[derive(Clone)]
 pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
     options: PlacementOptions,
     tools: Tools,
     cluster_id: Option<String>,
-    /// By namespace. Set if the custom resource of an operator is edited in place of its workload.
-    custom_resources: Option<Arc<AsyncMutex<BTreeMap<String, Vec<CustomResource>>>>>,
+    /// Set if the custom resource of an operator is edited in place of its workload.
+    custom_resources: Option<Arc<AsyncMutex<CustomResources>>>,
     /// The files that are modified or untracked.
     pub dirty: Vec<String>,
 }
@@ -135,7 +138,7 @@ impl Planner {
 
     /// A planner whose edits may also change these containers, and with `allow_shared` any others.
     pub(super) fn sharing(&self, sharers: BTreeSet<Sharer>, allow_shared: bool) -> Self {
-        Self { options: PlacementOptions { sharers, allow_shared, ..self.options.clone() }, ..self.clone() }
+        Self { options: PlacementOptions { allow_shared, sharers, ..self.options.clone() }, ..self.clone() }
     }
 
     pub(super) fn with_take_out(&self, take_out: Option<TakeOut>) -> Self {

@@ -188,9 +188,7 @@ async fn plan_each(
             Ok(item) => {
                 present.warn(present.standing.notes().filter(|_| proposed.is_none()));
                 report(&name, &item);
-                refused.extend(
-                    item.left_out.iter().map(|error| Refused::partly(&present.reference, &error.clone().into())),
-                );
+                refused.extend(item.left_out.iter().map(|error| Refused::partly(&present.reference, error)));
                 planner.update(|repository| repository.apply(item.placement.files.clone()));
                 items.push(item);
             }

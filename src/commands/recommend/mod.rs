@@ -39,6 +39,7 @@ const DEFAULT_HISTORY: &str = "14d";
 /// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::RECOMMEND)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct RecommendArgs {
     /// The workloads, or only types such as deployments,cronjobs; defaults to all in the namespace
     #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]

@@ -37,7 +37,10 @@ pub(crate) fn check_chart(
     let field = method.field();
     match manifest {
         Some(manifest) if has_field(manifest, field, "") => {
-            Err(PreflightError::Adoption(AdoptionError::ManifestSetsHoldField { workload: workload.clone(), field }))
+            Err(PreflightError::Adoption(Box::new(AdoptionError::ManifestSetsHoldField {
+                workload: workload.clone(),
+                field,
+            })))
         }
         None if method != HoldMethod::Pause && has_field(&snapshot.workload, field, "") => Ok(Some(format!(
             "if its chart sets {field}, Helm ends the hold and the pods are replaced: remove that field from the chart \

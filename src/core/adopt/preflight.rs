@@ -51,7 +51,7 @@ pub(crate) fn check_workload(
     } else {
         return None;
     };
-    Some(PreflightError::Adoption(error))
+    Some(PreflightError::Adoption(Box::new(error)))
 }
 
 /// A warning that Flux would end the hold early. `manager` is kapr's field manager.

@@ -52,7 +52,7 @@ impl AdoptableValues {
         let (reference, none_stand) =
             (&workload.reference, || PreflightError::Values(standing.refusal(&workload.reference)));
         let run = record.run.as_ref().ok_or_else(none_stand)?;
-        let (number, refuse) = (run.started.run, |error| Err(PreflightError::Adoption(error)));
+        let (number, refuse) = (run.started.run, |error| Err(PreflightError::Adoption(Box::new(error))));
         let Some((outcome, last_run)) = run.outcome().zip(ending(run)) else {
             return refuse(AdoptionError::RunUnfinished { workload: reference.clone(), run: number });
         };
@@ -143,14 +143,14 @@ impl AdoptableValues {
         let ineligible = plan.ineligible().map(|(pod, reason)| (pod, Some(reason)));
         let mut lacking = blocking.iter().map(|(pod, _)| (*pod, None)).chain(ineligible);
         let Some((pod, reason)) = lacking.next() else { return Ok(resizable.len()) };
-        Err(PreflightError::Adoption(AdoptionError::PodsLackValues {
+        Err(PreflightError::Adoption(Box::new(AdoptionError::PodsLackValues {
             workload: workload.reference.clone(),
             values: self.values.clone(),
             pod: pod.name.clone(),
             reason: reason.cloned().map(Box::new),
             count: 1 + lacking.count(),
             is_managed: workload.managed_by.is_some(),
-        }))
+        })))
     }
 }
 

@@ -20,11 +20,15 @@ pub(crate) enum NewPods {
 impl NewPods {
     /// `None` if a canary can test some of the values.
     pub(crate) fn of(workload: &WorkloadView, pods: &[PodView], values: &ContainerResources) -> Option<Self> {
-        match workload.reference.kind {
-            WorkloadKind::CronJob => Some(Self::NextJob),
-            WorkloadKind::Custom(_) => Some(Self::ByOperator),
-            _ if workload.replicas == 0 => Some(Self::AfterScaleUp),
-            _ => (!values.is_empty() && added_requests(values, pods) == *values).then_some(Self::Replaced),
+        let kind = workload.reference.kind;
+        if kind == WorkloadKind::CronJob {
+            Some(Self::NextJob)
+        } else if kind.is_custom() {
+            Some(Self::ByOperator)
+        } else if workload.replicas == 0 {
+            Some(Self::AfterScaleUp)
+        } else {
+            (!values.is_empty() && added_requests(values, pods) == *values).then_some(Self::Replaced)
         }
     }
 

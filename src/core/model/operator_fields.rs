@@ -31,7 +31,9 @@ impl<'a> OperatedContainer<'a> {
         let is_component = |suffix: &str| workload.strip_prefix(&owner.name) == Some(suffix);
 
         match (owner.kind.group(), owner.kind.name(), name) {
-            ("postgresql.cnpg.io", "Cluster", "postgres") => vec![field(&[])],
+            ("postgresql.cnpg.io", "Cluster", "postgres") | ("kafka.strimzi.io", "KafkaNodePool", "kafka") => {
+                vec![field(&[])]
+            }
             ("postgresql.cnpg.io", "Pooler", "pgbouncer") => vec![field(&in_template("template"))],
             ("monitoring.coreos.com", "Prometheus" | "PrometheusAgent", "prometheus")
             | ("monitoring.coreos.com", "Alertmanager", "alertmanager")
@@ -50,7 +52,6 @@ impl<'a> OperatedContainer<'a> {
             ("kafka.strimzi.io", "Kafka", "kafka") if owner.kind.version() != "v1" => {
                 vec![field(&[Step::Key("kafka")])]
             }
-            ("kafka.strimzi.io", "KafkaNodePool", "kafka") => vec![field(&[])],
             ("kafka.strimzi.io", "KafkaConnect" | "KafkaMirrorMaker2" | "KafkaBridge", _) if name == workload => {
                 vec![field(&[])]
             }

@@ -87,7 +87,7 @@ pub enum PreflightError {
     /// From the commands that make validated values permanent.
     Values(ValuesError),
     /// From `adopt` or `--persist=adopt`.
-    Adoption(AdoptionError),
+    Adoption(Box<AdoptionError>),
     /// From `--on-deferred=evict` or `--on-infeasible=evict`.
     EvictionFallback(EvictionFallbackError),
     /// From `--verify-startup`.

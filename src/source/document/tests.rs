@@ -341,10 +341,10 @@ fn invalid_workloads_are_rejected_with_a_hint() {
     5 |   workload: {apiVersion: apps/v1, kind: deployment, name: web}
       |                                         ^^^^^^^^^^
     "#);
-    assert_snapshot!(show_edited("kind: Deployment", "kind: CronJob"), @r#"
-    web.yaml:5:41: spec.workload.kind "CronJob" cannot be resized; supported kinds are Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout, Job
+    assert_snapshot!(show_edited("kind: Deployment", "kind: Service"), @r#"
+    web.yaml:5:41: spec.workload.kind "Service" cannot be resized; supported kinds are Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout, Job
       |
-    5 |   workload: {apiVersion: apps/v1, kind: CronJob, name: web}
+    5 |   workload: {apiVersion: apps/v1, kind: Service, name: web}
       |                                         ^^^^^^^
     "#);
     assert_snapshot!(show_edited("apps/v1", "apps/v1beta1"), @r#"

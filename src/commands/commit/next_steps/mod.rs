@@ -288,7 +288,7 @@ impl Checkout {
         for item in items.iter().filter(|item| item.awaits_deploy()) {
             match item.deploy {
                 DeployMethod::Sync(revisions) if revisions.iter().any(is_published) => {
-                    published.extend(item.needs_adopt.then_some(item.workload))
+                    published.extend(item.needs_adopt.then_some(item.workload));
                 }
                 _ => others.push(item),
             }
