@@ -59,7 +59,7 @@ rules:
   verbs: ["get"]
 - apiGroups: ["batch"]
   resources: ["cronjobs"]
-  verbs: ["list"]
+  verbs: ["get", "list"]
 - apiGroups: ["coordination.k8s.io"]
   resources: ["leases"]
   verbs: ["get", "create", "update", "patch"]
