@@ -37,10 +37,8 @@ impl PreflightRunner<'_> {
         permissions: &[Permission],
         purpose: PermissionPurpose,
     ) -> Result<(), PreflightFailure> {
-        let missing = self.check_permissions(namespace, permissions, purpose).await?;
-        missing.map_or(Ok(()), |missing| {
-            Err(PreflightFailure::Refused(PreflightError::MissingPermissions(Box::new(missing))))
-        })
+        let Some(missing) = self.check_permissions(namespace, permissions, purpose).await? else { return Ok(()) };
+        Err(PreflightFailure::Refused(PreflightError::MissingPermissions(Box::new(missing))))
     }
 
     /// Like [`Self::require_permissions`], but returns what is missing instead of failing.
