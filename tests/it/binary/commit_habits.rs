@@ -160,7 +160,7 @@ async fn a_base_in_a_submodule_is_rendered_but_not_edited() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs helm"]
-async fn two_workloads_cannot_get_different_amounts_from_one_value() {
+async fn two_workloads_that_share_a_value_get_the_higher_amount() {
     let workdir = TestDir::new();
     let cluster = validated_cluster(&workdir, &["api".to_owned(), "web".to_owned()]).await;
     for name in ["api", "web"] {
@@ -194,7 +194,8 @@ async fn two_workloads_cannot_get_different_amounts_from_one_value() {
     tree.git(&["switch", "--quiet", "--create", "resize"]);
     let file = workdir.dir.path().join("new.yaml");
     std::fs::write(&file, recommendation("api", "80m") + &recommendation("web", "300m")).unwrap();
-    let done = commit(&workdir, &tree.root, &["-f", file.to_str().unwrap(), "--allow-shared", "--offline", "--yes"]);
-    assert_eq!((done.code, tree.text("chart/values.yaml")), (Some(8), "cpu: 80m\n".to_owned()), "{done:?}");
-    assert!(done.stderr.contains("shares a value"), "{done:?}");
+    let done = commit(&workdir, &tree.root, &["-f", file.to_str().unwrap(), "--offline", "--yes"]);
+    assert_eq!((done.code, tree.text("chart/values.yaml")), (Some(0), "cpu: 300m\n".to_owned()), "{done:?}");
+    assert_eq!(done.stdout.lines().count(), 1, "{done:?}");
+    assert!(done.stderr.contains("shares its resources with container app of Deployment web"), "{done:?}");
 }
