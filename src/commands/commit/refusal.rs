@@ -32,7 +32,7 @@ pub(super) fn explain(
     let is_shared_block = matches!(error, PlacementError::SideEffect { shared: Some(_), .. });
     let mut error = CommandError::from(error);
     if is_shared_block && !args.filename.is_empty() {
-        error.hints = vec!["add values of the same keys for each container that shares these resources".into()];
+        error.hints = vec!["give each container that shares these resources the same values in the file".into()];
     }
     if let Some(owner) = owner {
         error.hints = vec![owner_advice(owner).into()];

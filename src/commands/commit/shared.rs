@@ -1,4 +1,4 @@
-//! Fits the values of `-f` to their source: containers that share one block get the highest of their values, and a
+//! Fits the values of `-f` to their source: workloads that share one block get the highest of their values, and a
 //! container without a block does not stop the others.
 
 use std::collections::BTreeSet;
@@ -97,6 +97,10 @@ impl Chooser<'_> {
         let mut listed = BTreeSet::new();
         for sharer in sharers {
             if let Some(values) = self.wanted_by(proposed, &present.reference.namespace, sharer).await? {
+                // Different containers of one pod are no instances of the same thing.
+                if is_in(sharer, &present.reference) && values != *own {
+                    continue;
+                }
                 wanted.push(values);
                 listed.insert(sharer.clone());
             }
