@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::recommendation::is_valid_name;
 
-/// The kinds that a recommendation can be for. Only those of [`Self::ALL`] can be resized in place.
+/// The kinds that a recommendation can be for. A `CronJob` and a custom resource cannot be resized in place.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(into = "&'static str")]
 pub enum WorkloadKind {
