@@ -49,12 +49,16 @@ def provision(machine: Machine, shape: str) -> Timeline:
                                weekly.MEMORY_LIMIT: size.memory}])
 
 
-def manifests(workloads: list[Workload]) -> Iterator[dict]:
-    """With nodes on which any value fits."""
+def nodes() -> Iterator[dict]:
+    """Any value fits on them."""
     capacity = {"cpu": "10000", "memory": "100Ti", "pods": "1000"}
     for number in range(8):
         yield {"apiVersion": "v1", "kind": "Node", "metadata": {"name": f"fleet-{number}", "labels": {"type": "fleet"}},
                "status": {"capacity": capacity, "allocatable": capacity, "conditions": [{"type": "Ready", "status": "True"}]}}
+
+
+def manifests(workloads: list[Workload]) -> Iterator[dict]:
+    yield from nodes()
     for namespace in FLAGS_BY_NAMESPACE:
         yield {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
     for workload in workloads:
