@@ -82,12 +82,14 @@ class Check:
     def shares(self) -> list[Share]:
         harmed = [result for result in self.results if result.truth.harms]
         harmless = [result for result in self.results if result.truth.is_harmless]
+        unchanged = [result for result in harmless if result.scenario.kind == "there-before"]
         quiet = [result for result in harmless if not result.truth.has_symptom and not result.truth.lack]
         confirmed = 80 if self.has_psi else 50
         return [Share("harmed", harmed, "Confirmed", at_most=0),
-                Share("harmed", harmed, "attention", at_least=90 if self.has_psi else 0),
+                Share("harmed", harmed, "attention", at_least=95 if self.has_psi else 70),
                 Share("harmless", harmless, "Regressed", at_most=2),
                 Share("harmless", harmless, "attention"),
+                Share("unchanged symptom", unchanged, "attention", at_most=10),
                 Share("no symptom", quiet, "Confirmed", at_least=confirmed if self.day >= 9 else 0)]
 
     def __str__(self) -> str:
