@@ -16,6 +16,7 @@ use crate::core::followup::acceptance::acceptable;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::resources::format_values;
 use crate::core::model::revision::{Revision, SHORT_LENGTH};
+use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::standing::Standing;
 use crate::core::standing::timeline::ValueTimelines;
@@ -43,12 +44,13 @@ pub struct DeniedArgs {
 /// Specify at least the first four hex digits of a revision listed by `kubectl kapr denied`. Without a revision, this
 /// command lists the denied ones. A run in progress is not affected.
 ///
-/// For a run whose lowered values stand, accepts the symptoms that `status --verify` reports: pressure, throttling and
-/// added pods until the value changes again, and the OOM kills, evictions and restarts so far.
+/// For a run whose lowered values stand, accepts the symptoms that you list, as `status --verify` suggests:
+/// cpu-pressure, cpu-usage, memory-pressure, throttling and more-pods until the value changes again, and the oom-kills,
+/// evictions and restarts so far. Without a list, it accepts every kind.
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
-    /// The workload, as TYPE/NAME or TYPE NAME, and the revision or a prefix of it
-    #[arg(value_names = ["TYPE/NAME", "REVISION"], num_args = 1..=3, required = true, add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    /// The workload, as TYPE/NAME or TYPE NAME, the revision or a prefix of it, and comma-separated symptoms
+    #[arg(value_names = ["TYPE/NAME", "REVISION", "SYMPTOMS"], num_args = 1..=4, required = true, add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
     pub words: Vec<String>,
 }
 
@@ -113,7 +115,8 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
     if let Ok(reference) = parse(&args.words, &session.connection.namespace) {
         return list_denied(session, &reference).await;
     }
-    let Some((prefix, workload_words)) = args.words.split_last() else {
+    let (words, symptoms) = split_symptoms(&args.words)?;
+    let Some((prefix, workload_words)) = words.split_last() else {
         return Err(CommandError::usage("specify a workload and a revision"));
     };
     let reference = parse(workload_words, &session.connection.namespace)?;
@@ -138,10 +141,16 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
         standing_runs.retain(|run| run.revision.starts_with(prefix));
         // Lifting a denial or a hold accepts nothing.
         if let [run] = &standing_runs[..]
-            && !listed.iter().any(|revision| revision.starts_with(prefix))
+            && !(symptoms.is_empty() && listed.iter().any(|revision| revision.starts_with(prefix)))
         {
-            result = format!("{}: the symptoms of {} are accepted", run.revision, format_values(&run.values));
-            return Ok(Some(Entry::Accepted { values: run.values.clone() }));
+            let labels = symptoms.iter().map(|symptom| symptom.label()).collect::<Vec<_>>();
+            let kinds = if labels.is_empty() { "every kind".to_owned() } else { labels.join(", ") };
+            result = format!("{}: the symptoms of {} are accepted: {kinds}", run.revision, format_values(&run.values));
+            return Ok(Some(Entry::Accepted { values: run.values.clone(), symptoms: symptoms.clone() }));
+        }
+        if !symptoms.is_empty() {
+            let message = format!("revision {prefix} does not name one cut that stands on {reference}");
+            return Err(CommandError::refused(message).hint(command("status", &reference).with_flags(" --verify")));
         }
         let revision = find_revision(&listed, prefix, &reference).map_err(|error| CommandError { hints, ..error })?;
         result = format!("{revision} allowed");
@@ -150,6 +159,14 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
     session.append_entry(&workload, entry).await?;
     print(&format!("{reference} revision {result}\n"))?;
     Ok(Exit::Done)
+}
+
+/// Separates the symptoms from the workload and the revision before them.
+fn split_symptoms(words: &[String]) -> CommandResult<(&[String], Vec<Symptom>)> {
+    let workload_words = if words.first().is_some_and(|word| word.contains('/')) { 1 } else { 2 };
+    let (leading, lists) = words.split_at(words.len().min(workload_words + 1));
+    let symptoms = lists.iter().flat_map(|list| list.split(',')).map(str::parse).collect::<Result<_, String>>();
+    Ok((leading, symptoms.map_err(CommandError::usage)?))
 }
 
 /// Lists the denied revisions. If there are any, the missing revision argument is a usage error.
@@ -210,6 +227,16 @@ mod tests {
             record.compacted.denied.insert(format!("{revision:0<64}"), denial);
         }
         record
+    }
+
+    #[rstest]
+    #[case("deployment/web abcd", Some(vec![]))]
+    #[case("deployment restarts abcd", Some(vec![]))]
+    #[case("deployment web abcd restarts,cpu-pressure", Some(vec![Symptom::Restarts, Symptom::CpuPressure]))]
+    #[case("deployment/web abcd restart", None)]
+    fn symptoms_follow_the_revision(#[case] line: &str, #[case] want: Option<Vec<Symptom>>) {
+        let words = line.split(' ').map(String::from).collect::<Vec<_>>();
+        assert_eq!(split_symptoms(&words).ok().map(|(_, symptoms)| symptoms), want);
     }
 
     #[rstest]

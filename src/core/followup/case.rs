@@ -8,7 +8,7 @@ use super::autoscaler;
 use super::baseline::Baseline;
 use super::symptoms::{Evidence, Share};
 use super::windows::{OtherTimes, Sides, length, recurring_level};
-use super::{Attention, BASELINE, Basis, ChangedWorkload, CheckedCut, Cut, CutVerdict, Finding, Missing, Symptom};
+use super::{Attention, BASELINE, Basis, ChangedWorkload, CheckedCut, Cut, CutVerdict, Missing, Symptom};
 use crate::core::model::pod::ContainerState;
 use crate::core::model::resources::ResourceKey;
 use crate::core::time::elapsed;
@@ -57,28 +57,45 @@ impl<'a> Case<'a> {
     }
 
     pub(super) fn check(&self) -> CheckedCut {
-        let checked =
-            |verdict, attention| CheckedCut { cut: self.cut.clone(), compared_with: self.cut.run, verdict, attention };
-        let evidence = if self.usage.may_be_foreign { Vec::new() } else { self.evidence() };
-        let accepted_at = self.workload.values.accepted_at(&self.cut.setting());
-        let open = match accepted_at {
-            Some(at) if !evidence.is_empty() => {
-                // One more incident reopens a series that needed attention.
-                let mut continued = self.incident_evidence(self.cut.started);
-                continued.retain(|one| one.clone().into_finding().is_some_and(|finding| finding.at > at));
-                [self.incident_evidence(at), continued].concat()
-            }
-            Some(_) | None => evidence.clone(),
+        let checked = |verdict, attention| CheckedCut {
+            cut: self.cut.clone(),
+            compared_with: self.cut.run,
+            verdict,
+            attention,
+            open_findings: Vec::new(),
         };
-        if open.iter().any(Evidence::needs_attention) {
-            return checked(self.verdict(open), Attention::Symptom);
+        let evidence = if self.usage.may_be_foreign { Vec::new() } else { self.evidence() };
+
+        let mut open = evidence.iter().filter_map(|one| self.unaccepted(one)).collect::<Vec<_>>();
+        open.retain(Evidence::needs_attention);
+        open.sort_by_key(Evidence::rank);
+        if !open.is_empty() {
+            let open_findings = open.iter().cloned().filter_map(Evidence::into_finding).collect();
+            return CheckedCut { open_findings, ..checked(self.verdict(open), Attention::Symptom) };
         }
+
         if let Some(reason) = self.blindness() {
             return checked(CutVerdict::Unconfirmed { missing: vec![reason], doubt: None }, Attention::Blind);
         }
         let attention =
             if evidence.iter().any(Evidence::needs_attention) { Attention::Accepted } else { Attention::None };
         checked(self.verdict(evidence), attention)
+    }
+
+    /// What `allow` has left of the evidence. It accepts a lasting symptom, but only the incidents so far.
+    fn unaccepted(&self, evidence: &Evidence) -> Option<Evidence> {
+        let finding = evidence.clone().into_finding()?;
+        let Some(accepted) = self.workload.values.accepted_at(&self.cut.setting(), finding.symptom) else {
+            return Some(evidence.clone());
+        };
+
+        let is_same_kind =
+            |one: &Evidence| one.clone().into_finding().is_some_and(|new| new.symptom == finding.symptom);
+        let later = self.incident_evidence(accepted).into_iter().find(is_same_kind);
+        // One more incident reopens a series that needed attention.
+        let is_incident = matches!(finding.symptom, Symptom::OomKills | Symptom::Evictions | Symptom::Restarts);
+        let continued = (is_incident && finding.at > accepted).then(|| evidence.clone());
+        later.into_iter().chain(continued).min_by_key(Evidence::rank)
     }
 
     fn verdict(&self, evidence: Vec<Evidence>) -> CutVerdict {
@@ -91,6 +108,7 @@ impl<'a> Case<'a> {
         match &strongest {
             Evidence::Harm(finding) => return CutVerdict::Regressed(finding.clone()),
             Evidence::Unattributed(_) => missing.push(Missing::Baseline),
+            Evidence::Suspect(finding) if finding.symptom == Symptom::CpuUsage => missing.extend(self.missing_series()),
             Evidence::Suspect(_) => missing.push(Missing::Cause),
             Evidence::Unexplained(_) => missing.extend(self.missing(None).into_iter().chain([Missing::Cause])),
             Evidence::Doubtful(finding) => missing.extend(self.missing(Some(finding))),
@@ -112,24 +130,11 @@ impl<'a> Case<'a> {
 
     fn evidence(&self) -> Vec<Evidence> {
         let mut evidence = self.incident_evidence(self.cut.started);
-        let share = self.share_evidence();
-        if let Evidence::Unattributed(finding) = &share
-            && !self.can_explain(finding)
-        {
-            evidence.push(Evidence::Unexplained(finding.clone()));
-        } else {
-            evidence.push(share);
-        }
+        evidence.push(self.share_evidence());
+        evidence.extend(self.usage_at_request());
         let scaling = self.workload.scaling_on(&self.cut.slot);
         evidence.extend(scaling.map(|(hpa, target)| autoscaler::evidence(hpa, target, self)));
         evidence
-    }
-
-    /// A higher request would not help a container that waits for CPU far below its present one.
-    fn can_explain(&self, finding: &Finding) -> bool {
-        let peaks = self.timelines.hourly(Signal::SteadyCpuPeak);
-        let may_be_starved = |at| peaks.get(at).is_none_or(|peak| *peak >= self.cut.new / 4);
-        finding.symptom != Symptom::CpuPressure || finding.times.iter().any(may_be_starved)
     }
 
     /// From the incidents after `from`.
@@ -164,11 +169,9 @@ impl<'a> Case<'a> {
                 shares.clone()
             }
         });
-        Share { symptom, hourly: &hourly, recent: &recent, is_starting: self.is_starting() }.evidence(
-            self.cut,
-            &self.baseline,
-            self.now(),
-        )
+
+        let share = Share { symptom, hourly: &hourly, recent: &recent, is_starting: self.is_starting() };
+        share.evidence(self.cut, &self.baseline, self.now()).if_caused(|all| self.caused_part(&share, all))
     }
 
     /// Whether a running pod has started the container since the cut, and in the last minutes.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::autoscaler::total_usage;
 use super::baseline::Baseline;
 use super::case::Case;
+use super::cause::AT_REQUEST;
 use super::windows::{Sample, Sides, length, worst};
 use super::{BASELINE, Finding, HoursAbove, Missing};
 use crate::core::model::pod::ContainerState;
@@ -30,10 +31,8 @@ const MIN_COVERAGE: u64 = 75;
 /// The same for a week that is judged by itself, whose peak may be in any gap.
 const MIN_WEEK_COVERAGE: u64 = 90;
 
-/// Without PSI, CPU usage must stay below this percentage of the request. A starved container gets about its request.
-const CPU_CEILING: u64 = 95;
-
-/// The same for a memory limit. The working set of a container that thrashes lacks its inactive file pages.
+/// Without PSI, usage must stay below this percentage of a memory limit. The working set of a container that thrashes
+/// lacks its inactive file pages.
 const MEMORY_LIMIT_CEILING: u64 = 50;
 
 /// A container that has run for this long has an hour in any timeline.
@@ -170,7 +169,7 @@ impl Case<'_> {
         Sides::of(&with_psi, self.cut)
     }
 
-    fn missing_series(&self) -> Vec<Missing> {
+    pub(super) fn missing_series(&self) -> Vec<Missing> {
         let mut missing = Vec::new();
         if self.hours(Signal::Pods).after.is_empty() {
             return missing;
@@ -178,7 +177,7 @@ impl Case<'_> {
         let key = self.cut.slot.key;
         let peaks = self.hours(if key.is_cpu() { Signal::SteadyCpuPeak } else { Signal::MemoryPeak }).after;
         let ceiling = match key {
-            ResourceKey::RequestsCpu | ResourceKey::LimitsCpu => CPU_CEILING,
+            ResourceKey::RequestsCpu | ResourceKey::LimitsCpu => AT_REQUEST,
             ResourceKey::RequestsMemory => 100,
             ResourceKey::LimitsMemory => MEMORY_LIMIT_CEILING,
         };

@@ -93,7 +93,18 @@ impl Case<'_> {
     pub(super) fn restarts(&self, from: Timestamp) -> Evidence {
         let mut restarts = self.with_pod_status(self.timelines.distinct_restarts(), false);
         restarts.retain(|(_, at)| !self.workload.may_have_resized(&self.cut.slot.container, *at));
-        let evidence = self.compare(Symptom::Restarts, &restarts, from);
+
+        self.recurring_restarts(&restarts, from).if_caused(|_| {
+            // A request that has lasted through a week's peaks is an unlikely cause.
+            if !self.cut.slot.key.is_limit() {
+                restarts.retain(|(_, at)| elapsed(self.cut.completed, *at) < BASELINE);
+            }
+            self.recurring_restarts(&restarts, from)
+        })
+    }
+
+    fn recurring_restarts(&self, restarts: &Incidents<'_>, from: Timestamp) -> Evidence {
+        let evidence = self.compare(Symptom::Restarts, restarts, from);
         let (Evidence::Harm(finding) | Evidence::Unattributed(finding)) = &evidence else { return evidence };
         // A node that reboots restarts many pods at one time.
         let is_spread = finding.times.iter().any(|at| elapsed(*at, finding.at) > HOUR);

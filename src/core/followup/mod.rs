@@ -10,12 +10,14 @@
 //! | 3% during a weekend with half of the load | `Unconfirmed` |
 //! | 60% at the peak of every day, and Prometheus has lost the week before | `Unconfirmed`, and needs [`Attention`] |
 //!
-//! The timelines of `core::standing` have the cuts, `case` judges one by its `symptoms`, and `verdict` has the result.
+//! The timelines of `core::standing` have the cuts, `case` judges one by its `symptoms` and their `cause`, and `verdict`
+//! has the result.
 
 pub(crate) mod acceptance;
 mod autoscaler;
 mod baseline;
 mod case;
+mod cause;
 mod confirmation;
 mod incidents;
 mod symptoms;
@@ -30,8 +32,8 @@ use jiff::Timestamp;
 use self::acceptance::{Acceptable, acceptable};
 use self::baseline::is_within_reach;
 use self::case::Case;
-pub(crate) use self::symptoms::CPU_MARGIN;
-pub use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing, Symptom};
+pub(crate) use self::symptoms::{CPU_MARGIN, MEMORY_MARGIN};
+pub use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing};
 use self::windows::{OtherTimes, Sample, Sides, length};
 use super::analysis::pod_names::PodNames;
 use super::control::with_edits_undone;
@@ -39,6 +41,7 @@ use super::journal::Record;
 use super::model::hpa::{Hpa, UtilizationTarget};
 use super::model::pod::{PodPhase, PodView};
 use super::model::resources::{ContainerResources, ResourceKey, Setting, Slot, format_set_flags};
+use super::model::symptom::Symptom;
 use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::start_decision::can_roll_back;
 pub use super::standing::timeline::Cut;
@@ -194,7 +197,10 @@ impl ChangedWorkload {
         if purpose >= Purpose::Verdicts || self.cuts.iter().any(|cut| !cut.stands) {
             signals.push(Signal::MemoryPeak);
         }
-        if purpose >= Purpose::Verdicts && self.cuts.iter().any(|cut| cut.slot.key != ResourceKey::LimitsCpu) {
+        let depends_on_psi = |cut: &Cut| {
+            cut.slot.key == ResourceKey::RequestsCpu || (purpose >= Purpose::Verdicts && !cut.slot.key.is_cpu())
+        };
+        if self.cuts.iter().any(depends_on_psi) {
             signals.push(Signal::PodsWithoutPsi);
         }
         if purpose == Purpose::Charts {
@@ -240,10 +246,17 @@ impl ChangedWorkload {
     }
 
     fn accept(&self, values: &[CheckedCut]) -> Vec<Suggestion> {
-        let troubled = values.iter().filter(|value| value.attention == Attention::Symptom);
-        let runs = troubled.filter_map(|value| self.acceptable.iter().find(|run| run.values.has(&value.cut.setting())));
-        let revisions = runs.map(|run| run.revision.to_string()).collect::<BTreeSet<_>>();
-        revisions.iter().map(|revision| command("allow", &self.reference).operand(revision)).collect()
+        let mut by_revision = BTreeMap::<String, BTreeSet<&str>>::new();
+        for value in values.iter().filter(|value| value.attention == Attention::Symptom) {
+            let Some(run) = self.acceptable.iter().find(|run| run.values.has(&value.cut.setting())) else { continue };
+            let names = value.open_findings.iter().map(|finding| finding.symptom.name());
+            by_revision.entry(run.revision.to_string()).or_default().extend(names);
+        }
+
+        let commands = by_revision.into_iter().map(|(revision, names)| {
+            command("allow", &self.reference).operand(revision).operand(Vec::from_iter(names).join(","))
+        });
+        commands.collect()
     }
 
     fn undo(&self, values: &[CheckedCut]) -> Option<Suggestion> {

@@ -15,7 +15,7 @@ use crate::core::usage::{MIN_HISTORY, Timeline, WHOLE};
 pub(crate) const CPU_MARGIN: u64 = WHOLE / 10;
 
 /// A pod with enough memory does not stall at all.
-const MEMORY_MARGIN: u64 = WHOLE / 100;
+pub(crate) const MEMORY_MARGIN: u64 = WHOLE / 100;
 
 /// A symptom is still going on if this many of the last minutes have it.
 const ONGOING_MINUTES: usize = 5;
@@ -55,6 +55,19 @@ impl Evidence {
             Self::Unexplained(_) => 3,
             Self::Doubtful(_) => 4,
             Self::Absent => 5,
+        }
+    }
+
+    /// Evidence needs attention only if it still does `among` the occasions that the value can have caused.
+    pub(super) fn if_caused(self, among: impl FnOnce(&Self) -> Self) -> Self {
+        if !self.needs_attention() {
+            return self;
+        }
+        let explained = among(&self);
+        if explained.needs_attention() {
+            explained
+        } else {
+            self.into_finding().map_or(Self::Absent, Self::Unexplained)
         }
     }
 

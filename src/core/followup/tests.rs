@@ -52,7 +52,7 @@ impl Week {
         Self { workload, timelines: Timelines::default(), evictions: Timelines::default(), end: RUN_HOUR + hours }
             .with(Signal::Pods, |_| 2 * WHOLE)
             .with(Signal::CpuMean, |hour| if is_peak(hour) { 200 } else { 100 })
-            .with(Signal::SteadyCpuPeak, |hour| if is_peak(hour) { 300 } else { 120 })
+            .with(Signal::SteadyCpuPeak, |hour| if is_peak(hour) { 300 } else { 200 })
             .with(Signal::MemoryPeak, |_| 200 * MIB)
             .with(Signal::CpuPressure, |_| percent(3))
             .with(Signal::MemoryPressure, |_| 0)
@@ -336,6 +336,7 @@ fn a_symptom_belongs_to_the_amount_of_its_time(
     let story = Story::of(&format!("days 7, {events}"));
     let mut week = Week::after_cut(ResourceKey::RequestsCpu, story.now.as_second() / 3600 - RUN_HOUR)
         .with(Signal::CpuPressure, |hour| percent(if is_peak(hour) { pressure(story.amount_at(at(hour))) } else { 1 }));
+    week = week.with(Signal::SteadyCpuPeak, |_| 900);
     week.workload = ChangedWorkload::of(&story.record, &story.workload, &[story.pod()]);
     let value = &week.follow_up().values[0];
     assert_eq!(format!("{}: run {} from {}", value.held().name(), value.cut.run, value.cut.old.unwrap()), want);

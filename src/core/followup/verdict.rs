@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::Cut;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::model::duration_text;
+use crate::core::model::symptom::Symptom;
 use crate::core::usage::short_duration;
 
 /// From best to worst.
@@ -36,6 +37,8 @@ pub struct CheckedCut {
     pub compared_with: u32,
     pub verdict: CutVerdict,
     pub attention: Attention,
+    /// Every symptom that needs attention. The verdict has the strongest.
+    pub open_findings: Vec<Finding>,
 }
 
 /// Whether a user has to act, from best to worst.
@@ -76,17 +79,6 @@ pub enum CutVerdict {
         doubt: Option<Finding>,
     },
     Regressed(Finding),
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub enum Symptom {
-    CpuPressure,
-    MemoryPressure,
-    Throttling,
-    OomKills,
-    Evictions,
-    MorePods,
-    Restarts,
 }
 
 /// A symptom since the run. The figures are shares, or numbers of incidents or pods.
@@ -141,7 +133,7 @@ pub enum Missing {
     Work,
     /// No baseline shows whether a symptom is new.
     Baseline,
-    /// There are more OOM kills, evictions, restarts or pods than before, and the value may or may not be the cause.
+    /// There is a symptom, and the value may or may not be the cause.
     Cause,
     /// Symptoms of pods with another value say nothing about this one.
     PodsWithValue,
@@ -179,6 +171,12 @@ impl CheckedCut {
         }
     }
 
+    /// The symptom for which the value is to be raised. Restarts have too many other causes to raise a request.
+    pub(crate) fn reason_to_raise(&self) -> Option<Symptom> {
+        let mut symptoms = self.open_findings.iter().map(|finding| finding.symptom);
+        symptoms.find(|symptom| *symptom != Symptom::Restarts || self.cut.slot.key.is_limit())
+    }
+
     /// How certain a symptom that needs attention is, as the verb of a sentence.
     pub(crate) fn regression_verb(&self) -> &'static str {
         if self.held() == Held::Regressed { "has regressed" } else { "may have regressed" }
@@ -192,7 +190,12 @@ impl CheckedCut {
             Attention::Blind if self.lacks_series() => {
                 format!("{reason}: check the server, its tenant, --prometheus-label and the scrape of cAdvisor")
             }
-            Attention::None | Attention::Blind | Attention::Symptom => reason,
+            Attention::Symptom => {
+                // The suggested `allow` accepts them all, so each is shown.
+                let others = self.open_findings.iter().filter(|finding| Some(*finding) != self.symptom());
+                others.fold(reason, |text, finding| format!("{text}; also {}", finding.describe(self.compared_with)))
+            }
+            Attention::None | Attention::Blind => reason,
         }
     }
 
@@ -223,21 +226,9 @@ impl CheckedCut {
 }
 
 impl Symptom {
-    pub(crate) const fn label(self) -> &'static str {
-        match self {
-            Self::CpuPressure => "CPU pressure",
-            Self::MemoryPressure => "memory pressure",
-            Self::Throttling => "throttling",
-            Self::OomKills => "OOM kills",
-            Self::Evictions => "evictions for node memory",
-            Self::MorePods => "more pods",
-            Self::Restarts => "restarts",
-        }
-    }
-
     fn figure(self, value: Decimal) -> String {
         match self {
-            Self::CpuPressure | Self::MemoryPressure | Self::Throttling => {
+            Self::CpuPressure | Self::MemoryPressure | Self::Throttling | Self::CpuUsage => {
                 format!("{:.0}%", value.times(Decimal::from_integer(100)))
             }
             Self::OomKills | Self::Evictions | Self::Restarts | Self::MorePods => format!("{value:.0}"),
@@ -257,6 +248,9 @@ impl Finding {
             }
             Symptom::OomKills | Symptom::Evictions => {
                 format!("{label}: {after}, the last around {at}")
+            }
+            Symptom::CpuUsage => {
+                format!("judged by usage, the container may lack CPU in {after} of its hours")
             }
             Symptom::Restarts => format!("{label}: at least {after}, the last around {at}"),
             Symptom::MorePods => format!("the HPA ran {after} pods around {at}"),

@@ -10,8 +10,9 @@ use super::entry::RunStarted;
 use super::run::StepRecord;
 use super::snapshot::RunSnapshot;
 use super::takeover::Takeover;
-use crate::core::model::resources::{ContainerResources, Slot};
+use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::core::model::revision::Revision;
+use crate::core::model::symptom::Symptom;
 use crate::core::persist::Persist;
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::RunOutcome;
@@ -105,6 +106,9 @@ pub struct Acceptance {
     pub slot: Slot,
     pub amount: u64,
     pub at: Timestamp,
+    /// `None` for every kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub symptom: Option<Symptom>,
 }
 
 /// The compacted history of a record, stored as one value next to the entries.
@@ -124,7 +128,7 @@ pub struct CompactedHistory {
     /// For each of those, the amounts that were in force at that time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub allowed_amounts: BTreeMap<u32, ContainerResources>,
-    /// The last one of each value.
+    /// The last one of each value and kind of symptom, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<Acceptance>,
     /// The run whose values admission policies persist.
@@ -155,6 +159,18 @@ pub struct Persistence {
 }
 
 impl CompactedHistory {
+    /// No `symptoms` stand for every kind. Other kinds that were accepted for the same amounts remain so.
+    pub(super) fn accept(&mut self, values: &ContainerResources, symptoms: &[Symptom], at: Timestamp) {
+        let kinds = if symptoms.is_empty() { vec![None] } else { symptoms.iter().copied().map(Some).collect() };
+        for Setting { slot, amount } in values.settings() {
+            let is_replaced = |earlier: &Acceptance| {
+                earlier.amount != amount || symptoms.is_empty() || kinds.contains(&earlier.symptom)
+            };
+            self.accepted.retain(|earlier| earlier.slot != slot || !is_replaced(earlier));
+            self.accepted.extend(kinds.iter().map(|&symptom| Acceptance { slot: slot.clone(), amount, at, symptom }));
+        }
+    }
+
     /// Folds the oldest runs beyond `RETAINED_RUNS` into the timelines, and drops them unless their values may stand.
     pub(super) fn trim(&mut self) {
         let validating = runs_with_validated_values(&self.runs);

@@ -16,6 +16,7 @@ use crate::core::model::pod::PodUid;
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
+use crate::core::model::symptom::Symptom;
 use crate::core::model::template_revision::TemplateRevision;
 use crate::core::persist::Persist;
 use crate::core::run::cause::Cause;
@@ -157,6 +158,9 @@ pub enum Entry {
     /// `allow` has accepted the symptoms of these values.
     Accepted {
         values: ContainerResources,
+        /// Empty for every kind.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        symptoms: Vec<Symptom>,
     },
     /// Another process requests to supersede the run with this revision.
     #[serde(rename = "wish")]

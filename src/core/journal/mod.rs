@@ -192,15 +192,7 @@ impl Record {
                 self.compacted.denied.insert(revision.full().to_owned(), denial);
             }
             Entry::Allowed { revision, amounts } => self.apply_allowed(&revision, amounts.as_ref()),
-            Entry::Accepted { values } => {
-                let accepted = &mut self.compacted.accepted;
-                accepted.retain(|earlier| values.amount(&earlier.slot).is_none());
-                accepted.extend(values.settings().map(|value| Acceptance {
-                    slot: value.slot,
-                    amount: value.amount,
-                    at,
-                }));
-            }
+            Entry::Accepted { values, symptoms } => self.compacted.accept(&values, &symptoms, at),
             Entry::SupersedeRequested { revision } => self.supersede_request = Some((revision, by.to_owned())),
             Entry::Persisted { revision } => self.apply_persisted(&revision, at),
             Entry::PersistenceCleared => self.apply_persistence_cleared(),

@@ -24,6 +24,7 @@ pub mod revision;
 pub(crate) mod shared_block;
 pub mod stable_hash;
 pub mod steps;
+pub mod symptom;
 pub mod team_settings;
 pub mod template_revision;
 pub mod workload;

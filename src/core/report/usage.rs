@@ -6,9 +6,10 @@ use jiff::Timestamp;
 
 use super::effect::{RequestsChange, RunEffect};
 use super::{LiveWorkload, ReportInputs, RunReport};
-use crate::core::followup::{FollowUp, MeanPods, Symptom};
+use crate::core::followup::{FollowUp, MeanPods};
 use crate::core::journal::RunSummary;
 use crate::core::model::resources::{ResourceKey, Slot};
+use crate::core::model::symptom::Symptom;
 use crate::core::standing::timeline::{ValueTimeline, ValueTimelines};
 use crate::core::usage::{Signal, Timeline, WorkloadUsage};
 

@@ -2,7 +2,7 @@
 
 use super::measured::ContainerUsage;
 use super::{HEAVY_THROTTLING, Incident, Signal, UsageQuery, UsageTarget, WorkloadUsage};
-use crate::core::followup::CPU_MARGIN;
+use crate::core::followup::{CPU_MARGIN, MEMORY_MARGIN};
 use crate::core::model::resources::ResourceKey;
 
 /// With starts in fewer of the intervals than this, in percent, they hardly move the CPU percentile.
@@ -61,10 +61,11 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
 fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> {
     let any = |test: &dyn Fn(&ContainerUsage) -> bool| usage.containers.values().any(test);
     let lowers = |key| target.lowered.contains(&key);
-    let has_pressure = any(&|one| {
-        let shares = one.timelines.hourly(Signal::CpuPressure).values();
-        shares.chain(one.timelines.recent(Signal::CpuPressure).values()).any(|share| *share > CPU_MARGIN)
-    });
+    let is_recent = |signal, margin| any(&|one| one.timelines.recent(signal).values().any(|share| *share > margin));
+    let is_hourly = |signal, margin| any(&|one| one.timelines.hourly(signal).values().any(|share| *share > margin));
+    let waits_now = is_recent(Signal::CpuPressure, CPU_MARGIN);
+    let has_pressure = waits_now || is_hourly(Signal::CpuPressure, CPU_MARGIN);
+    let has_stalls = is_hourly(Signal::MemoryPressure, MEMORY_MARGIN);
     let lacks_psi = any(&|one| {
         let pressure = one.timelines.hourly(Signal::CpuPressure);
         let hours = one.timelines.hourly(Signal::Pods);
@@ -79,7 +80,9 @@ fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> 
         (UsageQuery::Timeline(Signal::Throttling), may_be_throttled),
         (UsageQuery::RecentTimeline(Signal::Throttling), may_be_throttled),
         (UsageQuery::Timeline(Signal::SteadyCpuPeak), lowers(ResourceKey::RequestsCpu) && (lacks_psi || has_pressure)),
-        (UsageQuery::Timeline(Signal::MemoryPeak), !usage.evictions().is_empty()),
+        (UsageQuery::Timeline(Signal::MemoryPeak), has_stalls || !usage.evictions().is_empty()),
+        (UsageQuery::RecentTimeline(Signal::SteadyCpuPeak), lowers(ResourceKey::RequestsCpu) && waits_now),
+        (UsageQuery::RecentTimeline(Signal::MemoryPeak), is_recent(Signal::MemoryPressure, MEMORY_MARGIN)),
         (UsageQuery::Incidents(Incident::Restart), any(&|one| one.restarts > Some(0))),
         (UsageQuery::Incidents(Incident::OomKill), lowers_memory && any(&|one| one.has_oom_reason)),
         (UsageQuery::Incidents(Incident::ChildOomKill), limits_memory && any(&|one| one.child_oom_kills > Some(0))),

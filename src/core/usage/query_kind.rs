@@ -92,7 +92,7 @@ pub enum UsageQuery {
     ThrottlingPeak,
     /// The signal in each hour.
     Timeline(Signal),
-    /// Pressure or throttling in each minute of the last two hours.
+    /// Pressure, throttling or peak usage in each minute of the last two hours.
     RecentTimeline(Signal),
     /// When each pod had one.
     Incidents(Incident),

@@ -136,6 +136,8 @@ fn added_pods_count_if_the_target_explains_them(#[case] day: i64, #[case] usage:
 #[case::one_more_restart("adopt 250, days 2, accept 250, days 1", &[180, 200, 230], "Unconfirmed Symptom")]
 #[case::changed_again("adopt 250, accept 250, adopt 300, adopt 250, days 3", &[], "Regressed Symptom")]
 #[case::a_failed_run_changes_nothing("adopt 250, accept 250, fail 100, days 3", &[], "Regressed Accepted")]
+#[case::another_kind("adopt 250, days 2, accept:restarts 250, days 1", &[180, 200], "Regressed Symptom")]
+#[case::one_kind_after_the_other("adopt 250, accept:cpu-pressure 250, days 2, accept:restarts 250, days 1", &[180, 200], "Regressed Accepted")]
 #[case::a_lifted_denial("fail 250, allow 1, adopt 250, days 3", &[], "Regressed Symptom")]
 fn an_accepted_symptom_needs_no_attention(#[case] events: &str, #[case] restarts: &[i64], #[case] want: &str) {
     let story = Story::of(&format!("days 7, {events}"));
@@ -161,8 +163,43 @@ fn the_psi_of_one_pod_says_nothing_about_another() {
     assert!(week.verdict().starts_with("Unconfirmed: usage reached the request"), "{}", week.verdict());
 }
 
-#[test]
-fn a_request_does_not_explain_pressure_far_below_it() {
-    let week = on_day(ResourceKey::RequestsCpu, 12, Signal::CpuPressure, |_| percent(12));
-    assert_eq!(result(&week.with(Signal::SteadyCpuPeak, |_| 20)), "Unconfirmed None");
+/// The request is 250m.
+#[rstest]
+#[case::far_below(3, 180, 60, "Unconfirmed None")]
+#[case::near_and_new(3, 190, 20, "Regressed Symptom")]
+#[case::far_below_without_a_baseline(12, 180, 60, "Unconfirmed None")]
+#[case::as_at_any_request(12, 190, 20, "Unconfirmed None")]
+#[case::severe(12, 190, 60, "Unconfirmed Symptom")]
+#[case::reached(12, 240, 20, "Unconfirmed Symptom")]
+fn pressure_counts_in_hours_with_usage_near_the_request(
+    #[case] day: i64,
+    #[case] usage: u64,
+    #[case] pressure: u64,
+    #[case] want: &str,
+) {
+    let pressure = |hour| percent(if since_the_cut(hour) { pressure } else { 2 });
+    let week = on_day(ResourceKey::RequestsCpu, day, Signal::CpuPressure, pressure)
+        .with(Signal::SteadyCpuPeak, |hour| if since_the_cut(hour) { usage } else { 300 });
+    assert_eq!(result(&week), want, "{}", week.verdict());
+}
+
+#[rstest]
+#[case::in_the_first_week(3, [200, 224], "Unconfirmed Symptom")]
+#[case::later(12, [400, 424], "Unconfirmed None")]
+fn restarts_raise_no_request(#[case] day: i64, #[case] hours: [i64; 2], #[case] want: &str) {
+    let mut week = quiet(ResourceKey::RequestsCpu, day);
+    week.timelines.restarts.insert("web-0".into(), hours.map(at).into());
+    assert_eq!(result(&week), want);
+    assert_eq!(week.follow_up().values[0].reason_to_raise(), None);
+}
+
+#[rstest]
+#[case::three_quarters(18, 0, "Unconfirmed Symptom")]
+#[case::fewer(17, 0, "Unconfirmed None")]
+#[case::with_psi(24, 2, "Confirmed None")]
+fn without_psi_a_request_that_usage_reaches_is_suspect(#[case] hours: i64, #[case] pressure: u64, #[case] want: &str) {
+    let week = on_day(ResourceKey::RequestsCpu, 12, Signal::CpuPressure, |_| percent(pressure))
+        .with(Signal::SteadyCpuPeak, |hour| if hour % 24 < hours { 250 } else { 100 });
+    assert_eq!(result(&week), want);
+    assert_eq!(week.verdict().contains("judged by usage"), want.ends_with("Symptom"));
 }

@@ -36,6 +36,7 @@ pub(crate) use self::value::ValueTimeline;
 use super::{Facts, lowered};
 use crate::core::journal::{Acceptance, CompactedHistory, RunSummary};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
+use crate::core::model::symptom::Symptom;
 use crate::core::model::template_revision::TemplateRevision;
 
 /// The timelines of the containers that any run was for.
@@ -118,9 +119,10 @@ impl ValueTimelines {
         highest.collect()
     }
 
-    /// When `allow` accepted the symptoms of a value, unless it has changed since.
-    pub(crate) fn accepted_at(&self, value: &Setting) -> Option<Timestamp> {
-        let at = self.accepted.iter().find(|one| one.slot == value.slot && one.amount == value.amount)?.at;
+    /// When `allow` last accepted this symptom of a value, unless the value has changed since.
+    pub(crate) fn accepted_at(&self, value: &Setting, symptom: Symptom) -> Option<Timestamp> {
+        let mut of_value = self.accepted.iter().filter(|one| one.slot == value.slot && one.amount == value.amount);
+        let at = of_value.rfind(|one| one.symptom.is_none_or(|accepted| accepted == symptom))?.at;
         let is_change = |period: &Period| !period.is_cancelled() && period.since > Some(at);
         (!self.get(&value.slot)?.periods.iter().any(is_change)).then_some(at)
     }

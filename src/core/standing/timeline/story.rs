@@ -68,7 +68,10 @@ impl Story {
             "restart" => self.release(cpu(self.in_template())),
             "resize" => self.resize(cpu(number)),
             "rollback" => self.roll_back(),
-            "accept" => self.write(vec![Entry::Accepted { values: [cpu(number)].into_iter().collect() }]),
+            _ if verb.starts_with("accept") => {
+                let symptoms = verb.split(':').skip(1).map(|name| name.parse().unwrap()).collect();
+                self.write(vec![Entry::Accepted { values: [cpu(number)].into_iter().collect(), symptoms }]);
+            }
             "allow" => {
                 let amounts = Some(self.timelines().amounts());
                 self.write(vec![Entry::Allowed { revision: revision(number), amounts }]);

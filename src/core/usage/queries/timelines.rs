@@ -63,8 +63,15 @@ impl QueryWriter<'_> {
     }
 
     pub(super) fn recent_timeline(&self, signal: Signal) -> String {
-        let share = self.share(signal, &seconds(CPU_RATE_WINDOW));
-        format!("({})[{}:60s]", self.by_workload("max", &share), seconds(RECENT_SPAN))
+        let window = seconds(CPU_RATE_WINDOW);
+        let value = if signal == Signal::SteadyCpuPeak {
+            self.steady_cpu()
+        } else if signal == Signal::MemoryPeak {
+            self.over("max_over_time", MEMORY, &window)
+        } else {
+            self.share(signal, &window)
+        };
+        format!("({})[{}:60s]", self.by_workload("max", &value), seconds(RECENT_SPAN))
     }
 
     /// Each pod's share of time, or of CFS periods, with the symptom.
