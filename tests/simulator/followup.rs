@@ -75,7 +75,7 @@ async fn a_cut_is_unconfirmed_then_confirmed_and_regresses_once_its_node_fills()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_regression_is_no_saving_and_recommend_takes_it_back() {
+async fn a_regression_is_no_saving_and_recommend_takes_a_step_up() {
     let cluster = Cluster::after_cut().await;
     cluster.fill_the_node(Duration::from_hours(26)).await;
     let totals = cluster.run("report --verify -o json", 0).await.document()["totals"].clone();
@@ -83,9 +83,9 @@ async fn a_regression_is_no_saving_and_recommend_takes_it_back() {
     let page = cluster.run("report --verify", 0).await.stdout;
     assert!(["CPU usage of app", "Memory usage of app", ">run 1<"].iter().all(|part| page.contains(part)), "{page}");
     let file = cluster.run("recommend --history 2d -o yaml", 0).await.stdout;
-    assert!(file.contains("as before run 1, whose cut has regressed: CPU pressure"), "{file}");
+    assert!(file.contains("a step up after run 1, whose cut has regressed: CPU pressure"), "{file}");
     let result = cluster.run("recommend --history 2d -o json", 0).await.document();
-    assert_eq!(result["workloads"][0]["containers"][0]["recommended"]["requests"]["cpu"], "1");
+    assert_eq!(result["workloads"][0]["containers"][0]["recommended"]["requests"]["cpu"], "350m");
 }
 
 #[tokio::test(start_paused = true)]

@@ -73,6 +73,8 @@ mod balance_tests;
 #[cfg(test)]
 mod properties;
 #[cfg(test)]
+mod proportion_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod weekly_tests;

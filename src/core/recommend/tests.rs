@@ -35,6 +35,7 @@ pub(super) struct Fixture {
     pub usage: BTreeMap<String, UsageSummary>,
     pub options: Options,
     pub record: Record,
+    pub regressed: Vec<CheckedCut>,
     pub limit_ranges: LimitRanges,
     /// `-Xmx` of container `app`.
     pub heap: Option<u64>,
@@ -76,6 +77,7 @@ impl Fixture {
             candidate: Candidate::new(workload, pods.into()),
             options: Options::default(),
             record: Record::default(),
+            regressed: Vec::new(),
             limit_ranges: LimitRanges::default(),
             heap: None,
             memory_volumes: 0,
@@ -112,7 +114,7 @@ impl Fixture {
         let constraints = Constraints {
             options,
             record,
-            regressed: &[],
+            regressed: &self.regressed,
             limit_ranges,
             heaps: &heaps,
             memory_volumes,

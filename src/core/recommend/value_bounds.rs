@@ -89,12 +89,22 @@ impl Sizing<'_> {
         Some(Proposal::new(values.get(key)?, origin.to_string()).by(Rule::TeamMinimum))
     }
 
-    /// The old amount of a value whose symptom needs attention.
-    fn before_regression(&self, key: ResourceKey) -> Option<Proposal> {
+    /// What a value whose symptom needs attention is raised to. A limit returns to its old amount. A request is doubled,
+    /// and again if the symptom goes on, because the old amount may be many times what it needs.
+    fn after_symptom(&self, demand: &Demand, key: ResourceKey) -> Option<Proposal> {
         let value = self.regressed.iter().find(|one| one.cut.slot.key == key)?;
-        let verb = value.regression_verb();
-        let reason = format!("as before run {}, whose cut {verb}: {}", value.cut.run, value.symptom()?.symptom.label());
-        Some(Proposal::new(value.cut.old?, reason).by(Rule::PastRun))
+        let old = value.cut.old?;
+        let symptom = value.reason_to_raise()?.label();
+        let event = format!("run {}, whose cut {}: {symptom}", value.cut.run, value.regression_verb());
+
+        let from_usage = Proposal::with_margin(key, "", demand.steady.value, self.options.margins.request);
+        let step = value.cut.new.saturating_mul(2).max(from_usage.value);
+        let proposal = if key.is_limit() || step >= old {
+            Proposal::new(old, format!("as before {event}"))
+        } else {
+            Proposal::new(step, format!("a step up after {event}"))
+        };
+        Some(proposal.by(Rule::PastRun))
     }
 
     /// What raises a request whatever its usage: the team, a regression, and an HPA that has no pods left to add.
@@ -102,7 +112,7 @@ impl Sizing<'_> {
         let saturated = self.saturated.iter().filter(|(key, _)| *key == demand.request_key);
         let saturated = saturated.map(|(_, minimum)| minimum.clone());
         saturated
-            .chain(self.before_regression(demand.request_key))
+            .chain(self.after_symptom(demand, demand.request_key))
             .chain(self.team_minimum(demand.request_key))
             .collect()
     }
@@ -120,7 +130,7 @@ impl Sizing<'_> {
             let value = if request_has_room { round_up(key, needed).min(current) } else { round_up(key, needed) };
             Proposal::new(value, format!("above the request, for {}", minimum.reason))
         };
-        let own = self.before_regression(key).into_iter().chain(self.team_minimum(key));
+        let own = self.after_symptom(demand, key).into_iter().chain(self.team_minimum(key));
         self.request_minimums(demand)
             .into_iter()
             .map(make_room)
@@ -140,6 +150,10 @@ impl Sizing<'_> {
         let holds = self.holds.iter().filter(|hold| hold.slot.key == key);
         let holds = holds.filter(|hold| hold.kind != HoldKind::RecentCut || self.has_short_history(demand));
         let mut kept = holds.map(|hold| Proposal::new(current, &hold.reason).by(Rule::PastRun)).collect::<Vec<_>>();
+        if let Some(value) = self.regressed.iter().find(|one| one.cut.slot.key == key) {
+            let reason = format!("not lowered: its last cut {}", value.regression_verb());
+            kept.push(Proposal::new(current, reason).by(Rule::PastRun));
+        }
         if let Some(unused) = self.unused {
             let follows_released = self.follows_limit(demand) && unused.released.get(demand.request_key).is_some();
             if unused.released.get(key).is_none() && !follows_released {
