@@ -15,7 +15,7 @@ use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, Q
 use crate::core::model::qos::qos_class;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
-use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::with_injected;
 use crate::core::usage::{MemoryThreshold, UsageQuery, UsageTarget};
 
@@ -279,6 +279,10 @@ impl Candidate {
                 (self.resizable().is_some() && others.iter().any(differs)).then_some(SkipReason::PodsDiffer)
             }
         }
+    }
+
+    pub(super) fn is_daemon_set(&self) -> bool {
+        self.workload().is_some_and(|workload| workload.reference.kind == WorkloadKind::DaemonSet)
     }
 
     pub(super) fn is_guaranteed(&self) -> bool {

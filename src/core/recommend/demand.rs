@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Rule;
 use super::proposal::{MIB, Proposal};
 use crate::core::model::resources::ResourceKey;
-use crate::core::usage::{LastWeek, UsageSummary};
+use crate::core::usage::{LastWeek, UsageSummary, is_busier};
 
 /// A smaller share of page cache in the working set, in percent, is ignored.
 const MIN_CACHE_PERCENT: u64 = 10;
@@ -18,6 +18,10 @@ pub(super) struct Demand {
     pub steady: Usage,
     /// The same before that week, if that is higher.
     pub earlier: Option<u64>,
+    /// The steady usage of the median pod, if a busier one decides `steady`.
+    pub typical: Option<u64>,
+    /// The highest memory usage that lasted an hour.
+    pub lasting_peak: Option<u64>,
     /// The usage that the limit must cover.
     pub highest: Usage,
     /// The sustained usage of the last hours.
@@ -56,6 +60,9 @@ pub(super) fn with_memory_volumes(usage: &UsageSummary, size: u64) -> UsageSumma
     UsageSummary {
         uncached_steady: add(usage.uncached_steady, usage.memory_steady),
         uncached_peak: add(usage.uncached_peak, usage.memory_peak),
+        memory_typical: usage
+            .uncached_steady
+            .map_or(usage.memory_typical, |_| add(usage.memory_typical, usage.memory_steady)),
         ..*usage
     }
 }
@@ -102,6 +109,8 @@ impl Demand {
             request_key: ResourceKey::RequestsCpu,
             limit_key: ResourceKey::LimitsCpu,
             steady: p95,
+            typical: usage.cpu_typical.filter(|typical| is_busier(p95.value, *typical)),
+            lasting_peak: None,
             highest: p95,
             earlier: earlier_level(usage.cpu_last_week, usage.cpu_p95),
             recent: usage.cpu_recent,
@@ -113,14 +122,14 @@ impl Demand {
 
     pub(super) fn of_memory(usage: &UsageSummary) -> Option<Self> {
         let starvation = Starvation { label: "OOM-killed", limit: usage.oom_limit };
+        let working_set = usage.memory_last_week.level(usage.memory_steady?);
+        let steady = Usage::of_memory("steady usage", working_set, usage.uncached_steady);
         Some(Self {
             request_key: ResourceKey::RequestsMemory,
             limit_key: ResourceKey::LimitsMemory,
-            steady: Usage::of_memory(
-                "steady usage",
-                usage.memory_last_week.level(usage.memory_steady?),
-                usage.uncached_steady,
-            ),
+            steady,
+            typical: usage.memory_typical.filter(|typical| is_busier(steady.value, *typical)),
+            lasting_peak: usage.memory_lasting_peak,
             highest: Usage::of_memory("peak usage", usage.memory_peak?, usage.uncached_peak),
             earlier: earlier_level(usage.memory_last_week, usage.memory_steady),
             recent: usage.memory_recent,
@@ -139,6 +148,19 @@ impl Demand {
             .earlier
             .map(|usage| (if is_noise(usage) { label.to_owned() } else { format!("earlier {label}") }, usage));
         earlier.into_iter().chain(self.non_recurring.map(|usage| ("recent usage".to_owned(), usage)))
+    }
+
+    /// A pod far above its memory request is the first that a full node evicts.
+    pub(super) fn peak_floor(&self) -> Option<Proposal> {
+        let peak = self.lasting_peak?;
+        let shown = self.request_key.display(peak.next_multiple_of(MIB));
+        let reason = format!("half of a peak of {shown} that lasted an hour");
+        Some(Proposal::rounded(self.request_key, peak.div_ceil(2), reason).by(Rule::MemoryPeak))
+    }
+
+    /// Without the usage that only stops a cut.
+    pub(super) const fn only_steady(self) -> Self {
+        Self { recent: None, non_recurring: None, earlier: None, lasting_peak: None, ..self }
     }
 
     /// A throttled or OOM-killed container keeps at least its current value.

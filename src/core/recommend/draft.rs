@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::demand::with_memory_volumes;
-use super::findings::pattern_notes;
+use super::findings::{pattern_notes, take_busy_nodes};
 use super::past_runs::{self, Hold};
 use super::proposal::Proposal;
 use super::result::Overcommit;
@@ -42,10 +42,14 @@ impl Candidate {
         let summaries = self.current().into_keys().map(|name| (self.summary(&name, own), name));
         let summaries = summaries.map(|(summary, name)| (name, summary)).collect();
         let mut draft = self.recommend_from(&summaries, usage.period.span, constraints);
-        for container in draft.containers.iter().filter(|_| draft.skipped.is_none()) {
-            draft.notes.extend(pattern_notes(container, own.patterns(&container.name)));
-        }
         if draft.skipped.is_none() {
+            for container in &mut draft.containers {
+                let mut patterns = own.patterns(&container.name);
+                if self.is_daemon_set() {
+                    container.risks.extend(take_busy_nodes(container, &mut patterns, &self.pods));
+                }
+                draft.notes.extend(pattern_notes(container, patterns));
+            }
             draft.notes.extend(NoteKind::Warning.notes(usage.warning.clone()));
         }
         draft.notes.extend(NoteKind::Warning.notes(self.annotations.warnings()));
@@ -179,6 +183,7 @@ impl Candidate {
             usage: assumed,
             options: constraints.options,
             is_guaranteed: self.is_guaranteed(),
+            is_daemon_set: self.is_daemon_set(),
             is_intermittent: self.pod_template.is_some(),
             has_operator: self.operator().is_some(),
             limit_range: constraints.limit_ranges.container,

@@ -6,6 +6,7 @@ use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use super::{Note, NoteKind};
+use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::usage::{DailyThrottling, Growth, HotPod, Patterns, is_fully_covered, short_duration};
 
@@ -27,11 +28,33 @@ const fn min_noted_difference(key: ResourceKey) -> u64 {
     if key.is_cpu() { 20 } else { 32 * MIB }
 }
 
+fn display_usage(key: ResourceKey, usage: u64) -> String {
+    if key.is_cpu() { key.display(usage) } else { mebibytes(usage) }
+}
+
+/// Takes the busier pods of a DaemonSet that stay above their request out of `patterns`, and returns them as risks.
+pub(super) fn take_busy_nodes(
+    container: &ContainerRecommendation,
+    patterns: &mut [Patterns; 2],
+    pods: &[PodView],
+) -> Vec<String> {
+    let after = container.current.overlaid(&container.changes());
+    let mut risks = Vec::new();
+    for (key, patterns) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
+        let Some(hot) = patterns.hot_pod.take_if(|hot| Some(hot.usage) > after.get(key)) else { continue };
+        let node = pods.iter().find(|pod| *pod.name == hot.name).and_then(|pod| pod.node.as_ref());
+        let place = node.map(|node| format!(" on node {node}")).unwrap_or_default();
+        let [usage, typical] = [hot.usage, hot.typical].map(|usage| display_usage(key, usage));
+        risks.push(format!("exceeds its {key}{place}: pod {} uses {usage}, and the typical pod {typical}", hot.name));
+    }
+    risks
+}
+
 /// Notes on the `patterns` of a container's CPU and memory usage.
 pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patterns; 2]) -> Vec<Note> {
     let (name, mut notes) = (&container.name, Vec::new());
     for (key, Patterns { recurring_peak, growth, hot_pod }) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
-        let show = |value: u64| if key.is_cpu() { key.display(value) } else { mebibytes(value) };
+        let show = |value| display_usage(key, value);
         let differs = |high: u64, low: u64| high.saturating_sub(low) >= min_noted_difference(key);
         let resource = if key.is_cpu() { "CPU" } else { "memory" };
         // Too little memory ends a pod.
@@ -51,7 +74,10 @@ pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patt
                 "the {resource} usage of container {name} grows steadily, from {from} to {to} in {within}: the values do not cover further growth"
             )));
         }
-        if let Some(HotPod { name: pod, usage, typical }) = hot_pod.filter(|hot| differs(hot.usage, hot.typical)) {
+        if let Some(HotPod { name: pod, usage, typical }) = hot_pod
+            && differs(usage, typical)
+            && usage * 2 >= typical * 3
+        {
             let (usage, typical) = (show(usage), show(typical));
             notes.push(NoteKind::BusierPod.note(format!(
                 "pod {pod} decides {key} of container {name} for all pods: it uses {usage}, and the typical pod {typical}"

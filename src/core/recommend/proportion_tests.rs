@@ -3,10 +3,14 @@
 use jiff::Timestamp;
 use rstest::rstest;
 
+use super::candidate::Controller;
+use super::proposal::MIB;
 use super::tests::{Fixture, usage};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::followup::{Attention, CheckedCut, CutVerdict, Finding};
+use crate::core::model::resources::ResourceKey;
 use crate::core::model::symptom::Symptom;
+use crate::core::model::workload::WorkloadKind;
 use crate::core::standing::timeline::story::Story;
 use crate::core::usage::UsageSummary;
 
@@ -42,4 +46,28 @@ fn a_request_with_a_symptom_steps_up(
         open_findings: vec![finding],
     });
     assert_eq!(fixture.values(), want);
+}
+
+#[rstest]
+#[case::stops_a_cut("requests.memory=7Gi", "requests.memory=3Gi")]
+#[case::raises_nothing("requests.memory=1Gi", "")]
+fn a_memory_request_covers_half_of_a_lasting_peak(#[case] current: &str, #[case] want: &str) {
+    let peak = Some(6000 * MIB);
+    let usage = UsageSummary { memory_peak: peak, memory_lasting_peak: peak, ..usage() };
+    assert_eq!(Fixture::new(&[("app", current)], usage).values(), want);
+}
+
+/// One pod uses 1000m, and the others 100m.
+#[rstest]
+#[case::no_raise("requests.cpu=200m", None)]
+#[case::stops_a_cut("requests.cpu=2", Some(1150))]
+#[case::the_others_need_more("requests.cpu=50m", Some(120))]
+#[case::a_missing_request("", Some(120))]
+#[case::guaranteed("requests.cpu=1,limits.cpu=1,requests.memory=1Gi,limits.memory=1Gi", None)]
+fn a_busier_pod_raises_no_daemon_set(#[case] current: &str, #[case] want: Option<u64>) {
+    let usage = UsageSummary { cpu_p95: Some(1000), cpu_recent: Some(1000), cpu_typical: Some(100), ..usage() };
+    let mut fixture = Fixture::new(&[("app", current)], usage);
+    let Controller::Workload(workload) = &mut fixture.candidate.controller else { unreachable!() };
+    workload.reference.kind = WorkloadKind::DaemonSet;
+    assert_eq!(fixture.draft().containers[0].changes().get(ResourceKey::RequestsCpu), want);
 }

@@ -17,6 +17,8 @@ pub enum Rule {
     PageCache,
     /// Usage was higher before the last week, or in the last hours.
     HigherUsage,
+    /// A memory request covers half of a peak that lasted an hour.
+    MemoryPeak,
     /// The container was OOM-killed or throttled.
     Starved,
     Idle,

@@ -7,7 +7,7 @@ use super::Options;
 use super::Rule;
 use super::balance::Basis;
 use super::bound::{self, Bound};
-use super::demand::Demand;
+use super::demand::{Demand, Usage};
 use super::past_runs::Hold;
 use super::proposal::Proposal;
 use super::value_bounds::floor;
@@ -25,6 +25,8 @@ use crate::core::usage::UsageSummary;
 pub(super) const MIN_HISTORY_FOR_DEEP_CUTS: Duration = Duration::from_hours(6 * 24);
 
 pub(super) const RECENT_USAGE_IS_UNKNOWN: &str = "not lowered: its usage in the last 6h is unknown";
+
+pub(super) const TYPICAL_USAGE: &str = "the typical pod's usage";
 
 pub(super) const HEAP_FOLLOWS_LIMIT: &str = "a lower limit would shrink the heap, which is a percentage of it";
 pub(super) const HEAP_IS_UNREADABLE: &str = "its heap settings cannot be read";
@@ -59,6 +61,7 @@ pub(super) struct Sizing<'a> {
     pub assumes_full_volumes: bool,
     pub options: Options,
     pub is_guaranteed: bool,
+    pub is_daemon_set: bool,
     /// It runs on a schedule or on demand. Its runs may have a few samples each, which miss the peak.
     pub is_intermittent: bool,
     pub has_operator: bool,
@@ -171,13 +174,16 @@ impl Sizing<'_> {
         Existing { key, amount: current, required, reserving_pods: Some(self.pods) }.change_if_worthwhile(proposal)
     }
 
-    /// A request for a container that has none. What would stop a decrease is a minimum here, except page cache.
+    /// A request for a container that has none. What would stop a decrease is a minimum here, except page cache
+    /// and the busier pods of a DaemonSet.
     fn missing_request(&self, demand: &Demand, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
-        let demand = if demand.steady.with_cache.is_some() {
-            Demand { recent: None, non_recurring: None, earlier: None, ..*demand }
-        } else {
-            *demand
+        let demand = match demand.typical {
+            Some(value) if self.is_daemon_set => {
+                Demand { steady: Usage { label: TYPICAL_USAGE, value, with_cache: None }, ..demand.only_steady() }
+            }
+            _ if demand.steady.with_cache.is_some() => demand.only_steady(),
+            _ => Demand { lasting_peak: demand.lasting_peak.map(|peak| peak.min(demand.highest.value)), ..*demand },
         };
         let min = self.min_request(&demand, limit).map(|min| Proposal::new(min, "the LimitRange's minimum"));
         let least = Proposal::new(floor(key).value, "the smallest request that is recommended");

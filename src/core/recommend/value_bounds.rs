@@ -6,7 +6,7 @@ use super::demand::Demand;
 use super::past_runs::HoldKind;
 use super::proposal::{MIB, Proposal, round_up};
 use super::sizing::{
-    HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, MIN_HISTORY_FOR_DEEP_CUTS, RECENT_USAGE_IS_UNKNOWN, Sizing,
+    HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, MIN_HISTORY_FOR_DEEP_CUTS, RECENT_USAGE_IS_UNKNOWN, Sizing, TYPICAL_USAGE,
 };
 use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
 use crate::core::model::resources::ResourceKey;
@@ -31,6 +31,7 @@ impl Sizing<'_> {
         let key = demand.request_key;
         let stops = self.request_stops(demand, current).into_iter().chain([floor(key)]);
         let mut bounds = stops.map(Bound::stops_cut).collect::<Vec<_>>();
+        bounds.extend(self.daemon_ceiling(demand, key, current).map(Bound::maximum));
         if self.autoscaler_floor(demand).is_some() {
             bounds.push(Bound::maximum(Proposal::new(current, "not raised: an HPA scales on it")));
         }
@@ -50,6 +51,9 @@ impl Sizing<'_> {
     pub(super) fn limit_bounds(&self, demand: &Demand, current: u64) -> Vec<Bound> {
         let key = demand.limit_key;
         let mut bounds = Vec::new();
+        if self.follows_limit(demand) {
+            bounds.extend(self.daemon_ceiling(demand, key, current).map(Bound::maximum));
+        }
         // The request would rise too, and the HPA would then give each pod more load, without end.
         if self.is_guaranteed && key.is_cpu() && self.autoscaler_floor(demand).is_some() {
             bounds.push(Bound::maximum(Proposal::new(current, "not raised: an HPA adds pods instead")));
@@ -75,6 +79,24 @@ impl Sizing<'_> {
         bounds.extend(self.limit_minimums(demand).into_iter().map(Bound::minimum));
         bounds.extend(max.map(|max| Bound::maximum(Proposal::new(max.max(current), "the LimitRange's maximum"))));
         bounds
+    }
+
+    /// A DaemonSet's request must fit on every node, so only the usage of its typical pod raises it.
+    fn daemon_ceiling(&self, demand: &Demand, key: ResourceKey, current: u64) -> Option<Proposal> {
+        if !self.is_daemon_set {
+            return None;
+        }
+        let typical = demand.typical?;
+        let margin = if key.is_limit() { self.options.margins.limit } else { self.options.margins.request };
+        let for_typical = Proposal::with_margin(key, TYPICAL_USAGE, typical, margin);
+
+        // A limit is raised before usage reaches it.
+        let needed = if key.is_limit() { for_typical.value } else { typical };
+        Some(if needed > current {
+            for_typical
+        } else {
+            Proposal::new(current, "not raised on every node for a busier pod")
+        })
     }
 
     /// The highest request below a limit. One that reaches its limit could make the pod Guaranteed.
@@ -186,7 +208,7 @@ impl Sizing<'_> {
         let levels = demand
             .other_levels()
             .map(move |(label, usage)| Proposal::with_margin(key, &label, usage, margin).by(Rule::HigherUsage));
-        let measured = levels.chain(self.heap_floor(key, Heap::reserved));
+        let measured = levels.chain(demand.peak_floor()).chain(self.heap_floor(key, Heap::reserved));
         let unknown = self
             .lacks_recent_usage(demand)
             .then(|| Proposal::new(current, RECENT_USAGE_IS_UNKNOWN).by(Rule::MissingData));

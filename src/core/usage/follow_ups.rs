@@ -29,6 +29,10 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
         let summary = usage.summary(name);
         summary.memory_steady > Some(threshold.steady) || summary.memory_peak > Some(threshold.peak)
     });
+    let has_high_peak = target.cache_thresholds.iter().any(|(name, _)| {
+        let summary = usage.summary(name);
+        summary.memory_peak.map(|peak| peak / 2) > summary.memory_steady && summary.memory_steady.is_some()
+    });
     let queries = [
         (UsageQuery::OomKills, any(&|container| container.has_oom_reason)),
         (UsageQuery::OomLimit, any(&|container| container.summary.was_oom_killed())),
@@ -40,6 +44,7 @@ pub(super) fn follow_ups(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<Usa
         (UsageQuery::CpuRecentWithStarts, any(&is_short_lived)),
         (UsageQuery::CpuSteady, any(&ContainerUsage::is_long_lived)),
         (UsageQuery::SteadyThrottling, any(&|one| one.is_long_lived() && is_throttled(one))),
+        (UsageQuery::MemoryLastingPeak, has_high_peak),
         (UsageQuery::UncachedMemory, may_raise_memory),
         (UsageQuery::UncachedPercentile, has_rss),
         (UsageQuery::MemoryOfUnknownKind, has_rss),

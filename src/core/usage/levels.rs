@@ -165,7 +165,7 @@ const fn is_close(low: u64, high: u64) -> bool {
     high <= low.saturating_add(low / 24 + 1)
 }
 
-const fn is_busier(usage: u64, than: u64) -> bool {
+pub(crate) const fn is_busier(usage: u64, than: u64) -> bool {
     usage > than.saturating_add(than / 4)
 }
 

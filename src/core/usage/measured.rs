@@ -96,6 +96,11 @@ impl ContainerUsage {
         }
     }
 
+    /// The level of the median pod in the last week.
+    fn typical(&self, query: &UsageQuery, period: &Period) -> Option<u64> {
+        Some(self.pods.level(query, &(period.last_week()..period.intervals))?.typical)
+    }
+
     /// The CPU peaks of the intervals without a start. A start's first minutes may fall into the next interval.
     fn cpu_peaks_without_starts(&self, period: &Period) -> impl Iterator<Item = (&Timestamp, &u64)> {
         let has_start = move |at: Timestamp| self.starts.range(at - period.interval..=at).next().is_some();
@@ -217,6 +222,7 @@ impl WorkloadUsage {
                 usage.recent_cpu.0.extend(levels(MILLICORES_PER_CORE));
             }
             UsageQuery::MemoryTotalPeak => keep_highest(&mut summary.memory_total_peak, 1.0),
+            UsageQuery::MemoryLastingPeak => keep_highest(&mut summary.memory_lasting_peak, 1.0),
             UsageQuery::PageCache => keep_highest(&mut summary.page_cache, 1.0),
             UsageQuery::CpuTotalPeak => keep_highest(&mut summary.cpu_total_peak, MILLICORES_PER_CORE),
             UsageQuery::CpuCounter => usage.add_counter(period, batch, points),
@@ -321,6 +327,7 @@ impl WorkloadUsage {
             covered: usage.memory.covered(&self.period),
             cpu_p95,
             cpu_last_week,
+            cpu_typical: usage.typical(&usage.cpu_query(), &self.period),
             cpu_busiest: usage.cpu_peaks_without_starts(&self.period).map(|(_, peak)| *peak).max().max(cpu_p95),
             cpu_recent,
             cpu_recurrence,
@@ -330,6 +337,9 @@ impl WorkloadUsage {
             daily_throttling: DailyThrottling::of(usage.timelines.hourly(Signal::Throttling), self.period.end),
             memory_steady,
             memory_last_week,
+            memory_typical: [UsageQuery::UncachedPercentile, UsageQuery::MemoryPercentile]
+                .iter()
+                .find_map(|query| usage.typical(query, &self.period)),
             uncached_steady: usage.levels(&UsageQuery::UncachedPercentile, &self.period).0,
             uncached_peak: usage.uncached_memory.peak().map(|peak| peak.value),
             memory_peak: usage.memory.peak().map(|peak| peak.value),

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 pub use self::history::{Peak, UsageRisk};
 pub(crate) use self::history::{PeakSeries, UsageHistory, is_fully_covered, short_duration};
+pub(crate) use self::levels::is_busier;
 pub(crate) use self::measured::WorkloadUsage;
 pub(crate) use self::patterns::{Growth, HotPod, Patterns};
 pub use self::period::Period;

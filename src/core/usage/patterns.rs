@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Period;
-use super::levels::{Level, percentile};
+use super::levels::{Level, is_busier, percentile};
 
 /// Peaks that are closer than this are one event.
 const MIN_PEAK_DISTANCE: Duration = Duration::from_hours(12);
@@ -30,7 +30,7 @@ pub(crate) struct Growth {
     pub within: Duration,
 }
 
-/// A pod that uses at least half as much again as the typical one.
+/// A pod that uses over a quarter more than the typical one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct HotPod {
     pub name: String,
@@ -51,7 +51,7 @@ impl Patterns {
         let lasting = pods.filter(|peaks| period.length(peaks.len()) >= MIN_GROWTH_TIME).collect::<Vec<_>>();
         let leaks = lasting.iter().filter_map(|peaks| growth(period, peaks)).collect::<Vec<_>>();
         let leak = leaks.iter().copied().max_by_key(|leak| leak.to).filter(|_| leaks.len() * 2 >= lasting.len());
-        let hot_pod = level.filter(|level| level.value * 2 >= level.typical * 3).and_then(|level| {
+        let hot_pod = level.filter(|level| is_busier(level.value, level.typical)).and_then(|level| {
             Some(HotPod { name: level.busier_pod?.to_owned(), usage: level.value, typical: level.typical })
         });
         Self { recurring_peak: recurring_peak(period, peaks), growth: growth(period, &all).or(leak), hot_pod }

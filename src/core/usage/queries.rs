@@ -153,6 +153,7 @@ impl<'a> QueryWriter<'a> {
             }
             UsageQuery::MemoryPeakTime { pod, container } => self.raw_memory(pod, container),
             UsageQuery::MemoryRecent => self.sustained(&self.select(MEMORY)),
+            UsageQuery::MemoryLastingPeak => peak(&self.held_level(&self.select(MEMORY)), &window),
             UsageQuery::MemoryTotalPeak => {
                 peak(&self.sum_over_pods(&self.over("max_over_time", MEMORY, &window)), &window)
             }

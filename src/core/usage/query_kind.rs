@@ -36,6 +36,8 @@ pub enum UsageQuery {
     },
     /// The highest level that a pod had held for most of an hour, at each time of the recent hours and a week before.
     MemoryRecent,
+    /// The highest such level of the whole period.
+    MemoryLastingPeak,
     /// The highest sum over all pods.
     MemoryTotalPeak,
     /// The most page cache in the recent hours.
@@ -178,7 +180,7 @@ impl UsageQuery {
                 vec![(0, last_week), (last_week, end)]
             }
             // These have many steps, for which the server needs memory.
-            Self::CpuPeak | Self::CpuTotalPeak => vec![(0, end / 2), (end / 2, end)],
+            Self::CpuPeak | Self::CpuTotalPeak | Self::MemoryLastingPeak => vec![(0, end / 2), (end / 2, end)],
             Self::UncachedPercentile | Self::ThrottlingPeak => vec![(last_week, end)],
             _ => vec![(0, end)],
         };

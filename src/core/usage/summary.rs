@@ -97,6 +97,9 @@ pub struct UsageSummary {
     pub cpu_p95: Option<u64>,
     #[serde(skip)]
     pub cpu_last_week: LastWeek,
+    /// The level of the median pod in the last week.
+    #[serde(skip)]
+    pub cpu_typical: Option<u64>,
     /// The part of `covered` whose samples are too far apart for a CPU rate, as in downsampled data.
     #[serde(skip)]
     pub without_cpu_rates: Duration,
@@ -116,6 +119,12 @@ pub struct UsageSummary {
     pub memory_steady: Option<u64>,
     #[serde(skip)]
     pub memory_last_week: LastWeek,
+    /// Like `cpu_typical`, and without page cache where that is known.
+    #[serde(skip)]
+    pub memory_typical: Option<u64>,
+    /// The highest level that a pod held for most of an hour. Measured only if the peak is over twice the steady usage.
+    #[serde(skip)]
+    pub memory_lasting_peak: Option<u64>,
     pub memory_peak: Option<u64>,
     pub memory_recent: Option<u64>,
     #[serde(skip)]

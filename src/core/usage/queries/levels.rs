@@ -50,12 +50,17 @@ impl QueryWriter<'_> {
         format!(r#"label_replace({total}, "le", "$1", "zz_bucket", "(.*)")"#)
     }
 
-    /// At each step of the recent hours, the highest level that a pod had held for three quarters of the hour before.
+    /// [`Self::held_level`] at each step of the recent hours.
     pub(super) fn sustained(&self, series: &str) -> String {
+        format!("({})[{}:{}]", self.held_level(series), seconds(RECENT), seconds(CPU_RATE_WINDOW))
+    }
+
+    /// The highest level that a pod has held for three quarters of the last hour.
+    pub(super) fn held_level(&self, series: &str) -> String {
         let window = seconds(CPU_RATE_WINDOW);
         let hour = format!("({})[3600s:{window}]", self.merged(series));
         let held = format!("quantile_over_time(0.25, {hour}) and (count_over_time({hour}) >= 9)");
-        format!("({})[{}:{window}]", self.by_workload("max", &held), seconds(RECENT))
+        self.by_workload("max", &held)
     }
 
     /// The highest of the three bounds of the memory without cache, or the working set where a pod has no RSS.
