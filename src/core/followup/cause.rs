@@ -31,8 +31,8 @@ const PRESSURE_AT_ANY_REQUEST: u64 = WHOLE / 3;
 /// A CPU limit that keeps this percentage of its old amount throttles about as that did.
 const SIMILAR_LIMIT: u64 = 95;
 
-/// Without PSI, a CPU request is suspect if usage reaches it in this share of the hours.
-const MOST_HOURS: u64 = WHOLE / 4 * 3;
+/// Without PSI, a CPU request is suspect if usage reaches it in this share of the hours, which rounds to three quarters.
+const MOST_HOURS: u64 = WHOLE / 1000 * 745;
 
 impl Case<'_> {
     /// The evidence of the times at which the cut can have caused the share. `all` is that of all times.
