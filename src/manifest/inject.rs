@@ -194,11 +194,18 @@ fn fitted_values(
     let current =
         |container: &ContainerNode<'_>| (container.name.to_owned(), edit::read(container.node).unwrap_or_default());
     let current = present.iter().map(current).collect();
-    let Some(min) = &settings.min else { return options.adapt(target, &current) };
+
     let mut raised = target.clone();
-    min.raise(&mut raised);
+    if let Some(min) = &settings.min {
+        min.raise(&mut raised);
+    }
     let mut adapted = options.adapt(&raised, &current);
-    min.raise_limits(&mut adapted, &current);
+    if let Some(min) = &settings.min {
+        min.raise_limits(&mut adapted, &current);
+    }
+    if let Some(max) = &settings.max {
+        max.cap(&mut adapted, &current);
+    }
     adapted
 }
 

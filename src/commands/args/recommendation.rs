@@ -419,6 +419,7 @@ pub(crate) async fn fit_to_workload(
         limit_range,
         hpas,
         min: settings.min,
+        max: settings.max,
         denied_cuts,
     };
     let fitted = inputs.fit(recommended, &options, &mut notices);

@@ -115,7 +115,7 @@ mod tests {
     #[case("kapr.dev/minimum", "did you mean kapr.dev/min?")]
     #[case("kapr.dev/cpu-min", "did you mean kapr.dev/min?")]
     #[case("kapr.dev/requestMargin", "did you mean kapr.dev/request-margin?")]
-    #[case("kapr.dev/max", "the settings are kapr.dev/ignore, kapr.dev/min,")]
+    #[case("kapr.dev/owner", "the settings are kapr.dev/ignore, kapr.dev/min,")]
     fn an_unknown_annotation_gets_a_suggestion(#[case] key: &str, #[case] want: &str) {
         let text = IgnoredKey::of(key, KeyKind::Annotation, Place::On(Holder::Workload)).unwrap().to_string();
         assert!(text.contains(key) && text.contains(want), "{text}");

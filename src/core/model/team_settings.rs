@@ -3,6 +3,7 @@
 //! ```yaml
 //! kapr.dev/ignore: "true"
 //! kapr.dev/min: app=requests.cpu=500m,requests.memory=1Gi log=requests.cpu=50m
+//! kapr.dev/max: requests.cpu=2,limits.memory=4Gi
 //! kapr.dev/request-margin: "40"
 //! kapr.dev/limit-margin: "50"
 //! ```
@@ -19,9 +20,10 @@ const MIB: u64 = 1 << 20;
 
 const IGNORE: &str = "kapr.dev/ignore";
 const MIN: &str = "kapr.dev/min";
+const MAX: &str = "kapr.dev/max";
 const REQUEST_MARGIN: &str = "kapr.dev/request-margin";
 const LIMIT_MARGIN: &str = "kapr.dev/limit-margin";
-pub(super) const SETTINGS: [&str; 4] = [IGNORE, MIN, REQUEST_MARGIN, LIMIT_MARGIN];
+pub(super) const SETTINGS: [&str; 5] = [IGNORE, MIN, MAX, REQUEST_MARGIN, LIMIT_MARGIN];
 
 /// The object that has an annotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +71,7 @@ pub struct InvalidAnnotation {
 pub(crate) struct TeamSettings {
     pub ignored_by: Option<Origin>,
     pub min: Option<Minimums>,
+    pub max: Option<Maximums>,
     pub request_margin: Option<u32>,
     pub limit_margin: Option<u32>,
 }
@@ -116,11 +119,62 @@ impl Minimums {
                 }
                 // A request that reaches its limit could make the pod Guaranteed.
                 let stays_equal = current.with_implied_requests().get(request) == current.get(limit);
-                let gap = if request.is_cpu() { 1 } else { MIB };
-                values.set(limit, Some(if stays_equal { min } else { min.saturating_add(gap) }));
+                values.set(limit, Some(if stays_equal { min } else { min.saturating_add(min_gap(request)) }));
             }
         }
     }
+}
+
+/// No value is raised above these. One that is already higher may stay.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Maximums {
+    pub origin: Origin,
+    pub values: ContainerResources,
+}
+
+impl Maximums {
+    /// The highest amount for a value of a container that has the `current` values.
+    pub(crate) fn ceiling(maximums: &Resources, current: &Resources, key: ResourceKey) -> Option<u64> {
+        Some(maximums.get(key)?.max(current.get(key).unwrap_or(0)))
+    }
+
+    /// Lowers another tool's values to their ceilings, and returns those that changed.
+    pub(crate) fn cap(&self, values: &mut ContainerResources, current: &ContainerResources) -> ContainerResources {
+        let before = values.clone();
+        for (name, values) in &mut *values {
+            let maximums = self.values.get(name).copied().unwrap_or_default();
+            let current = current.get(name).copied().unwrap_or_default().with_implied_requests();
+            for (request, limit) in ResourceKey::PAIRS {
+                let [of_request, of_limit] =
+                    [request, limit].map(|key| Self::ceiling(&maximums, &current, key).unwrap_or(u64::MAX));
+                // A request stays equal to its limit or below it, which keeps the pod's quality of service class.
+                let is_equal = values.get(request) == values.get(limit);
+                let gap = if is_equal { 0 } else { min_gap(request) };
+                let of_request = of_request.min(of_limit.saturating_sub(gap));
+                let of_limit =
+                    if is_equal && current.get(request) == current.get(limit) { of_request } else { of_limit };
+
+                values.set(request, values.get(request).map(|amount| amount.min(of_request)));
+                values.set(limit, values.get(limit).map(|amount| amount.min(of_limit)));
+            }
+        }
+        values.settings().filter(|setting| !before.has(setting)).collect()
+    }
+
+    /// A sentence for each of `values` that is raised above its maximum.
+    fn violations(&self, current: &ContainerResources, values: &ContainerResources) -> Vec<String> {
+        let is_exceeded = |max: &Setting| values.amount(&max.slot) > current.amount(&max.slot).max(Some(max.amount));
+        let describe = |Setting { slot, amount }| {
+            let amount = slot.key.display(amount);
+            format!("{} of container {} is above the {amount} in {}", slot.key, slot.container, self.origin)
+        };
+        self.values.settings().filter(is_exceeded).map(describe).collect()
+    }
+}
+
+/// The smallest difference between a request and a limit that it must not equal.
+pub(crate) const fn min_gap(key: ResourceKey) -> u64 {
+    if key.is_cpu() { 1 } else { MIB }
 }
 
 impl TeamAnnotations {
@@ -179,6 +233,7 @@ impl TeamAnnotations {
         Ok(TeamSettings {
             ignored_by: self.parse_one(IGNORE, ignore)?.flatten(),
             min: self.minimums(template)?,
+            max: self.parse_one(MAX, |origin, text| parse_maximums(origin, text, template))?,
             request_margin: self.parse_one(REQUEST_MARGIN, margin)?,
             limit_margin: self.parse_one(LIMIT_MARGIN, margin)?,
         })
@@ -220,6 +275,7 @@ impl TeamAnnotations {
             warnings.push(format!("{origin} excludes the workload from recommendations, but explicit values apply"));
         }
         warnings.extend(self.pin_violations(template, values));
+        warnings.extend(settings.max.iter().flat_map(|max| max.violations(template, values)));
         warnings
     }
 
@@ -238,7 +294,7 @@ impl TeamAnnotations {
     }
 
     fn minimums(&self, template: &ContainerResources) -> Result<Option<Minimums>, InvalidAnnotation> {
-        self.parse_one(MIN, |origin, text| Ok(Minimums { origin, values: parse_minimums(origin, text, template)? }))
+        self.parse_one(MIN, |origin, text| Ok(Minimums { origin, values: parse_values(origin, text, template)? }))
     }
 }
 
@@ -251,8 +307,16 @@ pub(crate) fn parse_percent(text: &str) -> Result<u32, &'static str> {
     percent.filter(|percent| *percent <= 1000).ok_or("expected a whole percentage from 0 to 1000, such as 15%")
 }
 
+fn parse_maximums(origin: Origin, text: &str, template: &ContainerResources) -> Result<Maximums, String> {
+    let values = parse_values(origin, text, template)?;
+    if let Some(zero) = values.settings().find(|setting| setting.amount == 0) {
+        return Err(format!("{} must be above 0", zero.slot.key));
+    }
+    Ok(Maximums { origin, values })
+}
+
 /// Parses entries like those of `--set`, separated by spaces or semicolons. A named container overrides the entry for all.
-fn parse_minimums(origin: Origin, text: &str, template: &ContainerResources) -> Result<ContainerResources, String> {
+fn parse_values(origin: Origin, text: &str, template: &ContainerResources) -> Result<ContainerResources, String> {
     let mut for_all = Resources::default();
     let mut named = ContainerResources::new();
     // A space after a comma does not start an entry.
@@ -369,6 +433,17 @@ mod tests {
             "the annotation kapr.dev/min-cpu of its namespace has no effect: did you mean kapr.dev/min?",
         ];
         assert_eq!(all.warnings(), want);
+    }
+
+    #[rstest]
+    #[case::capped("requests.cpu=500m", "requests.cpu=3", "requests.cpu=1")]
+    #[case::no_cut("requests.cpu=2", "requests.cpu=3", "requests.cpu=2")]
+    #[case::stays_equal("limits.cpu=500m", "requests.cpu=3,limits.cpu=3", "requests.cpu=1,limits.cpu=1")]
+    fn a_maximum_caps_the_raises_of_other_tools(#[case] current: &str, #[case] values: &str, #[case] want: &str) {
+        let max = annotations(Holder::Workload, &[(MAX, "requests.cpu=1")]).parse(&template()).unwrap().max.unwrap();
+        let mut values = containers(&[("app", values)]);
+        max.cap(&mut values, &containers(&[("app", current)]));
+        assert_eq!(values, containers(&[("app", want)]));
     }
 
     #[test]

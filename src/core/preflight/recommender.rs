@@ -11,7 +11,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{
     ContainerResources, ResourceKey, Resources, Setting, Slot, format_set_flags, format_values,
 };
-use crate::core::model::team_settings::Minimums;
+use crate::core::model::team_settings::{Maximums, Minimums};
 use crate::core::model::workload::WorkloadView;
 use crate::core::standing::lowered;
 use crate::core::standing::timeline::Hold;
@@ -77,6 +77,7 @@ pub(crate) struct FitInputs<'a> {
     pub hpas: Result<Vec<Hpa>, String>,
     /// The workload's `kapr.dev/min`.
     pub min: Option<Minimums>,
+    pub max: Option<Maximums>,
     /// The holds of the cuts that were denied.
     pub denied_cuts: Vec<(Slot, Hold)>,
 }
@@ -128,6 +129,16 @@ impl FitInputs<'_> {
         let mut recommended = options.adapt(&recommended, &current);
         if let Some(min) = &self.min {
             min.raise_limits(&mut recommended, &current);
+        }
+        if let Some(max) = &self.max {
+            let capped = max.cap(&mut recommended, &current);
+            if !capped.is_empty() {
+                notices.push(format!(
+                    "{origin}: capped for {reference}, by {}: {}",
+                    max.origin,
+                    format_values(&capped)
+                ));
+            }
         }
         self.skip_denied_cuts(&mut recommended, &current, notices)?;
         self.skip_hpa_requests(&mut recommended, notices)?;
@@ -305,6 +316,7 @@ mod tests {
             limit_range: LimitRange::default(),
             hpas: Ok(Vec::new()),
             min: None,
+            max: None,
             denied_cuts: Vec::new(),
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Rule;
 use super::proposal::{MIB, Proposal};
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::min_gap;
 use crate::core::usage::{LastWeek, UsageSummary, is_busier};
 
 /// A smaller share of page cache in the working set, in percent, is ignored.
@@ -172,6 +173,6 @@ impl Demand {
 
     /// The smallest difference between a request and a limit that it must not equal.
     pub(super) const fn min_gap(&self) -> u64 {
-        if self.limit_key.is_cpu() { 1 } else { MIB }
+        min_gap(self.limit_key)
     }
 }

@@ -17,7 +17,7 @@ use crate::core::fleet::RequestsDelta;
 use crate::core::journal::Record;
 use crate::core::model::pod::ContainerView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
-use crate::core::model::team_settings::Minimums;
+use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
@@ -171,7 +171,7 @@ impl Candidate {
         context: &Context,
         constraints: &Constraints<'a>,
     ) -> Sizing<'a> {
-        let minimums = self.settings().unwrap_or_default().min;
+        let TeamSettings { min: minimums, max: maximums, .. } = self.settings().unwrap_or_default();
         let listed = minimums.as_ref().and_then(|min| min.values.get(name)).copied().unwrap_or_default();
         let released = if minimums.as_ref().is_some_and(Minimums::is_own) { listed } else { Resources::default() };
         let volumes = constraints.memory_volumes.iter().filter(|(container, _)| container == name);
@@ -195,6 +195,7 @@ impl Candidate {
             pods: u64::try_from(self.pods.len().max(1)).unwrap_or(u64::MAX),
             span: context.span,
             team_minimum: minimums.map(|min| (min.origin, listed)),
+            team_maximum: maximums.and_then(|max| Some((max.origin, *max.values.get(name)?))),
             holds: context.holds.iter().filter(|hold| hold.slot.container == name).cloned().collect(),
             regressed: constraints.regressed.iter().filter(|value| value.cut.slot.container == name).collect(),
             unused: if self.is_named { None } else { context.unused_reason.map(|reason| Unused { reason, released }) },

@@ -114,6 +114,7 @@ impl Sizing<'_> {
                 let [peak, limit] = [demand.highest.value, limit].map(|value| limit_key.display(value));
                 risks.push(format!("peaked at {peak} with {limit_key} {limit}"));
             }
+            risks.extend(self.above_team_maximum(&demand));
             let Some(request) = self.current.get(request_key) else { continue };
             let recent = demand.recent.filter(|_| demand.highest.with_cache.is_none());
             let usages = [(steady.label, steady.value), ("recent usage", recent.unwrap_or(0))];
@@ -123,6 +124,17 @@ impl Sizing<'_> {
             }
         }
         risks
+    }
+
+    fn above_team_maximum(&self, demand: &Demand) -> Option<String> {
+        let (origin, maximums) = self.team_maximum?;
+        [(demand.limit_key, demand.highest), (demand.request_key, demand.steady)].into_iter().find_map(
+            |(key, usage)| {
+                let max = maximums.get(key).filter(|max| usage.value > *max)?;
+                let (used, max) = key.display_pair(usage.value, max);
+                Some(format!("has {} {used} above the {key} {max} in {origin}", usage.label))
+            },
+        )
     }
 
     fn is_near_limit(&self, demand: &Demand) -> bool {

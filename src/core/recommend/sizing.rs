@@ -81,6 +81,8 @@ pub(super) struct Sizing<'a> {
     pub span: Duration,
     /// What `kapr.dev/min` lists for the container.
     pub team_minimum: Option<(Origin, Resources)>,
+    /// The same for `kapr.dev/max`.
+    pub team_maximum: Option<(Origin, Resources)>,
     pub holds: Vec<Hold>,
     /// The container's lowered values that have regressed.
     pub regressed: Vec<&'a CheckedCut>,
@@ -189,8 +191,9 @@ impl Sizing<'_> {
         let least = Proposal::new(floor(key).value, "the smallest request that is recommended");
         let floors = self.request_floors(&demand, u64::MAX).filter(|floor| floor.value < u64::MAX);
         let steady = demand.steady.proposal(key, self.options.margins.request, 0);
-        let minimums = floors.chain(self.request_minimums(&demand)).chain(min).chain([least]).map(Bound::minimum);
+        let minimums = floors.chain(self.request_minimums(&demand)).chain([least]).map(Bound::minimum);
+        let bounds = minimums.chain(self.team_ceiling(key).map(Bound::maximum)).chain(min.map(Bound::minimum));
         let maximum = limit.map(|limit| Bound::maximum(Proposal::new(limit, "kept at the limit")));
-        bound::apply(steady, 0, minimums.chain(maximum).collect())
+        bound::apply(steady, 0, bounds.chain(maximum).collect())
     }
 }

@@ -10,6 +10,7 @@ use super::sizing::{
 };
 use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::Maximums;
 use crate::core::preflight::runtime::{Heap, safe_limit};
 use crate::core::usage::{is_fully_covered, short_duration};
 
@@ -37,6 +38,7 @@ impl Sizing<'_> {
         }
         bounds.extend(demand.starvation_floor(current).map(Bound::minimum));
         bounds.extend(self.request_minimums(demand).into_iter().map(Bound::minimum));
+        bounds.extend(self.team_ceiling(key).map(Bound::maximum));
         if let Some(min) = self.min_request(demand, limit) {
             bounds.push(Bound::minimum(
                 Proposal::new(round_up(key, min), "the lowest that the LimitRange allows").by(Rule::LimitRange),
@@ -77,6 +79,10 @@ impl Sizing<'_> {
             bounds.push(Bound::stops_cut(Proposal::new(min, "the LimitRange's minimum").by(Rule::LimitRange)));
         }
         bounds.extend(self.limit_minimums(demand).into_iter().map(Bound::minimum));
+        bounds.extend(self.team_ceiling(key).map(Bound::maximum));
+        if self.follows_limit(demand) {
+            bounds.extend(self.team_ceiling(demand.request_key).map(Bound::maximum));
+        }
         bounds.extend(max.map(|max| Bound::maximum(Proposal::new(max.max(current), "the LimitRange's maximum"))));
         bounds
     }
@@ -104,6 +110,11 @@ impl Sizing<'_> {
         let already_equals_limit = self.current.get(demand.limit_key) == Some(current);
         let may_keep_current = current < limit || already_equals_limit;
         limit.saturating_sub(demand.min_gap()).max(if may_keep_current { current.min(limit) } else { 1 })
+    }
+
+    pub(super) fn team_ceiling(&self, key: ResourceKey) -> Option<Proposal> {
+        let (origin, maximums) = self.team_maximum?;
+        Some(Proposal::new(Maximums::ceiling(&maximums, &self.current, key)?, format!("not raised above {origin}")))
     }
 
     fn team_minimum(&self, key: ResourceKey) -> Option<Proposal> {
@@ -136,6 +147,7 @@ impl Sizing<'_> {
         saturated
             .chain(self.after_symptom(demand, demand.request_key))
             .chain(self.team_minimum(demand.request_key))
+            .map(|minimum| minimum.at_most(self.team_ceiling(demand.request_key)))
             .collect()
     }
 

@@ -42,10 +42,24 @@ fn idle() -> UsageSummary {
     "requests.memory=1Gi,limits.memory=1Gi"
 )]
 #[case::adds_no_limit("requests.cpu=120m", "min", "limits.cpu=1", "")]
+#[case::stops_a_raise("requests.cpu=50m", "max", "requests.cpu=80m", "requests.cpu=80m")]
+#[case::forces_no_cut("requests.cpu=90m", "max", "requests.cpu=10m", "")]
+#[case::caps_a_limit_that_the_request_follows(
+    "requests.memory=256Mi,limits.memory=256Mi",
+    "max",
+    "requests.memory=300Mi",
+    "requests.memory=300Mi,limits.memory=300Mi"
+)]
 #[case::request_margin("requests.cpu=1", "request-margin", "40", "requests.cpu=140m")]
 #[case::limit_margin("requests.memory=232Mi,limits.memory=512Mi", "limit-margin", "100", "limits.memory=800Mi")]
 fn annotations_decide_values(#[case] current: &str, #[case] name: &str, #[case] text: &str, #[case] want: &str) {
     assert_eq!(annotated(current, usage(), Holder::Namespace, name, text).values(), want);
+}
+
+#[test]
+fn usage_above_a_maximum_is_a_risk() {
+    let draft = annotated("requests.cpu=120m", usage(), Holder::Workload, "max", "requests.cpu=80m").draft();
+    assert_eq!(draft.containers[0].risks, ["has p95 usage 100m above the requests.cpu 80m in kapr.dev/max"]);
 }
 
 #[test]
