@@ -3,6 +3,7 @@
 
 mod commands;
 mod detection;
+mod dotnet;
 mod environment;
 mod heap_check;
 mod node_default;
@@ -29,6 +30,8 @@ pub enum Runtime {
     Node,
     Go,
     Redis,
+    #[serde(rename = ".NET")]
+    DotNet,
 }
 
 impl fmt::Display for Runtime {
@@ -38,6 +41,7 @@ impl fmt::Display for Runtime {
             Self::Node => "Node.js",
             Self::Go => "the Go runtime",
             Self::Redis => "Redis",
+            Self::DotNet => ".NET",
         })
     }
 }
@@ -46,7 +50,7 @@ impl Runtime {
     /// What the runtime's setting limits, as named in messages.
     const fn limited_resource(self) -> &'static str {
         match self {
-            Self::Jvm | Self::Node => "the heap",
+            Self::Jvm | Self::Node | Self::DotNet => "the heap",
             Self::Go | Self::Redis => "the memory",
         }
     }
@@ -72,13 +76,13 @@ pub struct Heap {
 impl Heap {
     /// Whether this is a runtime's default, assumed because the pod sets no heap option. The image may still set one.
     fn is_default(&self) -> bool {
-        [settings::JVM_DEFAULT, node_default::NODE_DEFAULT].contains(&self.setting)
+        [settings::JVM_DEFAULT, node_default::NODE_DEFAULT, dotnet::DOTNET_DEFAULT].contains(&self.setting)
     }
 
     /// Whether the setting is known to be in effect. A start script may ignore a variable such as `JAVA_OPTS`, and
-    /// Redis's maximum can be changed while it runs.
+    /// Redis and .NET can change their maximum while they run.
     fn is_certain(&self) -> bool {
-        self.runtime != Some(Runtime::Redis)
+        !matches!(self.runtime, Some(Runtime::Redis | Runtime::DotNet))
             && self.variable.as_deref().is_none_or(|name| settings::VARIABLES.contains(&name))
     }
 

@@ -8,7 +8,7 @@
 
 use super::commands::{Command, Variables, program, split};
 use super::node_default::default_heap;
-use super::{Heap, MaxHeap, Runtime, UnknownSource};
+use super::{Heap, MaxHeap, Runtime, UnknownSource, dotnet};
 
 /// The variables that the JVM reads before and after its command line.
 const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
@@ -149,9 +149,13 @@ pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
     // Containers often share one environment, so if the command starts a known runtime, ignore the others' settings.
     let jvm = JAVA.heaps(commands, limit, jvm).into_iter().filter(|_| runs_java || !runs_node);
     let node = NODE_JS.heaps(commands, limit, node).into_iter().filter(|_| runs_node || !runs_java);
-    let go = commands.iter().rev().find_map(|command| go(&command.environment)).filter(|_| !runs_java && !runs_node);
+    if runs_java || runs_node {
+        return jvm.chain(node).collect();
+    }
+
+    let go = commands.iter().rev().find_map(|command| go(&command.environment));
     let redis = commands.iter().flat_map(redis).max_by_key(|heap| heap.max.bytes());
-    jvm.chain(node).chain(go).chain(redis.filter(|_| !runs_java && !runs_node)).collect()
+    jvm.chain(node).chain(go).chain(redis).chain(dotnet::heap(commands, limit)).collect()
 }
 
 /// An option, and the variable that holds it (`None` on the command line).

@@ -46,6 +46,7 @@ fn messages(java_options: &str, template: &str, target: &str, resized_at: Option
 #[rstest::rstest]
 #[case::start_script(json!({"JAVA_OPTS": "-Xmx2g"}), 0, "may grow to 2Gi (-Xmx in JAVA_OPTS)")]
 #[case::redis(json!({"REDIS_ARGS": "--maxmemory 2gb"}), 0, "may grow to 2Gi (--maxmemory in REDIS_ARGS)")]
+#[case::dotnet(json!({"DOTNET_GCHeapHardLimit": "80000000"}), 0, ".NET, which may grow to 2Gi (GCHeapHardLimit)")]
 #[case::both(json!({"JAVA_TOOL_OPTIONS": "-Xmx1g", "JAVA_OPTS": "-Xmx2g"}), 1, "2Gi (-Xmx in JAVA_OPTS)")]
 fn a_setting_that_may_not_apply_is_a_warning(#[case] variables: Value, #[case] errors: usize, #[case] want: &str) {
     let env = variables.as_object().unwrap().iter().map(|(name, value)| json!({"name": name, "value": value}));

@@ -272,3 +272,34 @@ fn options_that_an_image_passes_on(#[case] variables: &[(&str, &str)], #[case] c
 fn node_has_a_default_heap(#[case] command: &[&str], #[case] want: &str) {
     assert_eq!(detected_in(&[], command), want);
 }
+
+#[rstest]
+#[case::hexadecimal("DOTNET_GCHeapHardLimit=0xC800000", "GCHeapHardLimit: 200Mi")]
+#[case::without_0x("COMPlus_GCHeapHardLimit=10000000", "GCHeapHardLimit: 256Mi")]
+#[case::newer_prefix("DOTNET_GCHeapHardLimit=c800000 COMPlus_GCHeapHardLimit=10000000", "GCHeapHardLimit: 200Mi")]
+#[case::percentage("DOTNET_GCHeapHardLimitPercent=32", "GCHeapHardLimitPercent: 512Mi of the limit")]
+#[case::over_100_percent("DOTNET_GCHeapHardLimitPercent=80", "default: 768Mi of the limit")]
+#[case::size_first("DOTNET_GCHeapHardLimitPercent=32 COMPlus_GCHeapHardLimit=C800000", "GCHeapHardLimit: 200Mi")]
+#[case::each_heap(
+    "DOTNET_GCHeapHardLimit=1 DOTNET_GCHeapHardLimitSOH=C800000 DOTNET_GCHeapHardLimitLOH=C800000",
+    "GCHeapHardLimitSOH + LOH + POH: 400Mi"
+)]
+#[case::percentage_of_each_heap(
+    "DOTNET_GCHeapHardLimitSOHPercent=1E DOTNET_GCHeapHardLimitLOHPercent=A DOTNET_GCHeapHardLimitPOHPercent=A",
+    "GCHeapHardLimitSOHPercent + LOHPercent + POHPercent: 512Mi of the limit"
+)]
+#[case::zero("DOTNET_GCHeapHardLimit=0", "")]
+#[case::unit("DOTNET_GCHeapHardLimit=2Gi", "GCHeapHardLimit: unknown (Unparsed)")]
+fn dotnet_variables(#[case] assignments: &str, #[case] want: &str) {
+    let variables = assignments.split(' ').map(|one| one.split_once('=').unwrap()).collect::<Vec<_>>();
+    assert_eq!(detected_in(&variables, &[]), want);
+}
+
+#[rstest]
+#[case::application("/usr/bin/dotnet Shop.dll", "default: 768Mi of the limit")]
+#[case::exported("export DOTNET_GCHeapHardLimit=C800000; exec dotnet Shop.dll", "GCHeapHardLimit: 200Mi")]
+#[case::no_application("dotnet --info", "")]
+#[case::other_runtime("DOTNET_GCHeapHardLimit=C800000 java -Xmx1g Main", "-Xmx: 1Gi")]
+fn dotnet_commands(#[case] script: &str, #[case] want: &str) {
+    assert_eq!(detected_in(&[], &["sh", "-c", script]), want);
+}
