@@ -156,7 +156,10 @@ impl UtilizationTarget {
             (only, _) => measured(pod, only.as_deref()).map(|(_, view)| view.desired.get(self.key)).sum(),
         };
         let total = pods.iter().try_fold(0_u64, |total, pod| Some(total.saturating_add(request(pod)?)))?;
-        let amount = self.amount_at(total.checked_div(pods.len() as u64)?);
+        let exact = self.amount_at(total.checked_div(pods.len() as u64)?);
+
+        // Whole mebibytes can be written with a unit.
+        let amount = if self.key.is_cpu() { exact } else { exact.checked_next_multiple_of(1 << 20)? };
         (amount > 0).then(|| AverageValueTarget { key: self.key, container: self.container.clone(), amount })
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::autoscaler::can_get_below;
 use super::candidate::Controller;
 use super::draft::Summaries;
 use super::{Candidate, Capacity, Constraints, Options, WorkloadRecommendation};
@@ -64,6 +65,10 @@ impl Candidate {
         for hpa in self.hpas() {
             for target in &hpa.targets {
                 let Some(equal) = target.as_average_value(&self.pods) else { continue };
+                if !can_get_below(hpa, &equal, summaries) {
+                    continue;
+                }
+
                 let frees = Capacity::freed_by(delta_with(&self.with_target(hpa, target, &equal), options));
                 if !frees.is_zero() {
                     alternatives.hpa_targets.push(TargetReplacement {

@@ -11,7 +11,7 @@ use super::Rule;
 use super::demand::Demand;
 use super::proposal::Proposal;
 use super::sizing::Sizing;
-use crate::core::model::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget, limit_of};
+use crate::core::model::hpa::{AverageValueTarget, Hpa, TOLERANCE_PERCENT, UtilizationTarget, limit_of};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::usage::UsageSummary;
 
@@ -57,6 +57,34 @@ pub(super) fn floors(
     hpa.targets.iter().flat_map(of_target).collect()
 }
 
+fn most_replicas(hpa: &Hpa) -> u64 {
+    hpa.max_replicas.max(hpa.min_replicas).max(1)
+}
+
+/// What a container uses if its load is spread over `maxReplicas` pods.
+fn usage_at_max_replicas(hpa: &Hpa, key: ResourceKey, usage: &UsageSummary) -> Option<u64> {
+    let demand = Demand::of(key, usage)?;
+    let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
+    // The total shows that the load was reached, and the level of the pods that it was no burst.
+    Some(total.div_ceil(most_replicas(hpa)).min(demand.steady.value))
+}
+
+/// Whether the pods can get below `target`. If not, it would keep `hpa` at `maxReplicas`, whatever they request.
+pub(super) fn can_get_below(hpa: &Hpa, target: &AverageValueTarget, usage: &BTreeMap<String, UsageSummary>) -> bool {
+    let lowest_usage = |usage: &UsageSummary| {
+        let steady = Demand::of(target.key, usage)?.steady;
+        if target.key.is_cpu() {
+            return Some(usage_at_max_replicas(hpa, target.key, usage).unwrap_or(steady.value));
+        }
+        // More pods need not lower the memory of each, and the HPA counts page cache.
+        Some(steady.with_cache.unwrap_or(steady.value))
+    };
+
+    let measured = usage.iter().filter(|(name, _)| target.applies_to(name));
+    let of_pod = measured.filter_map(|(_, usage)| lowest_usage(usage)).fold(0, u64::saturating_add);
+    of_pod < target.amount
+}
+
 /// The request of each container with which `hpa` meets its target at `maxReplicas`, if it does not with `requests`.
 pub(super) fn minimums(
     hpa: &Hpa,
@@ -64,17 +92,13 @@ pub(super) fn minimums(
     usage: &BTreeMap<String, UsageSummary>,
     margin: u32,
 ) -> Vec<(String, ResourceKey, Proposal)> {
-    let replicas = hpa.max_replicas.max(hpa.min_replicas).max(1);
+    let replicas = most_replicas(hpa);
     let mut minimums = Vec::new();
     for target in &hpa.targets {
         let key = target.key;
         let is_measured = |name: &&String| target.applies_to(name);
         let needed = |name: &String| {
-            let usage = usage.get(name)?;
-            let demand = Demand::of(key, usage)?;
-            let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
-            // The total shows that the load was reached, and the level of the pods that it was no burst.
-            let per_pod = total.div_ceil(replicas).min(demand.steady.value);
+            let per_pod = usage_at_max_replicas(hpa, key, usage.get(name)?)?;
             Some(per_pod.saturating_mul(100).div_ceil(target.percent.max(1)))
         };
         let names = || requests.keys().filter(is_measured);

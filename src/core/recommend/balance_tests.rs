@@ -85,6 +85,27 @@ fn the_equal_average_value_frees_what_was_announced() {
 }
 
 #[rstest]
+#[case::below(200, 4000, &["820Mi"])]
+#[case::stuck_at_max_replicas(1700, 34_000, &[])]
+fn a_memory_target_has_a_unit_and_is_above_the_usage(#[case] steady: u64, #[case] total: u64, #[case] want: &[&str]) {
+    let key = ResourceKey::RequestsMemory;
+    let usage = UsageSummary { memory_steady: Some(steady * MIB), memory_total_peak: Some(total * MIB), ..usage() };
+    let mut fixture = Fixture::new(&[("app", "requests.memory=1Gi")], usage);
+    fixture.autoscale(&[key], 1);
+
+    let targets = fixture.draft().alternatives.hpa_targets;
+    assert_eq!(targets.iter().map(|one| key.exact(one.average_value)).collect::<Vec<_>>(), want);
+}
+
+#[test]
+fn no_cpu_target_is_suggested_that_max_replicas_cannot_meet() {
+    let usage = UsageSummary { cpu_p95: Some(1700), cpu_total_peak: Some(34_000), ..usage() };
+    let mut fixture = Fixture::new(&[("app", "requests.cpu=1")], usage);
+    fixture.autoscale(&[ResourceKey::RequestsCpu], 1);
+    assert_eq!(fixture.draft().alternatives.hpa_targets, []);
+}
+
+#[rstest]
 #[case::guaranteed(GUARANTEED, 700, "")]
 #[case::burstable("requests.cpu=1,limits.cpu=2", 700, "requests.cpu=350m,limits.cpu=800m")]
 #[case::nothing_is_raised_for_it("requests.cpu=200m,limits.cpu=600m", 700, "")]

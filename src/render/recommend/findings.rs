@@ -154,7 +154,14 @@ fn replacements(view: &RecommendView) -> Vec<String> {
     all.sort_by_key(|(_, replacement)| Reverse(replacement.frees.weight()));
     let lines =
         |(workload, one)| [line(view, &view.workload_name(workload), &replacement_text(one)), replacement_fields(one)];
-    all.into_iter().flat_map(lines).collect()
+    all.into_iter().flat_map(lines).chain(chart_caveat(view)).collect()
+}
+
+/// `None` if no HPA target is suggested.
+pub(super) fn chart_caveat(view: &RecommendView) -> Option<String> {
+    let has_targets = view.workloads.iter().any(|workload| !workload.alternatives.hpa_targets.is_empty());
+    has_targets
+        .then(|| "a chart may only offer a percentage: then patch its HPA, or replace it with your own".to_owned())
 }
 
 pub(super) fn risks(workload: &WorkloadRecommendation) -> Vec<String> {

@@ -44,6 +44,10 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
         notes.add(name, findings::manual_steps(workload));
         notes.add(name, view.note_texts(workload));
     }
+    if let Some(caveat) = findings::chart_caveat(view) {
+        targets.row(&["all", &prose(&caveat)]);
+    }
+
     let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
     let [namespaces, sums, held] = balance::markdown(view);
     let sections = [risks, untested, evictable, values, skipped, notes, targets, namespaces, sums, held];
