@@ -135,16 +135,13 @@ async fn a_workload_at_zero_replicas_gets_values_for_its_template() {
 async fn the_output_says_what_lower_limits_would_free() {
     let guaranteed = r#"{"limits": {"cpu": "1", "memory": "1Gi"}}"#;
     let (text, _) = Cluster::with([deployment("web", None, 2, guaranteed)]).await.run("recommend").await;
-    assert!(
-        text.contains("limits.cpu stays 1") && text.contains("--lower-limits would free another 1500m CPU"),
-        "{text}"
-    );
+    assert!(text.contains("limits.cpu stays 1") && text.contains("--lower-limits would free 1500m CPU"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn overcommitted_memory_comes_with_its_share_of_time() {
     let cluster = Cluster::with([deployment("web", None, 2, r#"{"limits": {"memory": "1Gi"}}"#)]).await;
-    assert!(cluster.run("recommend").await.0.contains("--overcommit-memory would free another"));
+    assert!(cluster.run("recommend").await.0.contains("--overcommit-memory would free"));
     let (text, _) = cluster.run("recommend --overcommit-memory").await;
     for expected in ["limits.memory stays 1Gi", "for 0% of the time", "--overcommit-memory -o yaml"] {
         assert!(text.contains(expected), "{text}");

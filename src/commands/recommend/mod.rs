@@ -77,10 +77,17 @@ pub struct RecommendArgs {
 impl RecommendArgs {
     /// The arguments that decide the values, where they differ from the defaults.
     fn repeated(&self) -> String {
-        let Margins { request, limit } = Margins::default();
-        let flags = [
+        let selection = [
             self.selector.as_ref().map(|selector| format!("--selector={selector}")),
             self.all_namespaces.then(|| "-A".to_owned()),
+        ];
+        shell_words(self.workloads.iter().chain(selection.iter().flatten())) + &self.sizing_flags()
+    }
+
+    /// Those of the repeated arguments that select no workloads.
+    fn sizing_flags(&self) -> String {
+        let Margins { request, limit } = Margins::default();
+        let flags = [
             (parse_history(DEFAULT_HISTORY) != Ok(self.history))
                 .then(|| format!("--history={}h", self.history.as_secs() / 3600)),
             (self.request_margin != request).then(|| format!("--request-margin={}", self.request_margin)),
@@ -88,12 +95,13 @@ impl RecommendArgs {
             self.lower_limits.then(|| "--lower-limits".to_owned()),
             self.overcommit_memory.then(|| "--overcommit-memory".to_owned()),
         ];
-        self.workloads
-            .iter()
-            .chain(flags.iter().flatten())
-            .flat_map(|word| [" ".to_owned(), shell_quote(word)])
-            .collect()
+        shell_words(flags.iter().flatten())
     }
+}
+
+/// Each with a leading space.
+fn shell_words<'a>(words: impl Iterator<Item = &'a String>) -> String {
+    words.flat_map(|word| [" ".to_owned(), shell_quote(word)]).collect()
 }
 
 fn parse_history(text: &str) -> Result<Duration, String> {
@@ -186,6 +194,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         all_namespaces: args.all_namespaces,
         flags: session.connection_flags.clone(),
         arguments: args.repeated(),
+        sizing_flags: args.sizing_flags(),
         prometheus_flags: args.prometheus.repeated().unwrap_or_default(),
         has_prometheus_flags: source.is_configured() && !source.is_from_environment,
     })

@@ -30,7 +30,21 @@ pub struct TargetReplacement {
     pub frees: Capacity,
 }
 
+/// A flag of `recommend` that frees requests at some risk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Flag {
+    LowerLimits,
+    OvercommitMemory,
+}
+
 impl Alternatives {
+    pub(crate) fn freed_by(&self, flag: Flag) -> Capacity {
+        Capacity::freed_by(match flag {
+            Flag::LowerLimits => self.lower_limits,
+            Flag::OvercommitMemory => self.overcommit_memory,
+        })
+    }
+
     pub(super) fn free_memory(&self) -> bool {
         let by_target = self.hpa_targets.iter().any(|replacement| replacement.frees.bytes > 0);
         by_target || self.lower_limits.bytes < 0 || self.overcommit_memory.bytes < 0

@@ -25,7 +25,7 @@ mod unused;
 mod value_bounds;
 mod worth;
 
-pub(crate) use self::alternatives::{Alternatives, TargetReplacement};
+pub(crate) use self::alternatives::{Alternatives, Flag, TargetReplacement};
 pub(crate) use self::balance::{Balance, Capacity};
 pub(crate) use self::candidate::{Candidate, Subject, is_short_lived};
 pub(crate) use self::note::{Note, NoteKind};
@@ -35,7 +35,7 @@ pub(crate) use self::room::{Growth, Room};
 pub(crate) use self::rule::Rule;
 pub(crate) use self::sizing::Margins;
 pub(crate) use self::skip::SkipReason;
-pub(crate) use self::totals::{Holding, Totals, requests_of};
+pub(crate) use self::totals::{FlagAdvice, Holding, Totals, requests_of};
 use super::followup::CheckedCut;
 use super::journal::Record;
 use super::preflight::limit_range::LimitRanges;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::WorkloadRecommendation;
 use super::candidate::is_running;
-use super::{Balance, Capacity, Rule};
+use super::{Balance, Capacity, Flag, Rule};
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{Amounts, ResourceKey, Resources};
@@ -66,6 +66,14 @@ pub(crate) struct HeldWorkload<'a> {
     pub amount: Capacity,
 }
 
+/// A flag, and the only workloads that it is suggested for. Any other would take its risk for nothing.
+pub(crate) struct FlagAdvice<'a> {
+    pub flag: Flag,
+    pub frees: Capacity,
+    /// Those that hold the most come first.
+    pub workloads: Vec<&'a WorkloadRecommendation>,
+}
+
 impl<'a> Holding<'a> {
     /// Largest first.
     pub(crate) fn all(workloads: &'a [WorkloadRecommendation]) -> Vec<Self> {
@@ -82,6 +90,24 @@ impl<'a> Holding<'a> {
         }
         holdings.sort_by_key(|holding| Reverse(holding.amount.weight()));
         holdings
+    }
+
+    /// The least risky flag that frees some of it.
+    pub(crate) fn flag_advice(&self) -> Option<FlagAdvice<'a>> {
+        if self.rule == Rule::Guaranteed {
+            self.advice_for(Flag::LowerLimits)
+        } else if matches!(self.rule, Rule::EqualLimit | Rule::Heap) {
+            self.advice_for(Flag::OvercommitMemory).or_else(|| self.advice_for(Flag::LowerLimits))
+        } else {
+            None
+        }
+    }
+
+    fn advice_for(&self, flag: Flag) -> Option<FlagAdvice<'a>> {
+        let held = self.workloads.iter().map(|held| held.workload);
+        let workloads = held.filter(|one| !one.alternatives.freed_by(flag).is_zero()).collect::<Vec<_>>();
+        let frees = workloads.iter().map(|one| one.alternatives.freed_by(flag)).sum::<Capacity>();
+        (!frees.is_zero()).then_some(FlagAdvice { flag, frees, workloads })
     }
 }
 

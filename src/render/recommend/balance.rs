@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::RecommendView;
 use super::rules::{name, next_step};
+use super::{RecommendView, flags};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::model::resources::ResourceKey;
 use crate::core::name_list::name_list;
@@ -149,9 +149,7 @@ pub(super) fn text(view: &RecommendView, max_lines: Option<usize>) -> String {
     for ([.., largest], holding) in rows.iter_mut().zip(shown) {
         let workloads = holding.workloads.iter().map(|held| held.workload);
         *largest = if max_lines.is_some() {
-            let names = workloads.map(|one| &one.workload).map(|one| {
-                if view.all_namespaces { format!("{}/{}", one.namespace, one.name) } else { one.name.clone() }
-            });
+            let names = workloads.map(|one| view.short_name(one));
             fitted(&names.collect::<Vec<_>>(), room)
         } else {
             name_list(workloads.map(|one| view.workload_name(one)), LARGEST)
@@ -161,7 +159,7 @@ pub(super) fn text(view: &RecommendView, max_lines: Option<usize>) -> String {
 }
 
 /// As many of the names as fit, and the number of the others: `web, api +3`.
-fn fitted(names: &[String], room: usize) -> String {
+pub(super) fn fitted(names: &[String], room: usize) -> String {
     let rest = |shown: usize| if shown < names.len() { format!(" +{}", names.len() - shown) } else { String::new() };
     let mut lists = (1..=names.len().min(LARGEST)).rev().map(|shown| names[..shown].join(", ") + &rest(shown));
     lists.find(|list| text::width(list) <= room).unwrap_or_else(|| {
@@ -223,6 +221,7 @@ pub(super) fn json(view: &RecommendView) -> Value {
             "held": capacity_json(view, holding.amount),
             "workloads": workloads.collect::<Vec<_>>(),
             "nextStep": next_step(view, holding),
+            "commands": flags::commands(view, holding),
         })
     };
     let namespaces = view.totals.namespaces.iter();

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::RecommendView;
 use super::rules::{replacement_fields, replacement_text};
+use super::{RecommendView, flags};
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
 use crate::core::name_list::name_list;
@@ -70,6 +70,7 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
     page.messages("skipped", skipped.lines(view, has_details));
     page.messages("notes", notes(view, has_details));
     page.messages("targets", replacements(view));
+    flags::add(view, has_details, page);
     page.messages("evictable", each(overcommitted));
     page.messages("at risk", each(risks));
 }

@@ -1,6 +1,6 @@
 //! The recommendations as the text of a pull request.
 
-use super::{KEYS, RecommendView, balance, findings, marker, rules, totals};
+use super::{KEYS, RecommendView, balance, findings, flags, marker, rules, totals};
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
@@ -50,6 +50,7 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
 
     let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
     let [namespaces, sums, held] = balance::markdown(view);
-    let sections = [risks, untested, evictable, values, skipped, notes, targets, namespaces, sums, held];
+    let sections =
+        [risks, untested, evictable, values, skipped, notes, targets, flags::markdown(view), namespaces, sums, held];
     document(total(changed, &view.totals.change, view.prices.as_ref()), &sections)
 }

@@ -3,6 +3,7 @@
 
 mod balance;
 mod findings;
+mod flags;
 mod markdown;
 mod rules;
 mod table;
@@ -51,6 +52,8 @@ pub(crate) struct RecommendView {
     pub has_prometheus_flags: bool,
     /// The arguments that give the same values again, each with a leading space.
     pub arguments: String,
+    /// Those of the arguments that select no workloads.
+    pub sizing_flags: String,
     /// The Prometheus flags, if they can be repeated.
     pub prometheus_flags: String,
     pub flags: ConnectionFlags,
@@ -67,6 +70,12 @@ impl RecommendView {
     fn workload_name(&self, workload: &WorkloadRecommendation) -> String {
         let reference = &workload.workload;
         if self.all_namespaces { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
+    }
+
+    /// Without the kind.
+    fn short_name(&self, workload: &WorkloadRecommendation) -> String {
+        let subject = &workload.workload;
+        if self.all_namespaces { format!("{}/{}", subject.namespace, subject.name) } else { subject.name.clone() }
     }
 
     /// A workload's notes, including gaps in its metrics.

@@ -2,10 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::RecommendView;
-use crate::core::fleet::RequestsDelta;
+use super::{RecommendView, flags};
 use crate::core::model::resources::ResourceKey;
-use crate::core::recommend::{Alternatives, Capacity, Holding, Rule, TargetReplacement};
+use crate::core::recommend::{Capacity, Holding, Rule, TargetReplacement};
 
 pub(super) const fn name(rule: Rule) -> &'static str {
     match rule {
@@ -33,25 +32,17 @@ pub(super) const fn name(rule: Rule) -> &'static str {
 
 /// One line of at most 78 columns.
 pub(super) fn next_step(view: &RecommendView, holding: &Holding<'_>) -> String {
-    let freed = |delta: fn(&Alternatives) -> RequestsDelta| {
-        amounts(holding.workloads.iter().map(|held| Capacity::freed_by(delta(&held.workload.alternatives))).sum())
-    };
-    let lower_limits =
-        freed(|one| one.lower_limits).map(|freed| format!("--lower-limits would free another {freed} of it"));
-    let step = match holding.rule {
-        Rule::EqualLimit | Rule::Heap => {
-            let overcommit = freed(|one| one.overcommit_memory);
-            overcommit.map(|freed| format!("--overcommit-memory would free another {freed} of it")).or(lower_limits)
+    if let Some(advice) = holding.flag_advice() {
+        return flags::next_step(view, &advice);
+    }
+
+    if holding.rule == Rule::HpaUtilization {
+        let replacements = view.workloads.iter().flat_map(|workload| &workload.alternatives.hpa_targets);
+        if let Some(freed) = amounts(replacements.map(|replacement| replacement.frees).sum()) {
+            return format!("before a rollout, replace the HPA targets above to free {freed}");
         }
-        Rule::Guaranteed => lower_limits,
-        Rule::HpaUtilization => {
-            let replacements = view.workloads.iter().flat_map(|workload| &workload.alternatives.hpa_targets);
-            let freed = amounts(replacements.map(|replacement| replacement.frees).sum());
-            freed.map(|freed| format!("before a rollout, replace the HPA targets above to free {freed}"))
-        }
-        _ => None,
-    };
-    step.unwrap_or_else(|| advice(holding.rule).to_owned())
+    }
+    advice(holding.rule).to_owned()
 }
 
 /// The next step where no flag or other target would free anything.
@@ -80,7 +71,7 @@ const fn advice(rule: Rule) -> &'static str {
 }
 
 /// `2 CPU and 1Gi memory`. `None` if both are zero.
-fn amounts(capacity: Capacity) -> Option<String> {
+pub(super) fn amounts(capacity: Capacity) -> Option<String> {
     let present = super::totals::RESOURCES.into_iter().filter(|(key, _)| capacity.get(*key) > 0);
     let parts = present.map(|(key, name)| format!("{} {name}", key.display(capacity.get(key))));
     parts.reduce(|first, second| format!("{first} and {second}"))

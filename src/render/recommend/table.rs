@@ -134,6 +134,7 @@ mod tests {
         workload.containers = vec![container("app"), container("cloud-sql-auth-proxy")];
         let view = RecommendView {
             arguments: String::new(),
+            sizing_flags: String::new(),
             prometheus_flags: String::new(),
             flags: ConnectionFlags::default(),
             span: Duration::ZERO,

@@ -49,6 +49,7 @@ fn overview() -> RecommendView {
     let workloads = workloads.collect::<Vec<_>>();
     RecommendView {
         arguments: " -A".to_owned(),
+        sizing_flags: String::new(),
         prometheus_flags: " --prometheus-url=https://prometheus.monitoring.example.com".to_owned(),
         flags: ConnectionFlags::default(),
         span: Duration::ZERO,
@@ -81,4 +82,28 @@ fn notes_are_folded_and_risks_are_not() {
     assert_eq!(counts(&folded), [0, 10, 10]);
     assert_eq!(counts(&text(&overview(), true, usize::MAX)), [10; 3]);
     assert_eq!(counts(&text(&RecommendView { has_names: true, ..overview() }, false, usize::MAX)), [10; 3]);
+}
+
+#[test]
+fn a_flag_comes_with_the_workloads_in_which_it_frees_something() {
+    let mut view = RecommendView { sizing_flags: " --history=168h".to_owned(), ..overview() };
+    for workload in &mut view.workloads {
+        workload.balance.held = [(Rule::Guaranteed, workload.balance.reserved)].into();
+    }
+    for (workload, [namespace, name]) in view.workloads.iter_mut().zip([["a", "web"], ["b", "db"], ["a", "api"]]) {
+        workload.workload.namespace = namespace.into();
+        workload.workload.name = name.into();
+        workload.alternatives.lower_limits.millicores = -500;
+    }
+
+    let rule = &json(&view)["balance"]["rules"][0];
+    let commands = [
+        "kubectl kapr recommend deployment/web deployment/api -n a --lower-limits --history=168h",
+        "kubectl kapr recommend deployment/db -n b --lower-limits --history=168h",
+    ];
+    assert_eq!(rule["nextStep"], "--lower-limits would free 1500m CPU in a/web, b/db, a/api");
+    assert_eq!(rule["commands"], json!(commands));
+    for output in [text(&view, false, 80), markdown(&view)] {
+        assert!(commands.iter().all(|command| output.contains(command)), "{output}");
+    }
 }
