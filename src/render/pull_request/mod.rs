@@ -164,7 +164,7 @@ pub(crate) fn total(workloads: usize, change: &RequestsChange, prices: Option<&P
             parts.push(format!("{name} requests {from} → {to} (**{sign}{}**)", key.display(before.abs_diff(after))));
         }
     }
-    let cost = cost_change(prices, change).map(|cost| format!(" Cost each month: {}.", prose(&cost)));
+    let cost = cost_change(prices, change).map(|cost| format!(" Cost of requests each month: {}.", prose(&cost)));
     format!("**Total:** {}.{}\n", parts.join(", "), cost.unwrap_or_default())
 }
 

@@ -180,7 +180,7 @@ pub(super) fn markdown(view: &RecommendView) -> [Section; 3] {
     for row in sum_rows(view) {
         sums.row(&row.each_ref().map(String::as_str));
     }
-    let mut rules = Section::table("Held", &["By", "CPU", "Memory", "Cost", "Largest", "Next step"]);
+    let mut rules = Section::table("Held", &["By", "CPU", "Memory", "Cost of requests", "Largest", "Next step"]);
     for holding in Holding::all(&view.workloads) {
         let largest = holding.workloads.iter().map(|held| code(&view.workload_name(held.workload)));
         rules.row(&[

@@ -25,7 +25,7 @@ pub(super) fn add(view: &RecommendView, page: &mut Page) {
             lines.push(format!("{name} requests {from} → {to} ({sign}{})", percent(before.abs_diff(after), before)));
         }
     }
-    lines.extend(cost_change(view.prices.as_ref(), &change).map(|cost| format!("cost each month: {cost}")));
+    lines.extend(cost_change(view.prices.as_ref(), &change).map(|cost| format!("cost of requests each month: {cost}")));
     lines.extend(without_canary(view));
     lines.extend(manual(view));
     page.fields("total", &lines);

@@ -18,7 +18,7 @@ pub(crate) fn markdown(report: &Report) -> String {
     });
     write_table(&mut out, &["", "Before", "After", "Difference"], rows);
     if let Some(cost_change) = &page.cost_change {
-        let _ = writeln!(out, "Cost: {cost_change} per month.\n");
+        let _ = writeln!(out, "Cost of requests: {cost_change} per month.\n");
     }
     for note in &page.notes {
         let _ = writeln!(out, "{note}\n");

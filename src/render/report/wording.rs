@@ -350,7 +350,8 @@ pub(crate) fn prices_note(prices: &Prices) -> String {
     let list = [describe(prices.cpu, "a core"), describe(prices.memory, "a GiB of memory")];
     let list = list.into_iter().flatten().collect::<Vec<_>>().join(" and ");
     format!(
-        "Costs use the given monthly prices: {list}. Savings are realized once the freed capacity is released or reused."
+        "The cost of requests uses the given monthly prices: {list}. Savings are realized once the freed capacity \
+         is released or reused."
     )
 }
 

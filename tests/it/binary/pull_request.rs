@@ -37,7 +37,7 @@ async fn the_text_follows_the_branch_and_its_canary() {
     let row = "| `deployment/web` | requests.cpu | 100m | 50m | 20m | 20m |";
     assert_has(
         &team.kapr(plan, 0),
-        &["300m → 150m (**-150m**). Cost each month: 3.00 less", row, "NeedsCanary", "at least"],
+        &["300m → 150m (**-150m**). Cost of requests each month: 3.00 less", row, "NeedsCanary", "at least"],
     );
     edit(&team, "cpu: 50m", "cpu: 60m");
     team.kapr(&rollout(), 0);
