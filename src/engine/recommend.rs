@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
 use crate::cluster::ClusterError;
+use crate::cluster::resources::nodes::NodeCapacityCache;
 use crate::cluster::resources::{keda, other_pods, pod_config};
 use crate::core::followup::{ChangedWorkload, CheckedCut};
 use crate::core::journal::Record;
@@ -15,9 +16,11 @@ use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::resources::Amounts;
 use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::capacity::NodeDetail;
 use crate::core::preflight::runtime::{Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes};
 use crate::core::recommend::{
-    Candidate, Constraints, NoteKind, Options, SkipReason, WorkloadRecommendation, is_short_lived, requests_of,
+    Candidate, Constraints, NodeFill, NoteKind, Options, SkipReason, WorkloadRecommendation, is_short_lived,
+    requests_of,
 };
 use crate::core::usage::WorkloadUsage;
 use crate::store::StoreError;
@@ -188,6 +191,18 @@ impl PreflightRunner<'_> {
         }
         draft.notes.extend(unread.iter().map(|error| NoteKind::Warning.note(format!("not checked: {error}"))));
         Ok(draft)
+    }
+
+    /// How full the nodes of the candidates' pods are. `None` without permission to read nodes and all their pods.
+    pub(crate) async fn node_fill(&self, candidates: &[Candidate]) -> Option<NodeFill> {
+        let namespace = &candidates.first()?.subject.namespace;
+        let pods = candidates.iter().flat_map(Candidate::pods);
+        let names = pods.filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>();
+
+        // The shared cache may answer by watching every pod of the cluster, which a sample does not justify.
+        let cache = NodeCapacityCache::default();
+        let nodes = cache.read(&self.connection.read, namespace, NodeFill::sample(&names), NodeDetail::Pods).await;
+        NodeFill::of(&nodes, names.len())
     }
 
     /// One pod of each template, or the template that stands in for the pods.

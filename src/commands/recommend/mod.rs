@@ -179,6 +179,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     if args.all_values {
         preflight.include_all_values(candidates, &mut workloads).await;
     }
+    let nodes = progress::during(mode, "reading nodes", None, Box::pin(preflight.node_fill(candidates))).await;
     let usage_histories = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
     // Largest saving first.
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
@@ -187,6 +188,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         until: usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end),
         totals: Totals::of(&workloads, &selection.other_pods),
         workloads,
+        nodes,
         notes: selection.notes,
         prices: args.prices.prices(),
         usage_histories,

@@ -1,6 +1,6 @@
 //! The recommendations as the text of a pull request.
 
-use super::{KEYS, RecommendView, balance, findings, flags, marker, rules, totals};
+use super::{KEYS, RecommendView, balance, findings, flags, marker, nodes, rules, totals};
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
@@ -48,9 +48,16 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
         targets.row(&["all", &prose(&caveat)]);
     }
 
-    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
     let [namespaces, sums, held] = balance::markdown(view);
     let sections =
         [risks, untested, evictable, values, skipped, notes, targets, flags::markdown(view), namespaces, sums, held];
-    document(total(changed, &view.totals.change, view.prices.as_ref()), &sections)
+    document(headline(view), &sections)
+}
+
+fn headline(view: &RecommendView) -> String {
+    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
+    let total = total(changed, &view.totals.change, view.prices.as_ref());
+    let Some(fill) = &view.nodes else { return total };
+
+    format!("{total}\n**Nodes:** {}.\n", prose(&nodes::lines(fill).join("; ")))
 }

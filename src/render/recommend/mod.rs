@@ -5,6 +5,7 @@ mod balance;
 mod findings;
 mod flags;
 mod markdown;
+mod nodes;
 mod rules;
 mod table;
 mod totals;
@@ -24,7 +25,7 @@ use crate::core::fleet::RequestsDelta;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
 use crate::core::recommend::{
-    Capacity, ContainerRecommendation, Inclusion, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
+    Capacity, ContainerRecommendation, Inclusion, NodeFill, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
 };
 use crate::core::report::Prices;
 use crate::core::suggestion::{Hint, Suggestion, hint, new_branch};
@@ -39,6 +40,8 @@ pub(crate) struct RecommendView {
     /// Largest saving first.
     pub workloads: Vec<WorkloadRecommendation>,
     pub totals: Totals,
+    /// `None` if the nodes cannot be read.
+    pub nodes: Option<NodeFill>,
     /// What could not be listed.
     pub notes: Vec<String>,
     pub prices: Option<Prices>,
@@ -139,6 +142,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "overcommitMemoryDelta": sum(|workload| workload.alternatives.overcommit_memory),
         },
         "balance": balance::json(view),
+        "nodes": view.nodes.as_ref().map(nodes::json),
         "savedEachMonth": view.prices.as_ref().and_then(|prices| prices.saved(change)),
         "currency": view.prices.as_ref().map(|prices| &prices.currency),
         "notes": view.notes,
@@ -272,6 +276,7 @@ fn add_summary(view: &RecommendView, wide: bool, next_steps: Vec<Hint>, page: &m
         page.gap();
     }
     totals::add(view, page);
+    page.messages("nodes", view.nodes.iter().flat_map(nodes::lines));
     page.gap();
     let max_lines = (!wide).then(|| SCREEN_LINES.saturating_sub(1 + screen_lines(view, &next_steps)));
     page.table(&balance::text(view, max_lines));

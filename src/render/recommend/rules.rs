@@ -77,7 +77,7 @@ pub(super) fn amounts(capacity: Capacity) -> Option<String> {
     parts.reduce(|first, second| format!("{first} and {second}"))
 }
 
-const fn resource(key: ResourceKey) -> &'static str {
+pub(super) const fn resource(key: ResourceKey) -> &'static str {
     if key.is_cpu() { "cpu" } else { "memory" }
 }
 

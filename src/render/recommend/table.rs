@@ -141,6 +141,7 @@ mod tests {
             until: jiff::Timestamp::UNIX_EPOCH,
             workloads: vec![workload],
             totals: Totals::default(),
+            nodes: None,
             notes: Vec::new(),
             prices: None,
             usage_histories: Vec::new(),

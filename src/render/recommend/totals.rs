@@ -56,7 +56,7 @@ fn not_in_place(label: &str, workloads: &[&WorkloadRecommendation]) -> Option<St
         .then(|| format!("{label}: {}{}", plural(workloads.len(), "workload"), requests_delta_text(delta)))
 }
 
-fn percent(part: u64, whole: u64) -> String {
+pub(super) fn percent(part: u64, whole: u64) -> String {
     match (u128::from(part) * 100 + u128::from(whole) / 2) / u128::from(whole) {
         0 => "<1%".to_owned(),
         percent => format!("{percent}%"),

@@ -88,6 +88,8 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     total      2 of 3 workloads to change
                CPU requests 500m → 200m (-60%)
                memory requests 2560Mi → 1372Mi (-46%)
+    nodes      memory fills them first, so only lower memory requests free nodes
+               requested now on 1 node: 3% of CPU, 4% of memory
 
     BALANCE  RESERVED  USED   MARGIN  FREED   HELD   NOT-EXAMINED
     CPU      500m      80m    20m     300m    -      100m
