@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::args::formats;
 use super::args::workload::{WorkloadArg, parse};
-use super::session::{Session, print, write_stderr};
+use super::session::{Session, print, print_wrapped, write_stderr};
 use super::status::history::{WorkloadRecord, read_workload_record};
 use super::ui::printer::{show, stdout_columns};
 use super::validated_values::Present;
@@ -124,7 +124,8 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
         return Err(CommandError::usage(format!(
             "{prefix:?} is not a revision: specify at least its first 4 hex digits"
         ))
-        .hint(command("denied", &reference)));
+        .hint(command("denied", &reference))
+        .hint(hint!["for the command that accepts a symptom: ", command("status --verify", &reference)]));
     }
     let workload = session.workload(&reference).await?;
     // Only a resize by another client needs them.
@@ -157,7 +158,7 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
         Ok(Some(Entry::Allowed { revision, amounts: Some(standing.timelines.amounts()) }))
     };
     session.append_entry(&workload, entry).await?;
-    print(&format!("{reference} revision {result}\n"))?;
+    print_wrapped(&format!("{reference} revision {result}\n"))?;
     Ok(Exit::Done)
 }
 

@@ -22,11 +22,14 @@ use crate::core::usage::{MIN_HISTORY, Signal, Timeline, WHOLE};
 /// Usage is near a request from this percentage of it.
 const NEAR_REQUEST: u64 = 75;
 
+/// The same for severe memory pressure. The working set of a container that thrashes lacks its inactive file pages.
+pub(super) const NEAR_WHILE_THRASHING: u64 = 50;
+
 /// Usage has reached a request from this percentage of it. A starved container gets about its request.
 pub(super) const AT_REQUEST: u64 = 95;
 
-/// On a full node, a container that stays within its request waits for up to about 30% of the time.
-const PRESSURE_AT_ANY_REQUEST: u64 = WHOLE / 3;
+/// On a full node, a container that stays within its request waits for up to about this share of the time.
+const PRESSURE_AT_ANY_REQUEST: u64 = WHOLE / 4;
 
 /// A CPU limit that keeps this percentage of its old amount throttles about as that did.
 const SIMILAR_LIMIT: u64 = 95;
@@ -55,7 +58,14 @@ impl Case<'_> {
     fn near_request(&self, pressure: &Timeline, usage: &Timeline, is_new: bool) -> Timeline {
         let mut caused = pressure.clone();
         for (at, share) in caused.iter_mut().filter(|(at, _)| **at > self.cut.started) {
-            let needed = if is_new || *share > PRESSURE_AT_ANY_REQUEST { NEAR_REQUEST } else { AT_REQUEST };
+            let is_severe = *share > PRESSURE_AT_ANY_REQUEST;
+            let needed = if is_severe && !self.cut.slot.key.is_cpu() {
+                NEAR_WHILE_THRASHING
+            } else if is_severe || is_new {
+                NEAR_REQUEST
+            } else {
+                AT_REQUEST
+            };
             if usage.get(at).is_some_and(|used| percent(*used, self.cut.new) < needed) {
                 *share = 0;
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::autoscaler::total_usage;
 use super::baseline::Baseline;
 use super::case::Case;
-use super::cause::AT_REQUEST;
+use super::cause::{AT_REQUEST, NEAR_WHILE_THRASHING};
 use super::windows::{Sample, Sides, length, worst};
 use super::{BASELINE, Finding, HoursAbove, Missing};
 use crate::core::model::pod::ContainerState;
@@ -30,10 +30,6 @@ const MIN_COVERAGE: u64 = 75;
 
 /// The same for a week that is judged by itself, whose peak may be in any gap.
 const MIN_WEEK_COVERAGE: u64 = 90;
-
-/// Without PSI, usage must stay below this percentage of a memory limit. The working set of a container that thrashes
-/// lacks its inactive file pages.
-const MEMORY_LIMIT_CEILING: u64 = 50;
 
 /// A container that has run for this long has an hour in any timeline.
 const MAX_SILENCE: Duration = Duration::from_hours(2);
@@ -179,7 +175,7 @@ impl Case<'_> {
         let ceiling = match key {
             ResourceKey::RequestsCpu | ResourceKey::LimitsCpu => AT_REQUEST,
             ResourceKey::RequestsMemory => 100,
-            ResourceKey::LimitsMemory => MEMORY_LIMIT_CEILING,
+            ResourceKey::LimitsMemory => NEAR_WHILE_THRASHING,
         };
         let hours_above = peaks.iter().filter(|peak| percent(peak.value, self.cut.new) >= ceiling).count();
         if !self.measures_symptom() {

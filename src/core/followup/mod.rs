@@ -71,7 +71,7 @@ pub enum Purpose {
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangedWorkload {
     pub reference: WorkloadRef,
-    /// Ordered by slot and time. One that does not stand counts only if it needs attention.
+    /// Ordered by slot and time. One whose amount no run has validated counts only if it needs attention.
     pub cuts: Vec<Cut>,
     values: ValueTimelines,
     acceptable: Vec<Acceptable>,
@@ -231,7 +231,7 @@ impl ChangedWorkload {
             // Nothing tells when a symptom began, so the last cut that has it is taken back first.
             return checked
                 .into_iter()
-                .rfind(|one| one.attention == worst && (one.cut.stands || worst != Attention::None));
+                .rfind(|one| one.attention == worst && (worst != Attention::None || self.is_intended(&one.cut)));
         };
         let follows_good_amount = |index: &usize| {
             let Some(amount) = cuts[*index].old else { return false };
@@ -243,6 +243,11 @@ impl ChangedWorkload {
             return Some(checked.swap_remove(blamed));
         }
         Some(CheckedCut { cut: cuts[blamed].clone(), ..checked.swap_remove(first) })
+    }
+
+    /// Whether a run has validated the amount that the cut has led to, itself or as a step up.
+    fn is_intended(&self, cut: &Cut) -> bool {
+        cut.stands || self.acceptable.iter().any(|run| run.values.has(&cut.setting()))
     }
 
     fn accept(&self, values: &[CheckedCut]) -> Vec<Suggestion> {

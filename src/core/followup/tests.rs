@@ -327,6 +327,7 @@ fn a_pod_that_only_its_own_memory_explains_confirms_nothing(#[case] work: u64, #
 #[case::reverted("adopt 400, days 7, adopt 200, days 3, release 400, days 4", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
 #[case::after_a_rollback("adopt 200, days 5, rollback, adopt 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 2 from 1000")]
 #[case::raised_too_little("adopt 200, days 3, release 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 1 from 1000")]
+#[case::a_step_up("adopt 200, days 3, adopt 400, days 3", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
 #[case::small_cuts("adopt 900, days 7, adopt 800, days 7", |request| 2 + (1000 - request) * 7 / 100, "Regressed: run 2 from 900")]
 fn a_symptom_belongs_to_the_amount_of_its_time(
     #[case] events: &str,

@@ -171,10 +171,10 @@ impl CheckedCut {
         }
     }
 
-    /// The symptom for which the value is to be raised. Restarts have too many other causes to raise a request.
-    pub(crate) fn reason_to_raise(&self) -> Option<Symptom> {
+    /// The symptom for which the value is to be raised. Restarts have too many other causes to reserve capacity.
+    pub(crate) fn reason_to_raise(&self, reserves_capacity: bool) -> Option<Symptom> {
         let mut symptoms = self.open_findings.iter().map(|finding| finding.symptom);
-        symptoms.find(|symptom| *symptom != Symptom::Restarts || self.cut.slot.key.is_limit())
+        symptoms.find(|symptom| *symptom != Symptom::Restarts || !reserves_capacity)
     }
 
     /// How certain a symptom that needs attention is, as the verb of a sentence.
@@ -249,9 +249,7 @@ impl Finding {
             Symptom::OomKills | Symptom::Evictions => {
                 format!("{label}: {after}, the last around {at}")
             }
-            Symptom::CpuUsage => {
-                format!("judged by usage, the container may lack CPU in {after} of its hours")
-            }
+            Symptom::CpuUsage => "judged by usage, the container may lack CPU".to_owned(),
             Symptom::Restarts => format!("{label}: at least {after}, the last around {at}"),
             Symptom::MorePods => format!("the HPA ran {after} pods around {at}"),
         };

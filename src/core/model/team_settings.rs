@@ -150,6 +150,9 @@ impl Maximums {
                 // A request stays equal to its limit or below it, which keeps the pod's quality of service class.
                 let is_equal = values.get(request) == values.get(limit);
                 let gap = if is_equal { 0 } else { min_gap(request) };
+                // The maximum of a limit that the container does not get bounds nothing, and none forces a cut.
+                let fits_request = current.get(request).map_or(0, |amount| amount.saturating_add(gap));
+                let of_limit = values.get(limit).map_or(u64::MAX, |_| of_limit.max(fits_request));
                 let of_request = of_request.min(of_limit.saturating_sub(gap));
                 let of_limit =
                     if is_equal && current.get(request) == current.get(limit) { of_request } else { of_limit };
@@ -444,6 +447,13 @@ mod tests {
         let mut values = containers(&[("app", values)]);
         max.cap(&mut values, &containers(&[("app", current)]));
         assert_eq!(values, containers(&[("app", want)]));
+    }
+
+    #[test]
+    fn the_maximum_of_a_missing_limit_cuts_no_request() {
+        let max = annotations(Holder::Workload, &[(MAX, "limits.cpu=1")]).parse(&template()).unwrap().max.unwrap();
+        let capped = max.cap(&mut containers(&[("app", "requests.cpu=3")]), &containers(&[("app", "requests.cpu=2")]));
+        assert_eq!(capped, ContainerResources::new());
     }
 
     #[test]

@@ -311,7 +311,9 @@ impl Candidate {
         if current.get(ResourceKey::RequestsMemory) == Some(limit) {
             raised.set(ResourceKey::RequestsMemory, raised.get(key));
         }
+        let max = self.settings().unwrap_or_default().max.and_then(|max| max.values.get(name)?.get(key));
         let how = match self.resizable() {
+            _ if max.is_some_and(|max| max <= limit) => "first raise its kapr.dev/max".to_owned(),
             _ if !self.template.contains_key(name) => "change the settings of its injector".to_owned(),
             Some(workload) => {
                 command("plan", &workload.reference).to_string()

@@ -38,7 +38,7 @@ pub(super) fn take_busy_nodes(
     patterns: &mut [Patterns; 2],
     pods: &[PodView],
 ) -> Vec<String> {
-    let after = container.current.overlaid(&container.changes());
+    let after = container.after();
     let mut risks = Vec::new();
     for (key, patterns) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
         let Some(hot) = patterns.hot_pod.take_if(|hot| Some(hot.usage) > after.get(key)) else { continue };

@@ -105,8 +105,10 @@ impl Sizing<'_> {
             let current_limit = self.current.get(demand.limit_key);
             let limit = current_limit.map(|limit| self.limit(&demand, limit));
             let new_limit = limit.as_ref().map(|limit| limit.value);
-            // Only a Guaranteed pod needs a request that an HPA measures to rise with its limit.
-            let parts = new_limit > current_limit && self.autoscaler_floor(&demand).is_some() && !self.is_guaranteed;
+            // Only a Guaranteed pod needs a request that an HPA measures, or that the team caps, to rise with its limit.
+            let is_capped = self.team_ceiling(demand.request_key).is_some_and(|max| Some(max.value) < new_limit);
+            let is_bound = is_capped || self.autoscaler_floor(&demand).is_some();
+            let parts = new_limit > current_limit && is_bound && !self.is_guaranteed;
             let request = match (self.current.get(demand.request_key), &limit) {
                 (None, _) => self.missing_request(&demand, new_limit),
                 (Some(current), Some(limit)) if self.follows_limit(&demand) && !parts => {

@@ -80,7 +80,7 @@ impl Sizing<'_> {
         }
         bounds.extend(self.limit_minimums(demand).into_iter().map(Bound::minimum));
         bounds.extend(self.team_ceiling(key).map(Bound::maximum));
-        if self.follows_limit(demand) {
+        if self.is_guaranteed {
             bounds.extend(self.team_ceiling(demand.request_key).map(Bound::maximum));
         }
         bounds.extend(max.map(|max| Bound::maximum(Proposal::new(max.max(current), "the LimitRange's maximum"))));
@@ -127,10 +127,17 @@ impl Sizing<'_> {
     fn after_symptom(&self, demand: &Demand, key: ResourceKey) -> Option<Proposal> {
         let value = self.regressed.iter().find(|one| one.cut.slot.key == key)?;
         let old = value.cut.old?;
-        let symptom = value.reason_to_raise()?.label();
+        let symptom = value.reason_to_raise(!key.is_limit() || self.follows_limit(demand))?.label();
         let event = format!("run {}, whose cut {}: {symptom}", value.cut.run, value.regression_verb());
 
-        let from_usage = Proposal::with_margin(key, "", demand.steady.value, self.options.margins.request);
+        let typical = if self.is_daemon_set && !key.is_limit() { demand.typical } else { None };
+        // The symptom is then that of a busier pod, which raises nothing.
+        if typical.is_some_and(|usage| usage < value.cut.new / 2) {
+            return None;
+        }
+
+        let from_usage =
+            Proposal::with_margin(key, "", typical.unwrap_or(demand.steady.value), self.options.margins.request);
         let step = value.cut.new.saturating_mul(2).max(from_usage.value);
         let proposal = if key.is_limit() || step >= old {
             Proposal::new(old, format!("as before {event}"))

@@ -44,11 +44,11 @@ fn idle() -> UsageSummary {
 #[case::adds_no_limit("requests.cpu=120m", "min", "limits.cpu=1", "")]
 #[case::stops_a_raise("requests.cpu=50m", "max", "requests.cpu=80m", "requests.cpu=80m")]
 #[case::forces_no_cut("requests.cpu=90m", "max", "requests.cpu=10m", "")]
-#[case::caps_a_limit_that_the_request_follows(
+#[case::the_limit_rises_alone(
     "requests.memory=256Mi,limits.memory=256Mi",
     "max",
     "requests.memory=300Mi",
-    "requests.memory=300Mi,limits.memory=300Mi"
+    "limits.memory=512Mi"
 )]
 #[case::request_margin("requests.cpu=1", "request-margin", "40", "requests.cpu=140m")]
 #[case::limit_margin("requests.memory=232Mi,limits.memory=512Mi", "limit-margin", "100", "limits.memory=800Mi")]

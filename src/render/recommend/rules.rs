@@ -54,7 +54,7 @@ const fn advice(rule: Rule) -> &'static str {
         Rule::NoCanary => "the merge of the marked values frees it, and the operator may replace pods",
         Rule::HpaUtilization => "an AverageValue target alone does not free it: name a workload to see why",
         Rule::HpaAverageValue => "the values leave room for the target: lower the target first",
-        Rule::Heap => "set a smaller heap first, as with -Xmx or --max-old-space-size",
+        Rule::Heap => "set a smaller heap first, as with -Xmx, --max-old-space-size, GCHeapHardLimit",
         Rule::PageCache => "if the workload needs no cache, try a lower request with `rollout --verify`",
         Rule::HigherUsage => "usage was higher before the last week or in the last hours: ask again later",
         Rule::MemoryPeak => "a peak lasted an hour: if it will not recur, ask with a shorter --history",

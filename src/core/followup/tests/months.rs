@@ -190,7 +190,7 @@ fn restarts_raise_no_request(#[case] day: i64, #[case] hours: [i64; 2], #[case] 
     let mut week = quiet(ResourceKey::RequestsCpu, day);
     week.timelines.restarts.insert("web-0".into(), hours.map(at).into());
     assert_eq!(result(&week), want);
-    assert_eq!(week.follow_up().values[0].reason_to_raise(), None);
+    assert_eq!(week.follow_up().values[0].reason_to_raise(true), None);
 }
 
 #[rstest]
@@ -202,4 +202,11 @@ fn without_psi_a_request_that_usage_reaches_is_suspect(#[case] hours: i64, #[cas
         .with(Signal::SteadyCpuPeak, |hour| if hour % 24 < hours { 250 } else { 100 });
     assert_eq!(result(&week), want);
     assert_eq!(week.verdict().contains("judged by usage"), want.ends_with("Symptom"));
+}
+
+#[test]
+fn severe_stalls_count_although_the_working_set_has_shrunk() {
+    let stalls = |hour| if since_the_cut(hour) { percent(40) } else { 0 };
+    let week = on_day(ResourceKey::RequestsMemory, 3, Signal::MemoryPressure, stalls);
+    assert_eq!(result(&week.with(Signal::MemoryPeak, |_| 150 * MIB)), "Regressed Symptom");
 }
