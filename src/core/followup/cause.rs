@@ -8,13 +8,14 @@
 //! | 300m | 20%, and a baseline shows that it is new | yes |
 //! | 300m | 20%, without a baseline | no: a full node causes that at any request |
 //! | 300m | 60%, without a baseline | yes |
-//! | 400m | any | yes |
+//! | 400m | 14%, without a baseline | no: that is less than 10 points above a quiet node |
+//! | 400m | 20%, without a baseline | yes |
 
 use super::case::Case;
 use super::confirmation::percent;
 use super::symptoms::{Evidence, Share, decimal};
 use super::windows::length;
-use super::{BASELINE, Finding, Symptom};
+use super::{BASELINE, CPU_MARGIN, Finding, Symptom};
 use crate::core::model::resources::ResourceKey;
 use crate::core::time::elapsed;
 use crate::core::usage::{MIN_HISTORY, Signal, Timeline, WHOLE};
@@ -30,6 +31,9 @@ pub(super) const AT_REQUEST: u64 = 95;
 
 /// On a full node, a container that stays within its request waits for up to about this share of the time.
 const PRESSURE_AT_ANY_REQUEST: u64 = WHOLE / 4;
+
+/// Where no baseline shows the CPU pressure before the cut, the most that a quiet node has stands in for it.
+const QUIET_PRESSURE: u64 = WHOLE / 100 * 6;
 
 /// A CPU limit that keeps this percentage of its old amount throttles about as that did.
 const SIMILAR_LIMIT: u64 = 95;
@@ -66,7 +70,8 @@ impl Case<'_> {
             } else {
                 AT_REQUEST
             };
-            if usage.get(at).is_some_and(|used| percent(*used, self.cut.new) < needed) {
+            let may_be_usual = !is_new && self.cut.slot.key.is_cpu() && *share <= QUIET_PRESSURE + CPU_MARGIN;
+            if may_be_usual || usage.get(at).is_some_and(|used| percent(*used, self.cut.new) < needed) {
                 *share = 0;
             }
         }

@@ -170,6 +170,7 @@ fn the_psi_of_one_pod_says_nothing_about_another() {
 #[case::far_below_without_a_baseline(12, 180, 60, "Unconfirmed None")]
 #[case::as_at_any_request(12, 190, 20, "Unconfirmed None")]
 #[case::severe(12, 190, 60, "Unconfirmed Symptom")]
+#[case::near_that_of_a_quiet_node(12, 240, 14, "Unconfirmed None")]
 #[case::reached(12, 240, 20, "Unconfirmed Symptom")]
 fn pressure_counts_in_hours_with_usage_near_the_request(
     #[case] day: i64,
