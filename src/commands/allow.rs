@@ -45,7 +45,7 @@ pub struct DeniedArgs {
 /// command lists the denied ones. A run in progress is not affected.
 ///
 /// For a run whose lowered values stand, accepts the symptoms that you list, as `status --verify` suggests:
-/// cpu-pressure, cpu-usage, memory-pressure, throttling and more-pods until the value changes again, and the oom-kills,
+/// cpu-pressure, usage, memory-pressure, throttling and more-pods until the value changes again, and the oom-kills,
 /// evictions and restarts so far. Without a list, it accepts every kind.
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {

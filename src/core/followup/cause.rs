@@ -38,7 +38,7 @@ const QUIET_PRESSURE: u64 = WHOLE / 100 * 6;
 /// A CPU limit that keeps this percentage of its old amount throttles about as that did.
 const SIMILAR_LIMIT: u64 = 95;
 
-/// Without PSI, a CPU request is suspect if usage reaches it in this share of the hours, which rounds to three quarters.
+/// Without PSI, a request is suspect if usage reaches it in this share of the hours, which rounds to three quarters.
 const MOST_HOURS: u64 = WHOLE / 1000 * 745;
 
 impl Case<'_> {
@@ -78,22 +78,27 @@ impl Case<'_> {
         caused
     }
 
-    /// Without PSI, the usage of the last week stands in for CPU pressure.
+    /// Without PSI, the usage of the last week stands in for pressure.
     pub(super) fn usage_at_request(&self) -> Option<Evidence> {
-        if self.cut.slot.key != ResourceKey::RequestsCpu || self.measures_symptom() {
+        if self.cut.slot.key.is_limit() || self.measures_symptom() {
             return None;
         }
-        let mut hours = self.hours(Signal::SteadyCpuPeak).after;
+        let mut hours = self.usage_peaks();
         hours.retain(|hour| elapsed(hour.at, self.now()) < BASELINE);
         if length(&hours) < MIN_HISTORY {
             return None;
         }
 
-        let reached = hours.iter().filter(|hour| percent(hour.value, self.cut.new) >= AT_REQUEST);
+        let reached = hours.iter().filter(|hour| self.is_reached_by(hour));
         let times = reached.map(|hour| hour.at).collect::<Vec<_>>();
         let share = WHOLE * times.len() as u64 / hours.len() as u64;
-        let finding =
-            Finding { symptom: Symptom::CpuUsage, at: *times.last()?, before: None, after: decimal(share), times };
+        let finding = Finding {
+            symptom: Symptom::UsageAtRequest,
+            at: *times.last()?,
+            before: None,
+            after: decimal(share),
+            times,
+        };
         (share >= MOST_HOURS).then_some(Evidence::Suspect(finding))
     }
 }

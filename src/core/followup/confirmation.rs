@@ -165,19 +165,28 @@ impl Case<'_> {
         Sides::of(&with_psi, self.cut)
     }
 
+    /// The busiest pod's peak in each hour since the cut.
+    pub(super) fn usage_peaks(&self) -> Vec<Sample> {
+        self.hours(if self.cut.slot.key.is_cpu() { Signal::SteadyCpuPeak } else { Signal::MemoryPeak }).after
+    }
+
+    pub(super) fn is_reached_by(&self, peak: &Sample) -> bool {
+        let ceiling = match self.cut.slot.key {
+            ResourceKey::RequestsCpu | ResourceKey::LimitsCpu => AT_REQUEST,
+            ResourceKey::RequestsMemory => 100,
+            ResourceKey::LimitsMemory => NEAR_WHILE_THRASHING,
+        };
+        percent(peak.value, self.cut.new) >= ceiling
+    }
+
     pub(super) fn missing_series(&self) -> Vec<Missing> {
         let mut missing = Vec::new();
         if self.hours(Signal::Pods).after.is_empty() {
             return missing;
         }
         let key = self.cut.slot.key;
-        let peaks = self.hours(if key.is_cpu() { Signal::SteadyCpuPeak } else { Signal::MemoryPeak }).after;
-        let ceiling = match key {
-            ResourceKey::RequestsCpu | ResourceKey::LimitsCpu => AT_REQUEST,
-            ResourceKey::RequestsMemory => 100,
-            ResourceKey::LimitsMemory => NEAR_WHILE_THRASHING,
-        };
-        let hours_above = peaks.iter().filter(|peak| percent(peak.value, self.cut.new) >= ceiling).count();
+        let peaks = self.usage_peaks();
+        let hours_above = peaks.iter().filter(|peak| self.is_reached_by(peak)).count();
         if !self.measures_symptom() {
             let metric = self.symptom_metric();
             if key == ResourceKey::LimitsCpu {

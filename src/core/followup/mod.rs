@@ -187,7 +187,7 @@ impl ChangedWorkload {
             if !cut.slot.key.is_cpu() {
                 symptoms.push(Signal::MemoryPressure);
                 queries.push(UsageQuery::OomReason);
-                signals.extend((purpose >= Purpose::Verdicts).then_some(Signal::CpuPressure));
+                signals.push(Signal::CpuPressure);
             }
             if self.scaling_on(&cut.slot).is_some() {
                 signals.push(if cut.slot.key.is_cpu() { Signal::CpuMean } else { Signal::MemoryMean });

@@ -174,7 +174,9 @@ impl CheckedCut {
     /// The symptom for which the value is to be raised. Restarts have too many other causes to reserve capacity.
     pub(crate) fn reason_to_raise(&self, reserves_capacity: bool) -> Option<Symptom> {
         let mut symptoms = self.open_findings.iter().map(|finding| finding.symptom);
-        symptoms.find(|symptom| *symptom != Symptom::Restarts || !reserves_capacity)
+        // A working set may be page cache, so the usual rule for usage decides whether it raises a request.
+        let is_working_set = |symptom| symptom == Symptom::UsageAtRequest && !self.cut.slot.key.is_cpu();
+        symptoms.find(|symptom| !is_working_set(*symptom) && (*symptom != Symptom::Restarts || !reserves_capacity))
     }
 
     /// How certain a symptom that needs attention is, as the verb of a sentence.
@@ -228,7 +230,7 @@ impl CheckedCut {
 impl Symptom {
     fn figure(self, value: Decimal) -> String {
         match self {
-            Self::CpuPressure | Self::MemoryPressure | Self::Throttling | Self::CpuUsage => {
+            Self::CpuPressure | Self::MemoryPressure | Self::Throttling | Self::UsageAtRequest => {
                 format!("{:.0}%", value.times(Decimal::from_integer(100)))
             }
             Self::OomKills | Self::Evictions | Self::Restarts | Self::MorePods => format!("{value:.0}"),
@@ -249,7 +251,7 @@ impl Finding {
             Symptom::OomKills | Symptom::Evictions => {
                 format!("{label}: {after}, the last around {at}")
             }
-            Symptom::CpuUsage => "judged by usage, the container may lack CPU".to_owned(),
+            Symptom::UsageAtRequest => "judged by usage, the request may be too low".to_owned(),
             Symptom::Restarts => format!("{label}: at least {after}, the last around {at}"),
             Symptom::MorePods => format!("the HPA ran {after} pods around {at}"),
         };

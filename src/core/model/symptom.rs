@@ -15,8 +15,8 @@ pub enum Symptom {
     Evictions,
     MorePods,
     Restarts,
-    /// There is no PSI, and usage reaches the CPU request in most hours.
-    CpuUsage,
+    /// There is no PSI, and usage reaches the request in most hours.
+    UsageAtRequest,
 }
 
 impl Symptom {
@@ -28,7 +28,7 @@ impl Symptom {
         Self::Evictions,
         Self::MorePods,
         Self::Restarts,
-        Self::CpuUsage,
+        Self::UsageAtRequest,
     ];
 
     /// Its name on the command line.
@@ -41,7 +41,7 @@ impl Symptom {
             Self::Evictions => "evictions",
             Self::MorePods => "more-pods",
             Self::Restarts => "restarts",
-            Self::CpuUsage => "cpu-usage",
+            Self::UsageAtRequest => "usage",
         }
     }
 
@@ -54,7 +54,7 @@ impl Symptom {
             Self::Evictions => "evictions for node memory",
             Self::MorePods => "more pods",
             Self::Restarts => "restarts",
-            Self::CpuUsage => "CPU usage at the request",
+            Self::UsageAtRequest => "usage at the request",
         }
     }
 }

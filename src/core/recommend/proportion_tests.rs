@@ -18,7 +18,7 @@ use crate::core::usage::UsageSummary;
 #[rstest]
 #[case::doubles("adopt 170", 100, Symptom::CpuPressure, "requests.cpu=340m")]
 #[case::the_next_step("adopt 170, days 7, adopt 340", 100, Symptom::CpuPressure, "requests.cpu=680m")]
-#[case::covers_the_usage("adopt 170", 400, Symptom::CpuUsage, "requests.cpu=460m")]
+#[case::covers_the_usage("adopt 170", 400, Symptom::UsageAtRequest, "requests.cpu=460m")]
 #[case::at_most_as_before("adopt 600", 100, Symptom::CpuPressure, "requests.cpu=1")]
 #[case::restarts_only_stop_a_cut("adopt 600", 100, Symptom::Restarts, "")]
 fn a_request_with_a_symptom_steps_up(

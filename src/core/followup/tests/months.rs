@@ -211,3 +211,11 @@ fn severe_stalls_count_although_the_working_set_has_shrunk() {
     let week = on_day(ResourceKey::RequestsMemory, 3, Signal::MemoryPressure, stalls);
     assert_eq!(result(&week.with(Signal::MemoryPeak, |_| 150 * MIB)), "Regressed Symptom");
 }
+
+#[test]
+fn without_psi_a_working_set_above_the_request_is_suspect_and_doubles_nothing() {
+    let week =
+        on_day(ResourceKey::RequestsMemory, 12, Signal::MemoryPeak, |_| 300 * MIB).with(Signal::CpuPressure, |_| 0);
+    assert_eq!(result(&week), "Unconfirmed Symptom");
+    assert_eq!(week.follow_up().values[0].reason_to_raise(true), None);
+}
