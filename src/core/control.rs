@@ -1,6 +1,5 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
-use super::early_deploy::EarlyDeploy;
 use super::journal::{Entry, PodDisposition, Record, Run, Stage};
 use super::model::resources::{ContainerResources, restrict_to_keys};
 use super::model::workload::WorkloadView;
@@ -9,6 +8,7 @@ use super::preflight::start_decision::can_roll_back;
 use super::run::cause::Cause;
 use super::run::outcome::RunOutcome;
 use super::standing::lowered;
+use super::standing::timeline::EarlyDeploy;
 use super::standing::timeline::{ReplacedEdits, ValueTimelines};
 
 /// An action on a recorded run.

@@ -18,7 +18,6 @@ pub(crate) mod backoff;
 pub mod control;
 pub(crate) mod did_you_mean;
 pub(crate) mod digest;
-pub mod early_deploy;
 pub mod eviction;
 pub mod evidence;
 pub mod exit;

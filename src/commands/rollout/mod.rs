@@ -15,7 +15,6 @@ use super::pipeline::{
 use super::session::{Session, inform, warn};
 use super::ui::progress;
 use super::{environment, fleet, plan};
-use crate::core::early_deploy::EarlyDeploy;
 use crate::core::exit::Exit;
 use crate::core::intent::RunIntent;
 use crate::core::journal::RunStarted;
@@ -23,6 +22,7 @@ use crate::core::persist::Persist;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::policy::Pause;
+use crate::core::standing::timeline::EarlyDeploy;
 use crate::core::startup::preflight::description;
 use crate::core::suggestion::command;
 use crate::engine::RunRequest;

@@ -17,6 +17,7 @@
 //! state of that fold, from which later readers continue.
 
 mod cuts;
+mod early_deploy;
 mod holds;
 mod period;
 mod rejections;
@@ -28,6 +29,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use self::cuts::{Cut, ReplacedEdits};
+pub use self::early_deploy::EarlyDeploy;
 pub(crate) use self::holds::{FAILED_CUT_HOLD, Hold, HoldCause};
 pub(crate) use self::period::Period;
 pub(crate) use self::rejections::{Rejection, RejectionKind};

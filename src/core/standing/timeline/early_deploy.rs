@@ -5,9 +5,9 @@
 
 use std::fmt;
 
-use super::journal::{Record, RunSummary};
-use super::model::resources::{ContainerResources, Setting, contains_values, format_values};
-use super::model::workload::WorkloadView;
+use crate::core::journal::{Record, RunSummary};
+use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_values};
+use crate::core::model::workload::WorkloadView;
 
 /// The templates that a workload had before its current one, newest first. `None` if they cannot be read or were pruned.
 type EarlierTemplates = Option<Vec<ContainerResources>>;
