@@ -134,7 +134,7 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
     let entry = |record: &Record| {
         let standing = Standing::of(record, Some(&workload), pods.iter());
         let listed = listed_revisions(record, &Liftable::of(&standing.timelines, session.clock.now()));
-        let mut standing_runs = acceptable(record, &standing.cuts());
+        let mut standing_runs = acceptable(record, &standing.cuts(session.clock.now()));
         let hints = standing_runs
             .iter()
             .map(|run| hint!["to accept the symptoms of a cut: ", command("allow", &reference).operand(&run.revision)])

@@ -23,7 +23,7 @@ impl PreflightRunner<'_> {
         workload: &WorkloadView,
         pods: &[PodView],
     ) -> ChangedWorkload {
-        let mut changed = ChangedWorkload::of(record, workload, pods);
+        let mut changed = ChangedWorkload::of(record, workload, pods, self.clock.now());
         if changed.lowers_a_request() {
             let hpas = keda::autoscalers(&self.connection.read, &workload.reference).await;
             changed.hpas = hpas.map_err(|error| error.to_string());

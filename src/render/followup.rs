@@ -58,7 +58,7 @@ pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &Conn
                 context.unwrap_or("-").to_owned(),
                 if all_namespaces { workload.namespace.clone() } else { "-".to_owned() },
                 workload.to_string(),
-                value.cut.run.to_string(),
+                value.cut.by.cell(),
                 container + &change(&value.cut),
                 value.held().name().to_owned(),
             ]);
@@ -114,7 +114,8 @@ fn value_json(value: &CheckedCut) -> Value {
         "key": key,
         "from": cut.old.map(|old| key.exact(old)),
         "to": key.exact(cut.new),
-        "run": cut.run,
+        "run": cut.by.number(),
+        "byRelease": cut.by.run().is_none(),
         "verdict": value.held(),
         "attention": value.attention,
         "basis": basis,

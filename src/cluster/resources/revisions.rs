@@ -25,13 +25,23 @@ pub(super) struct StoredTemplate {
     created: Option<Timestamp>,
     last_written: Option<Timestamp>,
     is_replica_set: bool,
+    /// Its annotations list numbers that it had before.
+    has_earlier_numbers: bool,
 }
 
 impl StoredTemplate {
     fn new(meta: &ObjectMeta, number: u64, spec: &Spec, is_replica_set: bool) -> Self {
         let writes = meta.managed_fields.iter().flatten().filter_map(|entry| Some(entry.time.as_ref()?.0));
         let created = meta.creation_timestamp.as_ref().map(|time| time.0);
-        Self { number, template: template_resources(spec), created, last_written: writes.max(), is_replica_set }
+        let has_earlier_numbers = meta.annotations.iter().flatten().any(|(key, _)| key.ends_with("/revision-history"));
+        Self {
+            number,
+            template: template_resources(spec),
+            created,
+            last_written: writes.max(),
+            is_replica_set,
+            has_earlier_numbers,
+        }
     }
 
     pub(super) fn of_replica_set(set: &PartialWorkload) -> Option<Self> {
@@ -51,8 +61,14 @@ impl StoredTemplate {
         if !self.is_replica_set {
             return self.last_written.or(self.created);
         }
-        let is_reused = earlier.iter().any(|other| other.created > self.created);
-        if is_reused { earlier.last()?.last_written } else { self.created }
+        match earlier.last() {
+            Some(predecessor) if self.is_reused(earlier) => predecessor.last_written,
+            Some(_) | None => self.created,
+        }
+    }
+
+    fn is_reused(&self, earlier: &[Self]) -> bool {
+        self.has_earlier_numbers || earlier.iter().any(|other| other.created > self.created)
     }
 }
 
@@ -63,6 +79,7 @@ pub(super) fn in_order(stored: impl Iterator<Item = Option<StoredTemplate>>) -> 
     let revisions = stored.iter().enumerate().map(|(index, one)| TemplateRevision {
         number: one.number,
         since: one.released(&stored[..index]),
+        first_released: if one.is_reused(&stored[..index]) { one.created } else { None },
         template: one.template.clone(),
     });
     Some(revisions.collect())
@@ -89,6 +106,7 @@ mod tests {
             created: at(created),
             last_written: at(last_written),
             is_replica_set: true,
+            has_earlier_numbers: false,
         };
         let revisions = in_order([set(3, 10, 90), set(2, 20, 30)].into_iter().map(Some)).unwrap();
         assert_eq!(revisions.iter().map(|revision| revision.since).collect::<Vec<_>>(), [at(20), at(30)]);

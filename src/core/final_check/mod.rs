@@ -280,11 +280,15 @@ impl Live<'_> {
         if ended.is_empty() {
             return None;
         }
-        let mut cuts = Standing::of(record, Some(self.workload), self.pods.iter().copied()).cuts();
+        let mut cuts = Standing::of(record, Some(self.workload), self.pods.iter().copied()).cuts(self.now);
         cuts.retain(|cut| cut.stands);
         ended.retain(|pod| cuts.iter().any(|cut| cut.has_evicted(pod)));
         ended.sort_by_key(|pod| &pod.name);
-        let run = cuts.iter().filter(|cut| ended.iter().any(|pod| cut.has_evicted(pod))).map(|cut| cut.run).max()?;
+        let run = cuts
+            .iter()
+            .filter(|cut| ended.iter().any(|pod| cut.has_evicted(pod)))
+            .filter_map(|cut| cut.by.run())
+            .max()?;
         Some(Problem::Evicted { pods: ended.into_iter().map(NamedPod::of).collect(), run })
     }
 

@@ -59,7 +59,7 @@ impl<'a> Case<'a> {
     pub(super) fn check(&self) -> CheckedCut {
         let checked = |verdict, attention| CheckedCut {
             cut: self.cut.clone(),
-            compared_with: self.cut.run,
+            compared_with: self.cut.by,
             verdict,
             attention,
             open_findings: Vec::new(),

@@ -45,8 +45,8 @@ use super::model::symptom::Symptom;
 use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::start_decision::can_roll_back;
 pub use super::standing::timeline::Cut;
-use super::standing::timeline::ValueTimelines;
-use super::standing::{Standing, lowered, raised};
+use super::standing::timeline::{Author, ValueTimelines};
+use super::standing::{Standing, is_on_pod, lowered, raised};
 use super::suggestion::{Suggestion, command};
 use super::time::{after, elapsed};
 use super::usage::{INCIDENT_DELAY, Incident, MIN_HISTORY, Signal, Timeline, UsageQuery, UsageTarget, WorkloadUsage};
@@ -67,7 +67,7 @@ pub enum Purpose {
     Charts,
 }
 
-/// A workload with a record, as it is now.
+/// A workload with a run or a cut, as it is now.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangedWorkload {
     pub reference: WorkloadRef,
@@ -98,7 +98,7 @@ pub struct FollowUp {
 
 impl ChangedWorkload {
     /// `pods` may include pods of other workloads.
-    pub fn of(record: &Record, workload: &WorkloadView, pods: &[PodView]) -> Self {
+    pub fn of(record: &Record, workload: &WorkloadView, pods: &[PodView], now: Timestamp) -> Self {
         let standing = Standing::of(record, Some(workload), pods.iter());
         let runs = record.all_runs();
         let last = record.run.as_ref().filter(|run| run.is_ended() && can_roll_back(run));
@@ -106,14 +106,18 @@ impl ChangedWorkload {
             let restored = with_edits_undone(run, &standing.timelines).distinct_baselines();
             raised(&run.started.target, &restored).is_empty() && !lowered(&run.started.target, &restored).is_empty()
         });
-        let cuts = standing.cuts();
+        let pods = pods.iter().filter(|pod| workload.owns(pod)).cloned().collect::<Vec<_>>();
+        let mut cuts = standing.cuts(now);
+        // With `OnDelete` or a partition, a release may have reached no pod.
+        cuts.retain(|cut| cut.by != Author::Release || pods.iter().any(|pod| is_on_pod(pod, &cut.setting())));
+
         Self {
             reference: workload.reference.clone(),
             acceptable: acceptable(record, &cuts),
             cuts,
             values: standing.timelines,
             hpas: Ok(Vec::new()),
-            pods: pods.iter().filter(|pod| workload.owns(pod)).cloned().collect(),
+            pods,
             changed_at: runs.iter().rfind(|run| run.leaves_values()).map(|run| run.at),
             undoable_run: undoable.map(|run| run.started.run),
         }
@@ -270,12 +274,13 @@ impl ChangedWorkload {
         if regressed.is_empty() {
             return None;
         }
-        if regressed.iter().all(|cut| Some(cut.run) == self.undoable_run) {
+        if regressed.iter().all(|cut| Some(cut.by) == self.undoable_run.map(Author::Run)) {
             return Some(command("rollback", &self.reference));
         }
         // A request and its limit go back together, which keeps their order and the quality of service class.
-        let is_needed =
-            |cut: &&Cut| regressed.iter().any(|one| is_same_resource(&one.slot, &cut.slot) && one.run <= cut.run);
+        let is_needed = |cut: &&Cut| {
+            regressed.iter().any(|one| is_same_resource(&one.slot, &cut.slot) && one.started <= cut.started)
+        };
         let mut highest = BTreeMap::new();
         for cut in self.cuts.iter().filter(is_needed) {
             let amount = highest.entry(&cut.slot).or_insert(cut.old);

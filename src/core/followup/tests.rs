@@ -38,7 +38,7 @@ impl Week {
         let new = if key.is_cpu() { 250 } else { 256 * MIB };
         let slot = Slot { container: "app".into(), key };
         let started = at(RUN_HOUR);
-        let cut = Cut { slot, old: Some(new * 4), new, run: 4, started, completed: started, stands: true };
+        let cut = Cut { slot, old: Some(new * 4), new, by: Author::Run(4), started, completed: started, stands: true };
         let workload = ChangedWorkload {
             reference: testing::workload("").reference,
             hpas: Ok(Vec::new()),
@@ -148,7 +148,8 @@ fn a_second_cut_does_not_hide_the_regression_of_the_first() {
     let daily = |hour| percent(if hour > 48 && is_peak(hour) { 45 } else { 2 });
     let mut week = Week::after_cut(ResourceKey::RequestsCpu, 72).with(Signal::CpuPressure, daily);
     assert_eq!(week.follow_up().held(), Held::Confirmed);
-    let first = Cut { old: Some(2000), run: 3, stands: false, started: at(48), ..week.workload.cuts[0].clone() };
+    let first =
+        Cut { old: Some(2000), by: Author::Run(3), stands: false, started: at(48), ..week.workload.cuts[0].clone() };
     let limit = Slot { key: ResourceKey::LimitsCpu, ..first.slot.clone() };
     let first_limit = Cut { slot: limit, old: Some(3000), new: 600, ..first.clone() };
     week.workload.cuts = vec![first, week.workload.cuts[0].clone(), first_limit];
@@ -327,6 +328,7 @@ fn a_pod_that_only_its_own_memory_explains_confirms_nothing(#[case] work: u64, #
 #[case::reverted("adopt 400, days 7, adopt 200, days 3, release 400, days 4", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
 #[case::after_a_rollback("adopt 200, days 5, rollback, adopt 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 2 from 1000")]
 #[case::raised_too_little("adopt 200, days 3, release 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 1 from 1000")]
+#[case::by_a_release("release 200, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: a release from 1000")]
 #[case::a_step_up("adopt 200, days 3, adopt 400, days 3", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
 #[case::small_cuts("adopt 900, days 7, adopt 800, days 7", |request| 2 + (1000 - request) * 7 / 100, "Regressed: run 2 from 900")]
 fn a_symptom_belongs_to_the_amount_of_its_time(
@@ -338,9 +340,9 @@ fn a_symptom_belongs_to_the_amount_of_its_time(
     let mut week = Week::after_cut(ResourceKey::RequestsCpu, story.now.as_second() / 3600 - RUN_HOUR)
         .with(Signal::CpuPressure, |hour| percent(if is_peak(hour) { pressure(story.amount_at(at(hour))) } else { 1 }));
     week = week.with(Signal::SteadyCpuPeak, |_| 900);
-    week.workload = ChangedWorkload::of(&story.record, &story.workload, &[story.pod()]);
+    week.workload = ChangedWorkload::of(&story.record, &story.workload, &[story.pod()], story.now);
     let value = &week.follow_up().values[0];
-    assert_eq!(format!("{}: run {} from {}", value.held().name(), value.cut.run, value.cut.old.unwrap()), want);
+    assert_eq!(format!("{}: {} from {}", value.held().name(), value.cut.by, value.cut.old.unwrap()), want);
 }
 
 #[rstest]

@@ -1,6 +1,5 @@
 //! The verdict on one lowered value, and its sentences.
 
-use std::fmt;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -10,6 +9,7 @@ use super::Cut;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::model::duration_text;
 use crate::core::model::symptom::Symptom;
+use crate::core::standing::timeline::Author;
 use crate::core::usage::short_duration;
 
 /// From best to worst.
@@ -33,8 +33,8 @@ impl Held {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckedCut {
     pub cut: Cut,
-    /// The run before which the baseline lies. For small cuts that add up, it is an earlier one.
-    pub compared_with: u32,
+    /// The change before which the baseline lies. For small cuts that add up, it is an earlier one.
+    pub compared_with: Author,
     pub verdict: CutVerdict,
     pub attention: Attention,
     /// Every symptom that needs attention. The verdict has the strongest.
@@ -206,10 +206,10 @@ impl CheckedCut {
     }
 
     fn reason(&self) -> String {
-        let run = self.compared_with;
+        let author = self.compared_with;
         match &self.verdict {
             CutVerdict::Confirmed { doubt: Some(finding), .. } => {
-                format!("{}, but only once", finding.describe(run))
+                format!("{}, but only once", finding.describe(author))
             }
             CutVerdict::Confirmed { observed, basis: Basis::Usage, .. } => {
                 format!("judged by usage, for lack of PSI: it stayed below the value for {}", short_duration(*observed))
@@ -219,10 +219,10 @@ impl CheckedCut {
                 format!("no new symptom in {}, with load near the earlier peak", short_duration(*observed))
             }
             CutVerdict::Unconfirmed { missing, doubt } => {
-                let doubt = doubt.iter().map(|finding| finding.describe(run));
-                doubt.chain(missing.iter().map(ToString::to_string)).collect::<Vec<_>>().join("; ")
+                let doubt = doubt.iter().map(|finding| finding.describe(author));
+                doubt.chain(missing.iter().map(|one| one.describe(self.cut.by))).collect::<Vec<_>>().join("; ")
             }
-            CutVerdict::Regressed(finding) => finding.describe(run),
+            CutVerdict::Regressed(finding) => finding.describe(author),
         }
     }
 }
@@ -240,7 +240,7 @@ impl Symptom {
 
 impl Finding {
     /// `CPU pressure reached 62% around 2026-03-02 14:00 UTC, against 3% before run 4`.
-    pub(crate) fn describe(&self, run: u32) -> String {
+    pub(crate) fn describe(&self, author: Author) -> String {
         let label = self.symptom.label();
         let after = self.symptom.figure(self.after);
         let at = self.at.strftime("%Y-%m-%d %H:%M UTC");
@@ -257,38 +257,41 @@ impl Finding {
         };
         let Some(before) = self.before else { return seen };
         let condition = if self.symptom == Symptom::MorePods { " for the same usage" } else { "" };
-        format!("{seen}, against {}{condition} before run {run}", self.symptom.figure(before))
+        format!("{seen}, against {}{condition} before {author}", self.symptom.figure(before))
     }
 }
 
-impl fmt::Display for Missing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Missing {
+    fn describe(&self, author: Author) -> String {
+        let change = if author == Author::Release { "release" } else { "run" };
         match self {
-            Self::Time { observed } if observed.is_zero() => f.write_str("needs a day of data since the run"),
+            Self::Time { observed } if observed.is_zero() => format!("needs a day of data since the {change}"),
             Self::Time { observed } => {
-                write!(f, "needs a day of data since the run, and has {}", short_duration(*observed))
+                format!("needs a day of data since the {change}, and has {}", short_duration(*observed))
             }
-            Self::Data { covered_percent } => write!(f, "only {covered_percent}% of the time since the run has data"),
+            Self::Data { covered_percent } => {
+                format!("only {covered_percent}% of the time since the {change} has data")
+            }
             Self::CpuLoad { percent_of_peak } => {
-                write!(f, "the load has reached only {percent_of_peak}% of its earlier peak without a symptom")
+                format!("the load has reached only {percent_of_peak}% of its earlier peak without a symptom")
             }
             Self::MemoryLoad { percent_of_peak } => {
-                write!(f, "memory usage has reached only {percent_of_peak}% of its earlier peak")
+                format!("memory usage has reached only {percent_of_peak}% of its earlier peak")
             }
-            Self::Series { metric } => write!(f, "Prometheus has no {metric} series for these pods"),
-            Self::Psi { metric, above_request: None } => write!(f, "there is no PSI ({metric}) to show pressure"),
+            Self::Series { metric } => format!("Prometheus has no {metric} series for these pods"),
+            Self::Psi { metric, above_request: None } => format!("there is no PSI ({metric}) to show pressure"),
             Self::Psi { metric, above_request: Some(HoursAbove { hours, of }) } => {
-                write!(f, "usage reached the request in {hours} of {of} hours, and there is no PSI ({metric})")
+                format!("usage reached the request in {hours} of {of} hours, and there is no PSI ({metric})")
             }
-            Self::History => f.write_str("needs a day of history from before the run, or a whole week since"),
-            Self::Week { covered_percent } => write!(f, "only {covered_percent}% of the last week has data"),
-            Self::Work => f.write_str("the workload was idle in the last week"),
+            Self::History => format!("needs a day of history from before the {change}, or a whole week since"),
+            Self::Week { covered_percent } => format!("only {covered_percent}% of the last week has data"),
+            Self::Work => "the workload was idle in the last week".to_owned(),
             Self::Baseline => {
-                f.write_str("no history from before the run covers that, so it is unknown whether it is new")
+                format!("no history from before the {change} covers that, so it is unknown whether it is new")
             }
-            Self::Cause => f.write_str("that has no certain cause"),
-            Self::PodsWithValue => f.write_str("not every running pod has the value"),
-            Self::Read { reason } => f.write_str(reason),
+            Self::Cause => "that has no certain cause".to_owned(),
+            Self::PodsWithValue => "not every running pod has the value".to_owned(),
+            Self::Read { reason } => reason.clone(),
         }
     }
 }

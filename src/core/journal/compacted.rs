@@ -128,6 +128,9 @@ pub struct CompactedHistory {
     /// For each of those, the amounts that were in force at that time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub allowed_amounts: BTreeMap<u32, ContainerResources>,
+    /// The cuts by releases whose holds `allow` has lifted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub allowed_releases: BTreeSet<Revision>,
     /// The last one of each value and kind of symptom, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<Acceptance>,

@@ -143,7 +143,7 @@ impl Record {
     /// The workload's revisions for the next run to record.
     pub(crate) fn new_revisions_of(&self, workload: &WorkloadView) -> Vec<TemplateRevision> {
         let revisions = workload.revisions.as_deref().unwrap_or_default();
-        let first = self.run.as_ref().map_or(revisions.last(), |run| run.started.template_revisions.last());
+        let first = self.run.as_ref().and_then(|run| run.started.template_revisions.last());
         template_revision::to_record(revisions, first.map(|revision| revision.number))
     }
 
@@ -236,7 +236,7 @@ impl Record {
     }
 
     fn apply_allowed(&mut self, revision: &Revision, amounts: Option<&ContainerResources>) {
-        self.compacted.denied.remove(revision.full());
+        let was_denied = self.compacted.denied.remove(revision.full()).is_some();
         let retained = self.all_runs().into_iter().filter(|run| run.started.revision == *revision);
         let retained = retained.filter(|run| run.may_be_withdrawn() || run.leaves_values());
         let mut runs = retained.map(|run| run.started.run).collect::<Vec<_>>();
@@ -251,6 +251,9 @@ impl Record {
                 .map(|run| run.started.run),
         );
         runs.extend(self.compacted.timelines.runs().filter(|run| run.revision == *revision).map(|run| run.number));
+        if runs.is_empty() && !was_denied {
+            self.compacted.allowed_releases.insert(revision.clone());
+        }
         for run in runs {
             self.compacted.allowed_runs.insert(run);
             self.compacted.allowed_amounts.extend(amounts.map(|amounts| (run, amounts.clone())));

@@ -28,6 +28,11 @@ impl Revision {
         Self(hex_digest(canonical(recommendation), FULL_LENGTH))
     }
 
+    /// Stands for the release at this time, which has no recommendation, so that `allow` can name it.
+    pub(crate) fn of_release(at: jiff::Timestamp) -> Self {
+        Self(hex_digest(format!("kapr.dev/release/v1 {}", at.as_second()), FULL_LENGTH))
+    }
+
     /// The first ten hex digits, for display.
     pub fn short(&self) -> &str {
         &self.0[..SHORT_LENGTH]

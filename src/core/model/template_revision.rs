@@ -13,6 +13,9 @@ pub struct TemplateRevision {
     pub number: u64,
     /// When it was released, if that is known.
     pub since: Option<Timestamp>,
+    /// A return to an earlier template reuses its object. This is when that was created, if it was reused.
+    #[serde(default, rename = "firstReleased", skip_serializing_if = "Option::is_none")]
+    pub first_released: Option<Timestamp>,
     pub template: ContainerResources,
 }
 

@@ -27,7 +27,7 @@ fn a_request_with_a_symptom_steps_up(
     #[case] symptom: Symptom,
     #[case] want: &str,
 ) {
-    let cut = Story::of(events).standing().cuts().remove(0);
+    let cut = Story::of(events).standing().cuts(Timestamp::UNIX_EPOCH).remove(0);
     let current = format!("requests.cpu={}m", cut.new);
     let mut fixture = Fixture::new(&[("app", &current)], UsageSummary { cpu_p95: Some(used), ..usage() });
 
@@ -39,7 +39,7 @@ fn a_request_with_a_symptom_steps_up(
         times: Vec::new(),
     };
     fixture.regressed.push(CheckedCut {
-        compared_with: cut.run,
+        compared_with: cut.by,
         cut,
         verdict: CutVerdict::Regressed(finding.clone()),
         attention: Attention::Symptom,

@@ -128,7 +128,7 @@ impl Sizing<'_> {
         let value = self.regressed.iter().find(|one| one.cut.slot.key == key)?;
         let old = value.cut.old?;
         let symptom = value.reason_to_raise(!key.is_limit() || self.follows_limit(demand))?.label();
-        let event = format!("run {}, whose cut {}: {symptom}", value.cut.run, value.regression_verb());
+        let event = format!("{}, whose cut {}: {symptom}", value.cut.by, value.regression_verb());
 
         let typical = if self.is_daemon_set && !key.is_limit() { demand.typical } else { None };
         // The symptom is then that of a busier pod, which raises nothing.

@@ -42,7 +42,7 @@ impl RunReport {
         let number = self.history_entry.summary.started.run;
         let is_last = self.final_check.is_some();
         self.follow_up = follow_up.and_then(|mut follow_up| {
-            follow_up.values.retain(|value| is_last || value.cut.run == number);
+            follow_up.values.retain(|value| is_last || value.cut.by.run() == Some(number));
             (!follow_up.values.is_empty()).then_some(follow_up)
         });
         if usage.may_be_foreign {

@@ -34,7 +34,7 @@ pub(crate) use self::live::{Facts, is_on_pod, pod_has};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::Verdict;
 pub(crate) use self::runs::{had_before, is_target_of};
-use self::timeline::{Cut, ValueTimelines};
+use self::timeline::{Cut, ValueTimelines, without_old_releases};
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;
 use super::model::resize;
@@ -253,19 +253,19 @@ impl Standing {
     }
 
     /// The cuts that have led to each value that stands or is in force. Ordered by container, key and time.
-    pub(crate) fn cuts(&self) -> Vec<Cut> {
+    pub(crate) fn cuts(&self, now: jiff::Timestamp) -> Vec<Cut> {
         let validated = self.values_with(None);
         let mut cuts = Vec::new();
         for timeline in self.timelines.iter() {
             let Some(current) = timeline.current() else { continue };
             let amount = validated.amount(&timeline.slot).or(current.amount);
-            cuts.extend(amount.into_iter().flat_map(|amount| timeline.cuts_to(amount)));
+            cuts.extend(amount.into_iter().flat_map(|amount| without_old_releases(timeline.cuts_to(amount), now)));
             // An aborted or unfinished run may have lowered it further.
             if current.amount != amount
                 && current.is_set_by_run()
                 && let Some(in_force) = current.amount
             {
-                cuts.extend(timeline.cuts_to(in_force).into_iter().filter(|cut| Some(cut.run) == current.run_number()));
+                cuts.extend(timeline.cuts_to(in_force).into_iter().filter(|cut| cut.by.run() == current.run_number()));
             }
         }
         cuts

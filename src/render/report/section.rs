@@ -166,7 +166,7 @@ fn verdict_text(value: &CheckedCut, format: Format) -> String {
     let old = cut.old.map_or("none".to_owned(), |old| key.display(old));
     let change =
         format!("{} of {} from {old} to {}", key_label(key), format.quote(&cut.slot.container), key.display(cut.new));
-    format!("{}: run {} lowered the {change}; {}.", value.held().name(), cut.run, format.quote(&value.message()))
+    format!("{}: {} lowered the {change}; {}.", value.held().name(), cut.by, format.quote(&value.message()))
 }
 
 fn kind(run: &RunReport, report: &Report, format: Format) -> String {

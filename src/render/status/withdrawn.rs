@@ -45,7 +45,7 @@ pub(crate) fn held_table(held: &[(&Slot, &Hold)], wide: bool) -> String {
         table.row([
             if wide { hold.run.revision.full().to_owned() } else { hold.run.revision.to_string() },
             format!("{}: {}", slot.container, slot.key),
-            hold.run.number.to_string(),
+            hold.run.author().cell(),
             hold.until().map_or_else(|| "<unknown>".to_owned(), |until| until.strftime("%Y-%m-%d").to_string()),
         ]);
     }

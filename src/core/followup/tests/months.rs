@@ -144,7 +144,7 @@ fn an_accepted_symptom_needs_no_attention(#[case] events: &str, #[case] restarts
     let mut week = on_day(ResourceKey::RequestsCpu, 3, Signal::CpuPressure, |hour| {
         percent(if since_the_cut(hour) { 60 } else { 2 })
     });
-    week.workload = ChangedWorkload::of(&story.record, &story.workload, &[story.pod()]);
+    week.workload = ChangedWorkload::of(&story.record, &story.workload, &[story.pod()], story.now);
     week.timelines.restarts.insert("web-0".into(), restarts.iter().copied().map(at).collect());
     assert_eq!(result(&week), want, "{}", week.verdict());
     assert_eq!(week.follow_up().accept.len(), usize::from(want.ends_with("Symptom")));

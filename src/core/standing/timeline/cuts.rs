@@ -16,7 +16,7 @@ use std::ops::Range;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::period::{Origin, Period, SetBy};
+use super::period::{Author, Origin, Period, SetBy};
 use super::{ValueTimeline, ValueTimelines};
 use crate::core::journal::RunStarted;
 use crate::core::model::pod::PodView;
@@ -31,16 +31,16 @@ const MAX_CUTS: usize = 32;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cut {
     pub slot: Slot,
-    /// `None` if the run has added a limit.
+    /// `None` if a limit was added.
     pub old: Option<u64>,
     /// The amount that the cut has led to, which later changes may have set.
     pub new: u64,
-    pub run: u32,
+    pub by: Author,
     /// Until this time, the pods had the old amount.
     pub started: Timestamp,
     /// All of the run's pods had its amount from this time.
     pub completed: Timestamp,
-    /// The run itself has set `new`, and is validated.
+    /// It has itself set `new`, and if it is a run, it is validated.
     pub stands: bool,
 }
 
@@ -90,7 +90,7 @@ impl ValueTimeline {
         index
     }
 
-    /// The cuts by runs, up to the period `last`, that no later change has taken back whole. Oldest first.
+    /// The cuts with an author, up to the period `last`, that no later change has taken back whole. Oldest first.
     fn cuts_until(&self, last: usize) -> Vec<Change> {
         let mut cuts = Vec::new();
         let mut highest_since = self.periods[last].amount;
@@ -99,7 +99,7 @@ impl ValueTimeline {
             let first = self.start_of_change(last);
             let before = self.periods[first].before;
             highest_since = self.higher(highest_since, self.periods[last].amount);
-            if self.periods[last].run.is_some() && self.is_cut(before, highest_since) {
+            if self.periods[last].author_id().is_some() && self.is_cut(before, highest_since) {
                 cuts.push(Change { first, last });
             }
             highest_since = self.higher(highest_since, before);
@@ -118,24 +118,24 @@ impl ValueTimeline {
         Some(&self.periods[cut.last])
     }
 
-    /// The cuts that have led to `amount`, oldest first. There are none if a release has made the last one.
+    /// The cuts that have led to `amount`, oldest first. There are none if the last one has no author.
     pub(crate) fn cuts_to(&self, amount: u64) -> Vec<Cut> {
         let has_amount = |period: &Period| period.amount == Some(amount) && !period.is_cancelled();
         let Some(last) = self.periods.iter().rposition(has_amount) else { return Vec::new() };
-        if self.periods[last].run.is_none() && self.is_cut(self.periods[last].before, Some(amount)) {
+        if self.periods[last].author_id().is_none() && self.is_cut(self.periods[last].before, Some(amount)) {
             return Vec::new();
         }
         let cuts = self.cuts_until(last).into_iter().filter_map(|Change { first, last }| {
-            let run = self.periods[last].run.as_ref()?;
-            let started = self.periods[first].since.unwrap_or(run.completed);
+            let run = self.periods[last].run.as_ref();
+            let started = self.periods[first].since.or(run.map(|run| run.completed))?;
             Some(Cut {
                 slot: self.slot.clone(),
                 old: self.periods[first].before,
                 new: amount,
-                run: run.id.number,
+                by: run.map_or(Author::Release, |run| run.id.author()),
                 started,
-                completed: run.completed.max(started),
-                stands: run.is_validated && has_amount(&self.periods[last]),
+                completed: run.map_or(started, |run| run.completed.max(started)),
+                stands: run.is_none_or(|run| run.is_validated) && has_amount(&self.periods[last]),
             })
         });
         cuts.collect()

@@ -1,16 +1,15 @@
 //! Values of a recommendation file that a deploy has put into the template before any canary, as an early merge does.
 //! No run has replaced the old values, so none can restore them.
 //!
-//! The record tells whether a run has brought the values. The workload's revisions tell whether it ever had others.
+//! The record tells whether a run has brought the values. The timelines tell whether a release has.
 
 use std::fmt;
 
+use super::period::SetBy;
 use crate::core::journal::{Record, RunSummary};
 use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_values};
 use crate::core::model::workload::WorkloadView;
-
-/// The templates that a workload had before its current one, newest first. `None` if they cannot be read or were pruned.
-type EarlierTemplates = Option<Vec<ContainerResources>>;
+use crate::core::standing::Standing;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EarlyDeploy {
@@ -41,14 +40,13 @@ fn explains(run: &RunSummary, setting: &Setting) -> bool {
     !only_accepts
 }
 
-fn earlier_templates(workload: &WorkloadView) -> EarlierTemplates {
-    let mut revisions = workload.revisions.clone()?;
-    // The controller may not have made a revision of the current template yet.
-    let current = revisions.pop_if(|newest| newest.template == workload.template);
-    if revisions.is_empty() && current.is_some_and(|current| current.number > 1) {
-        return None;
+/// Whether the templates before the current one cannot be read, or were pruned.
+fn lacks_past(workload: &WorkloadView) -> bool {
+    match workload.revisions.as_deref() {
+        Some([only]) => only.number > 1 && only.template == workload.template,
+        Some(_) => false,
+        None => true,
     }
-    Some(revisions.into_iter().rev().map(|revision| revision.template).collect())
 }
 
 impl EarlyDeploy {
@@ -58,16 +56,23 @@ impl EarlyDeploy {
         if values.is_empty() {
             return None;
         }
-        Self::of(&values, &earlier_templates(workload))
-    }
 
-    /// `None` if the workload has had the `unexplained` values for as long as its revisions go back.
-    fn of(unexplained: &ContainerResources, earlier: &EarlierTemplates) -> Option<Self> {
-        let Some(earlier) = earlier else { return Some(Self { replaced: ContainerResources::new() }) };
-        let before = earlier.iter().find(|template| !template.gives_all(unexplained))?;
-        let changed = unexplained.settings().filter(|setting| !before.has(setting));
-        let replaced = changed.filter_map(|Setting { slot, .. }| Some(Setting { amount: before.amount(&slot)?, slot }));
-        Some(Self { replaced: replaced.collect() })
+        let timelines = Standing::of(record, Some(workload), [].iter()).timelines;
+        let mut is_released = false;
+        let mut replaced = ContainerResources::new();
+        for Setting { slot, amount } in values.settings() {
+            let mut periods = timelines.get(&slot).into_iter().flat_map(|timeline| &timeline.periods);
+            let Some(release) =
+                periods.rfind(|period| period.set_by == SetBy::Release && period.amount == Some(amount))
+            else {
+                continue;
+            };
+            is_released = true;
+            if let Some(amount) = release.before {
+                replaced.set(Setting { slot, amount });
+            }
+        }
+        (is_released || lacks_past(workload)).then_some(Self { replaced })
     }
 }
 
@@ -86,7 +91,8 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::{containers, validated_run};
+    use crate::core::model::template_revision::TemplateRevision;
+    use crate::core::testing::{containers, validated_run, workload};
 
     fn cpu(amount: &str) -> ContainerResources {
         containers(&[("app", &format!("requests.cpu={amount}"))])
@@ -120,7 +126,11 @@ mod tests {
         #[case] earlier: Option<Vec<&str>>,
         #[case] replaced: Option<ContainerResources>,
     ) {
-        let earlier = earlier.map(|amounts| amounts.into_iter().map(cpu).collect());
-        assert_eq!(EarlyDeploy::of(&cpu("20m"), &earlier).map(|deploy| deploy.replaced), replaced);
+        let revision =
+            |(number, amount)| TemplateRevision { number, since: None, first_released: None, template: cpu(amount) };
+        let revisions =
+            earlier.map(|amounts| (1..).zip(amounts.into_iter().rev().chain(["20m"])).map(revision).collect());
+        let web = WorkloadView { revisions, ..workload("requests.cpu=20m") };
+        assert_eq!(EarlyDeploy::find(&web, &Record::default(), &cpu("20m")).map(|deploy| deploy.replaced), replaced);
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::period::{Period, RunId, SetBy};
+use super::period::{Author, Period, RunId, SetBy};
 use super::{ValueTimeline, ValueTimelines};
 use crate::core::journal::{CompactedHistory, RunSummary};
 use crate::core::model::resources::{ResourceKey, Slot};
@@ -24,7 +24,7 @@ const MAX_HOLDS: usize = 16;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Hold {
-    /// The run whose revision `allow` takes.
+    /// The run or release whose revision `allow` takes.
     pub run: RunId,
     /// The amount of that run.
     pub amount: u64,
@@ -64,6 +64,9 @@ impl Hold {
 
     /// `allow` lifts the raises that it has seen. A later one to a higher amount holds again.
     pub(super) fn is_lifted(&self, slot: &Slot, history: &CompactedHistory) -> bool {
+        if self.run.author() == Author::Release {
+            return history.allowed_releases.contains(&self.run.revision);
+        }
         let is_allowed = history.allowed_runs.contains(&self.run.number);
         match self.cause {
             HoldCause::RolledBackCut => is_allowed,
@@ -78,7 +81,10 @@ impl Hold {
     /// `the cut to 50m in run 3 was denied`.
     pub(crate) fn event(&self, key: ResourceKey) -> String {
         let run = self.run.number;
-        let cut = format!("the cut to {} in run {run}", key.display(self.amount));
+        let cut = match self.run.author() {
+            Author::Run(_) => format!("the cut to {} in run {run}", key.display(self.amount)),
+            Author::Release => format!("the cut to {} by a release", key.display(self.amount)),
+        };
         match self.cause {
             HoldCause::DeniedCut => format!("{cut} was denied"),
             HoldCause::RolledBackCut => format!("{cut} was rolled back"),
@@ -104,7 +110,7 @@ impl ValueTimeline {
             return;
         }
         let hold_of = |period: &Period, cause| {
-            Some(Hold { run: period.run.as_ref()?.id.clone(), amount: period.amount?, cause, since: next.since })
+            Some(Hold { run: period.author_id()?, amount: period.amount?, cause, since: next.since })
         };
         let cause = HoldCause::RaisedCut { to: next.amount, by: next.set_by };
         // The cut may be gone, as when a revert was not enough.
@@ -113,7 +119,10 @@ impl ValueTimeline {
             self.holds.iter().rfind(lasts).map(|hold| Hold { cause, since: next.since, ..hold.clone() })
         };
         let after_cut = self.last_cut().and_then(|cut| hold_of(cut, cause)).or_else(renewed);
-        if let Some(hold) = after_cut.or_else(|| hold_of(next, HoldCause::Raise)) {
+        let Some(hold) = after_cut.or_else(|| hold_of(next, HoldCause::Raise)) else { return };
+
+        // An ordinary raise by a release holds nothing. Without a run, a hold that nothing dates would never end.
+        if hold.run.author() != Author::Release || (hold.follows_cut() && hold.since.is_some()) {
             self.add_hold(hold);
         }
     }

@@ -21,6 +21,7 @@ mod early_deploy;
 mod holds;
 mod period;
 mod rejections;
+mod releases;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,9 +32,10 @@ use serde::{Deserialize, Serialize};
 pub use self::cuts::{Cut, ReplacedEdits};
 pub use self::early_deploy::EarlyDeploy;
 pub(crate) use self::holds::{FAILED_CUT_HOLD, Hold, HoldCause};
+pub use self::period::Author;
 pub(crate) use self::period::Period;
 pub(crate) use self::rejections::{Rejection, RejectionKind};
-use self::value::Sighting;
+pub(crate) use self::releases::{has_recent_cut, without_old_releases};
 pub(crate) use self::value::ValueTimeline;
 use super::{Facts, lowered};
 use crate::core::journal::{Acceptance, CompactedHistory, RunSummary};
@@ -41,7 +43,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Sl
 use crate::core::model::symptom::Symptom;
 use crate::core::model::template_revision::TemplateRevision;
 
-/// The timelines of the containers that any run was for.
+/// The timelines of the containers that any run was for, and of the other values that a release has changed.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ValueTimelines {
@@ -165,7 +167,19 @@ impl ValueTimelines {
         template: &ContainerResources,
         seen: Option<Timestamp>,
     ) {
-        let Some(last_run) = self.last_run else { return };
+        if let Some(last_run) = self.last_run {
+            self.continue_since(last_run, revisions, template, seen);
+        }
+        self.begin_from_releases(revisions, template, seen);
+    }
+
+    fn continue_since(
+        &mut self,
+        last_run: LastRun,
+        revisions: &[TemplateRevision],
+        template: &ContainerResources,
+        seen: Option<Timestamp>,
+    ) {
         let first_new = revisions.iter().rposition(|revision| !last_run.precedes(revision)).map_or(0, |old| old + 1);
         let (older, newer) = revisions.split_at(first_new);
         let mut reverts = Vec::new();
@@ -174,19 +188,7 @@ impl ValueTimelines {
             if let Some(values) = older.last().and_then(|revision| revision.template.get(&timeline.slot.container)) {
                 timeline.see_edited_revision(timeline.amount_of(values));
             }
-            let sighting = |template: &ContainerResources, at, is_revision| {
-                Some(Sighting { amount: timeline.amount_of(template.get(&timeline.slot.container)?), at, is_revision })
-            };
-            let of_revisions = newer
-                .iter()
-                .filter_map(|revision| sighting(&revision.template, revision.since, revision.since.is_some()));
-            let mut sightings = of_revisions.chain(sighting(template, seen, false)).collect::<Vec<_>>();
-            // An undated change gets the latest time that is possible, so that no hold ends too early.
-            let mut latest = seen;
-            for sighting in sightings.iter_mut().rev() {
-                latest = sighting.at.or(latest);
-                sighting.at = latest;
-            }
+            let sightings = timeline.sightings(newer, template, seen);
             reverts.extend(timeline.see_templates(&sightings, last_run.number));
         }
         for revert in reverts {
@@ -205,6 +207,7 @@ impl ValueTimelines {
     pub(crate) fn runs(&self) -> impl Iterator<Item = &period::RunId> {
         let of_periods = self.iter().flat_map(|timeline| &timeline.periods).filter_map(|period| period.run.as_ref());
         let of_holds = self.iter().flat_map(|timeline| &timeline.holds).map(|hold| &hold.run);
+        let of_holds = of_holds.filter(|run| run.author() != Author::Release);
         of_periods.map(|run| &run.id).chain(of_holds).chain(self.rejections.iter().map(|rejection| &rejection.run))
     }
 

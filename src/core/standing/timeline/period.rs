@@ -22,6 +22,9 @@ pub(crate) struct Period {
     pub origin: Option<Origin>,
     /// The template had the amount at some time.
     pub in_template: bool,
+    /// A revision dates the release that has set it. Otherwise `since` is only the latest time that is possible.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_dated_release: bool,
     /// `None` while it lasts.
     pub ending: Option<Ending>,
     /// `None` while it lasts, or if nothing dates its end.
@@ -52,6 +55,38 @@ pub(crate) enum Ending {
     Reverted,
 }
 
+/// What has made a cut.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Author {
+    Run(u32),
+    Release,
+}
+
+impl Author {
+    pub(crate) const fn run(self) -> Option<u32> {
+        if let Self::Run(number) = self { Some(number) } else { None }
+    }
+
+    /// For records and JSON, which need a number. Those of runs start at 1.
+    pub(crate) fn number(self) -> u32 {
+        self.run().unwrap_or(0)
+    }
+
+    /// For a column of run numbers.
+    pub(crate) fn cell(self) -> String {
+        self.run().map_or_else(|| "by a release".to_owned(), |number| number.to_string())
+    }
+}
+
+impl std::fmt::Display for Author {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Run(number) => write!(f, "run {number}"),
+            Self::Release => f.write_str("a release"),
+        }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct RunId {
     pub number: u32,
@@ -77,6 +112,10 @@ pub(crate) struct Origin {
 }
 
 impl RunId {
+    pub(crate) fn author(&self) -> Author {
+        if self.number == Author::Release.number() { Author::Release } else { Author::Run(self.number) }
+    }
+
     pub(super) fn of(run: &RunSummary) -> Self {
         Self { number: run.started.run, revision: run.started.revision.clone() }
     }
@@ -91,7 +130,18 @@ impl PeriodRun {
 
 impl Period {
     pub(super) const fn new(set_by: SetBy, before: Option<u64>, amount: Option<u64>, since: Option<Timestamp>) -> Self {
-        Self { amount, before, since, set_by, run: None, origin: None, in_template: false, ending: None, until: None }
+        Self {
+            amount,
+            before,
+            since,
+            set_by,
+            run: None,
+            origin: None,
+            in_template: false,
+            is_dated_release: false,
+            ending: None,
+            until: None,
+        }
     }
 
     /// A run that was rolled back and its rollback cancel each other.
@@ -101,6 +151,17 @@ impl Period {
 
     pub(crate) const fn is_set_by_run(&self) -> bool {
         matches!(self.set_by, SetBy::Run | SetBy::BranchRun)
+    }
+
+    /// The run that answers for the amount, or else the release, if a revision dates it.
+    pub(super) fn author_id(&self) -> Option<RunId> {
+        match (&self.run, self.since) {
+            (Some(run), _) => Some(run.id.clone()),
+            (None, Some(at)) if self.is_dated_release => {
+                Some(RunId { number: Author::Release.number(), revision: Revision::of_release(at) })
+            }
+            (None, _) => None,
+        }
     }
 
     pub(crate) fn run_number(&self) -> Option<u32> {

@@ -62,7 +62,7 @@ proptest! {
         let mut story = story_of(&events);
         story.record.compacted = serde_json::from_str(&serde_json::to_string(&story.record.compacted)?)?;
         let [whole, compacted] = [without_compaction(&story), story.standing()];
-        prop_assert_eq!(whole.cuts(), compacted.cuts());
+        prop_assert_eq!(whole.cuts(story.now), compacted.cuts(story.now));
         let [whole, compacted] = [whole.timelines, compacted.timelines];
         prop_assert_eq!(whole.amounts(), compacted.amounts());
         prop_assert_eq!(whole.rejections(), compacted.rejections());

@@ -120,7 +120,12 @@ impl Story {
         self.workload.template.set(setting.clone());
         let revisions = self.workload.revisions.get_or_insert_default();
         let number = revisions.len() as u64 + 1;
-        revisions.push(TemplateRevision { number, since: Some(self.now), template: self.workload.template.clone() });
+        revisions.push(TemplateRevision {
+            number,
+            since: Some(self.now),
+            first_released: None,
+            template: self.workload.template.clone(),
+        });
         self.resize(setting);
     }
 

@@ -9,8 +9,8 @@ use crate::core::control::lowered_by_rollback;
 const CPU: ResourceKey = ResourceKey::RequestsCpu;
 
 fn cuts(story: &Story) -> String {
-    let cuts = story.standing().cuts().into_iter().filter(|cut| cut.slot.key == CPU);
-    let describe = |cut: Cut| format!("{}:{}{}", cut.run, cut.old.unwrap(), if cut.stands { "!" } else { "" });
+    let cuts = story.standing().cuts(story.now).into_iter().filter(|cut| cut.slot.key == CPU);
+    let describe = |cut: Cut| format!("{}:{}{}", cut.by.number(), cut.old.unwrap(), if cut.stands { "!" } else { "" });
     cuts.map(describe).collect::<Vec<_>>().join(" ")
 }
 
@@ -34,7 +34,7 @@ fn the_example_of_the_module_has_its_periods() {
     assert_eq!(timelines.get(&slot(CPU)).unwrap().periods.iter().map(describe).collect::<Vec<_>>(), want);
 }
 
-/// A cut is `RUN:OLD`, with `!` if it stands.
+/// A cut is `RUN:OLD`, with `!` if it stands. A release has the number 0.
 #[rstest]
 #[case("run 400, run 400", "1:1000!")]
 #[case("run 400, fail 200, run 400", "1:1000!")]
@@ -49,7 +49,13 @@ fn the_example_of_the_module_has_its_periods() {
 #[case("fail 500, run 400", "2:1000!")]
 #[case("branch 200, branch 300", "2:1000!")]
 #[case("branch 400, merge, branch 300", "1:1000 2:400!")]
-#[case("adopt 400, release 100", "")]
+#[case("adopt 400, release 100", "1:1000 0:400!")]
+#[case("adopt 400, release 100, days 29", "")]
+#[case("release 400, days 27, restart", "0:1000!")]
+#[case("release 400, days 29", "")]
+#[case("release 400, memory 500", "0:1000!")]
+#[case("release 400, release 1000", "")]
+#[case("restart, adopt 400", "1:1000!")]
 #[case("adopt 400, release 100, run 100", "1:1000 2:400!")]
 fn these_cuts_have_led_to_the_value(#[case] events: &str, #[case] want: &str) {
     assert_eq!(cuts(&Story::of(events)), want);
@@ -80,6 +86,11 @@ fn these_cuts_have_led_to_the_value(#[case] events: &str, #[case] want: &str) {
 #[case::vetoed("branch 230, branch 1000, rollback", "a run raised it to 1 after the cut to 230m in run 1")]
 #[case::not_deployed_yet("run 230, restart", "")]
 #[case::raise_rolled_back("adopt 230, run 300, rollback", "")]
+#[case::without_a_run(
+    "release 230, release 1000, days 89",
+    "a release raised it to 1 after the cut to 230m by a release"
+)]
+#[case::only_a_raise("release 2000", "")]
 #[case::no_cut("adopt 1000, release 2000", "")]
 fn a_raise_after_a_cut_holds_the_value(#[case] events: &str, #[case] want: &str) {
     assert_eq!(holds(&Story::of(events)), want);
@@ -145,4 +156,13 @@ fn a_cut_and_a_hold_outlast_any_number_of_runs_in_bounded_size() {
 fn a_period_with_an_unknown_end_hides_no_later_time() {
     let timelines = Story::of("adopt 400, run 200, resize 500").timelines();
     assert_eq!(timelines.get(&slot(CPU)).unwrap().times_below(Some(500)).count(), 1);
+}
+
+#[test]
+fn a_revert_that_reuses_the_old_revision_holds_the_value() {
+    let mut story = Story::of("release 230, release 1000");
+    let revisions = story.workload.revisions.as_mut().unwrap();
+    let original = revisions.remove(0);
+    revisions[1].first_released = original.since;
+    assert_eq!(holds(&story), "a release raised it to 1 after the cut to 230m by a release");
 }

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::holds::Hold;
 use super::period::{Ending, Origin, Period, PeriodRun, SetBy};
 use crate::core::journal::RunSummary;
-use crate::core::model::resources::{Resources, Setting, Slot};
+use crate::core::model::resources::{ContainerResources, Resources, Setting, Slot};
+use crate::core::model::template_revision::TemplateRevision;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::Direction;
 
@@ -23,6 +24,9 @@ pub(crate) struct ValueTimeline {
     /// What new pods get. Admission can make that differ from the template.
     for_new_pods: Option<u64>,
     last_persisted: Option<Persisted>,
+    /// No run has been for its container yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_only_releases: bool,
 }
 
 /// A run that has put its value into the template.
@@ -51,7 +55,52 @@ pub(super) struct Revert {
 
 impl ValueTimeline {
     pub(super) const fn new(slot: Slot) -> Self {
-        Self { slot, periods: Vec::new(), holds: Vec::new(), template: None, for_new_pods: None, last_persisted: None }
+        Self {
+            slot,
+            periods: Vec::new(),
+            holds: Vec::new(),
+            template: None,
+            for_new_pods: None,
+            last_persisted: None,
+            has_only_releases: false,
+        }
+    }
+
+    /// Begins a timeline that no run has begun, unless the `sightings` show no change.
+    pub(super) fn of_releases(mut self, sightings: &[Sighting]) -> Option<Self> {
+        let (first, later) = sightings.split_first()?;
+        self.has_only_releases = true;
+        self.push(Period::new(SetBy::Unknown, first.amount, first.amount, None));
+        self.mark_in_template(0);
+
+        for sighting in later {
+            self.see_template(*sighting);
+        }
+        (self.periods.len() > 1).then_some(self)
+    }
+
+    /// What the template had in these revisions, and at the time `seen`.
+    pub(super) fn sightings(
+        &self,
+        revisions: &[TemplateRevision],
+        template: &ContainerResources,
+        seen: Option<Timestamp>,
+    ) -> Vec<Sighting> {
+        let sighting = |template: &ContainerResources, at, is_revision| {
+            Some(Sighting { amount: self.amount_of(template.get(&self.slot.container)?), at, is_revision })
+        };
+        let of_revisions = revisions
+            .iter()
+            .filter_map(|revision| sighting(&revision.template, revision.since, revision.since.is_some()));
+        let mut sightings = of_revisions.chain(sighting(template, seen, false)).collect::<Vec<_>>();
+
+        // An undated change gets the latest time that is possible, so that no hold ends too early.
+        let mut latest = seen;
+        for sighting in sightings.iter_mut().rev() {
+            latest = sighting.at.or(latest);
+            sighting.at = latest;
+        }
+        sightings
     }
 
     pub(crate) fn current(&self) -> Option<&Period> {
@@ -83,7 +132,8 @@ impl ValueTimeline {
     pub(crate) fn was_in_template(&self, amount: u64) -> bool {
         let has_amount = |period: &Period| period.amount == Some(amount);
         let is_start = |period: &Period| has_amount(period) && period.is_set_by_run() && !period.is_cancelled();
-        let start = self.periods.iter().rposition(is_start).unwrap_or(0);
+        let start =
+            self.periods.iter().rposition(|period| is_start(period) || period.set_by == SetBy::Unknown).unwrap_or(0);
         self.periods[start..].iter().any(|period| has_amount(period) && period.in_template)
     }
 
@@ -105,7 +155,7 @@ impl ValueTimeline {
         let selected = run.baselines.iter().map(|(_, pods)| *pods).fold(0, usize::saturating_add);
         // Its baselines are then those from before the edits.
         let undoes_edits = run.undone_edits.amount(&self.slot).is_some();
-        if self.periods.is_empty() {
+        if self.periods.is_empty() || self.has_only_releases {
             self.begin(run, befores.first().copied().flatten());
         } else if selected >= run.started.eligible.max(1) && !undoes_edits {
             self.see_pods(&befores, Some(run.at), None);
@@ -139,7 +189,8 @@ impl ValueTimeline {
         let in_template = run.started.template.get(&self.slot.container).map(|values| self.amount_of(values));
         self.template = in_template.unwrap_or(amount);
         self.for_new_pods = amount;
-        let first = Period::new(SetBy::Unknown, amount, amount, None);
+        let since = std::mem::take(&mut self.has_only_releases).then_some(run.at);
+        let first = Period::new(SetBy::Unknown, amount, amount, since);
         self.push(Period { in_template: in_template == Some(amount), ..first });
     }
 
@@ -253,6 +304,7 @@ impl ValueTimeline {
             }
         }
         let mut period = Period::new(SetBy::Release, self.amount(), amount, at);
+        period.is_dated_release = is_revision;
         let last_of_run = self.periods.iter().rposition(|period| period.is_set_by_run() && !period.is_cancelled());
         let revert = last_of_run.and_then(|index| self.revert(index, &period));
         // A release that brings back the amount of the last run continues that run's change.
