@@ -5,15 +5,18 @@ use futures::stream::{StreamExt as _, iter};
 use super::args::prometheus::PrometheusFlags;
 use super::session::{CONCURRENT_READS, Session, inform};
 use super::ui::progress;
+use crate::clock::Clock as _;
+use crate::cluster::ClusterError;
+use crate::cluster::resources::releases;
 use crate::core::followup::{ChangedWorkload, FollowUp, Purpose};
 use crate::core::journal::Record;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::standing::timeline::has_recent_cut;
 use crate::core::usage::WorkloadUsage;
 use crate::engine::final_check::read_cached;
 use crate::error::{CommandError, CommandResult};
 use crate::store::RecordOwner;
 
-/// What was read for one workload. Both are `None` if it is gone or has no run.
+/// What was read for one workload. Both are `None` if it is gone, or has neither a run nor a cut.
 #[derive(Default)]
 pub(super) struct Followed {
     /// Also `None` if no lowered value stands.
@@ -29,21 +32,40 @@ pub(super) fn validate(verify: bool, prometheus: &PrometheusFlags) -> CommandRes
     Ok(())
 }
 
+/// The workloads whose revisions show a recent cut. That of a run may be among them.
+pub(super) async fn cut_workloads(session: &Session, all_namespaces: bool) -> CommandResult<Vec<RecordOwner>> {
+    let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
+    let mut all = Vec::new();
+    for listed in releases::list(&session.connection.read, namespace).await {
+        match listed {
+            // The role may be one for recorded runs alone.
+            Err(error @ ClusterError::Forbidden { .. }) => {
+                session.warn(&[format!("cuts without a run are not checked: {error}")])
+            }
+            listed => all.extend(listed?),
+        }
+    }
+
+    all.retain(|releases| has_recent_cut(&releases.revisions, session.clock.now()));
+    session.start_pod_informers(all.iter().map(|releases| &releases.workload));
+    Ok(all.into_iter().map(|releases| RecordOwner { workload: releases.workload, uid: releases.uid }).collect())
+}
+
 /// One result for each of `records`. A workload that cannot be read is an error, because it may have regressed.
 pub(super) async fn read(
     session: &Session,
     prometheus: &PrometheusFlags,
-    records: &[(&WorkloadRef, &Record)],
+    records: &[(RecordOwner, &Record)],
     purpose: Purpose,
 ) -> CommandResult<Vec<Followed>> {
     let source = prometheus.resolve()?;
     let preflight = &session.preflight();
     // The workloads of a namespace share one list of HPAs.
     session.connection.enable_response_cache();
-    let reads = iter(records).map(|(reference, record)| async move {
-        let Some(run) = &record.run else { return CommandResult::Ok(None) };
-        let owner = RecordOwner { workload: (*reference).clone(), uid: run.started.workload_uid.clone() };
-        let Some((workload, pods)) = read_cached(&session.cluster, &owner).await? else { return Ok(None) };
+    let reads = iter(records).map(|(owner, record)| async move {
+        let Some((workload, pods)) = read_cached(&session.cluster, owner).await? else {
+            return CommandResult::Ok(None);
+        };
         Ok(Some(preflight.changed_workload(record, &workload, &pods).await))
     });
     let workloads = reads.buffered(CONCURRENT_READS).collect::<Vec<_>>().await;

@@ -22,11 +22,12 @@ use crate::core::followup::Purpose;
 use crate::core::journal::Record;
 use crate::core::model::workload::ConflictingController;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::report::{LiveWorkload, Report, ReportInputs, ReportScope, RunReport};
+use crate::core::report::{LiveWorkload, ReleaseReport, Report, ReportInputs, ReportScope, RunReport};
 use crate::core::suggestion::{command, hint};
 use crate::engine::final_check;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::report;
+use crate::render::status::list::StatusRow;
 use crate::store::RecordOwner;
 
 /// Write a shareable HTML report of recorded runs
@@ -42,7 +43,7 @@ pub struct ReportArgs {
     /// Report this run instead of the last one
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
-    /// Add charts of usage from Prometheus, and whether lowered values have held up since their runs
+    /// Add charts of usage from Prometheus, and whether lowered values have held up since their runs or releases
     #[arg(long)]
     pub verify: bool,
     /// Report workloads across all namespaces
@@ -92,6 +93,17 @@ async fn workload_report(args: &ReportArgs, session: &Session, reference: &Workl
         return Err(CommandError::usage("-A cannot be used with a workload name"));
     }
     let WorkloadRecord { record, holder } = read_workload_record(session, reference).await?;
+    if args.verify && args.run.is_none() && record.run.is_none() {
+        let owner = RecordOwner::of(&session.workload(reference).await?);
+        let releases = release_reports(args, session, &[(owner, &record)]).await?;
+        if !releases.is_empty() {
+            return Ok(Report {
+                releases,
+                ..build_report(args, session, ReportScope::Workload, Vec::new(), Vec::new())
+            });
+        }
+    }
+
     let live = read_live(session, reference, &record).await;
     let inputs = ReportInputs { workload: reference, record: &record, holder: &holder, live: &live };
     let run_report = RunReport::of(inputs, args.run, session.clock.now())
@@ -107,7 +119,10 @@ async fn verified(
     mut runs: Vec<(ReportInputs<'_>, RunReport)>,
 ) -> CommandResult<Vec<RunReport>> {
     if args.verify {
-        let records = runs.iter().map(|(inputs, _)| (inputs.workload, inputs.record)).collect::<Vec<_>>();
+        let records = runs
+            .iter()
+            .map(|(inputs, _)| (owner_of(inputs.workload, inputs.record), inputs.record))
+            .collect::<Vec<_>>();
         let followed = followup::read(session, &args.prometheus, &records, Purpose::Charts).await?;
         for ((inputs, run), followed) in runs.iter_mut().zip(followed) {
             if let Some(usage) = &followed.usage {
@@ -116,6 +131,43 @@ async fn verified(
         }
     }
     Ok(runs.into_iter().map(|(_, run)| run).collect())
+}
+
+/// The verdicts on workloads that have no run.
+async fn release_reports(
+    args: &ReportArgs,
+    session: &Session,
+    records: &[(RecordOwner, &Record)],
+) -> CommandResult<Vec<ReleaseReport>> {
+    let followed = followup::read(session, &args.prometheus, records, Purpose::Verdicts).await?;
+    let reports = records.iter().zip(followed).filter_map(|((owner, _), followed)| {
+        Some(ReleaseReport { workload: owner.workload.clone(), follow_up: followed.follow_up? })
+    });
+    Ok(reports.collect())
+}
+
+/// Those of the selection. `rows` has its records, which may have accepted a symptom.
+async fn all_release_reports(
+    args: &ReportArgs,
+    session: &Session,
+    rows: &[StatusRow],
+) -> CommandResult<Vec<ReleaseReport>> {
+    let no_record = Record::default();
+    let mut records = Vec::new();
+    for owner in followup::cut_workloads(session, args.all_namespaces).await? {
+        match rows.iter().find(|row| row.uid == owner.uid).map(|row| &row.record) {
+            None => records.push((owner, &no_record)),
+            Some(Ok(record)) if record.run.is_none() => records.push((owner, record)),
+            Some(_) => {}
+        }
+    }
+    release_reports(args, session, &records).await
+}
+
+/// The workload that the record's last run was for.
+fn owner_of(reference: &WorkloadRef, record: &Record) -> RecordOwner {
+    let uid = record.run.as_ref().map(|run| run.started.workload_uid.clone()).unwrap_or_default();
+    RecordOwner { workload: reference.clone(), uid }
 }
 
 fn no_run_error(reference: &WorkloadRef, run: Option<u32>, recorded_runs: &[u32]) -> CommandError {
@@ -138,7 +190,9 @@ async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandR
     }
     let (mut runs, mut unread) = (Vec::new(), Vec::new());
     let mut records = Vec::new();
-    for row in list_records(session, args.all_namespaces).await? {
+    let rows = list_records(session, args.all_namespaces).await?;
+    let releases = if args.verify { all_release_reports(args, session, &rows).await? } else { Vec::new() };
+    for row in rows {
         match row.record {
             Ok(record) => records.push((row.workload, record, row.holder)),
             Err(reason) => unread.push((row.workload, reason)),
@@ -153,13 +207,13 @@ async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandR
         runs.extend(RunReport::of(inputs, None, session.clock.now()).map(|run| (inputs, run)));
     }
     let runs = verified(args, session, runs).await?;
-    if runs.is_empty() && unread.is_empty() {
+    if runs.is_empty() && unread.is_empty() && releases.is_empty() {
         let refused = CommandError::refused(none_recorded(session, args.all_namespaces));
         return Err(if args.all_namespaces { refused } else { refused.hint("use -A for all namespaces") });
     }
     let namespace = || ReportScope::Namespace(session.connection.namespace.clone());
     let scope = if args.all_namespaces { ReportScope::AllNamespaces } else { namespace() };
-    Ok(build_report(args, session, scope, runs, unread))
+    Ok(Report { releases, ..build_report(args, session, scope, runs, unread) })
 }
 
 fn build_report(
@@ -171,13 +225,12 @@ fn build_report(
 ) -> Report {
     let prices = args.prices.prices();
     let context = session.connection.context.clone();
-    Report { generated_at: session.clock.now(), context, scope, prices, runs, unread }
+    Report { generated_at: session.clock.now(), context, scope, prices, runs, unread, releases: Vec::new() }
 }
 
 /// The live workload and its pods. A read error is noted in the report and does not fail it.
 async fn read_live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
-    let uid = record.run.as_ref().map(|run| run.started.workload_uid.clone()).unwrap_or_default();
-    match final_check::read_cached(&session.cluster, &RecordOwner { workload: reference.clone(), uid }).await {
+    match final_check::read_cached(&session.cluster, &owner_of(reference, record)).await {
         Ok(Some((mut workload, pods))) => {
             // Without the permission to list them, added pods count as a person's.
             let hpas = autoscalers(&session.connection.read, reference).await.unwrap_or_default();

@@ -22,6 +22,7 @@ use crate::core::recommend::{
     Candidate, Constraints, NodeFill, NoteKind, Options, SkipReason, WorkloadRecommendation, is_short_lived,
     requests_of,
 };
+use crate::core::standing::timeline::has_recent_cut;
 use crate::core::usage::WorkloadUsage;
 use crate::store::StoreError;
 
@@ -136,7 +137,9 @@ impl PreflightRunner<'_> {
     pub(crate) async fn changed_candidate(&self, candidate: &Candidate) -> Option<ChangedWorkload> {
         let workload = candidate.workload()?;
         let (stored, _warnings) = self.record(workload, PreflightDepth::Recommendation).await.ok()?;
-        stored.record.run.as_ref()?;
+        if stored.record.run.is_none() && !has_recent_cut(workload.revisions.as_deref()?, self.clock.now()) {
+            return None;
+        }
         // The candidate has only the running pods.
         let pods = self.cluster.cached_pods(workload).await.ok()?;
         Some(self.changed_workload(&stored.record, workload, &pods).await)

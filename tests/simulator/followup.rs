@@ -134,3 +134,29 @@ async fn the_plan_warns_of_usage_above_the_new_request() {
     let text = format!("{} {}", output.stdout, output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(text.contains("uses up to 300m, above its new CPU request of 100m"), "{text}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_by_a_release_is_checked_accepted_and_held_after_its_revert() {
+    let cluster = Cluster::start().await;
+    cluster.sandbox.apply(deployment("web", 2, "100m")).await.unwrap();
+    cluster.fill_the_node(Duration::from_hours(4)).await;
+    let follow_up = cluster.follow_up(10).await;
+    assert_eq!(follow_up["undo"], "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=1");
+    assert_eq!(follow_up["values"][0]["byRelease"], true);
+
+    let report = cluster.run("report --verify -o json", 0).await.document();
+    assert_eq!(report["releases"][0]["followUp"]["verdict"], "Regressed");
+    assert_eq!(report["totals"]["changed"], 0);
+
+    let accept = follow_up["accept"][0].as_str().unwrap().trim_start_matches("kubectl kapr ");
+    cluster.run(accept, 0).await;
+    cluster.follow_up(0).await;
+
+    cluster.sandbox.apply(deployment("web", 2, "1")).await.unwrap();
+    sleep(Duration::from_mins(5)).await;
+    let held = async || cluster.run("denied deployment/web -o json", 0).await.document()["held"][0].clone();
+    let hold = held().await;
+    assert_eq!(hold["message"], "a release raised it to 1 after the cut to 100m by a release");
+    cluster.run(&format!("allow deployment/web {}", hold["revision"].as_str().unwrap()), 0).await;
+    assert_eq!(held().await, Value::Null);
+}

@@ -16,5 +16,6 @@ pub(crate) mod pdbs;
 pub(crate) mod pod_config;
 pub(crate) mod preemptions;
 pub(crate) mod quotas;
+pub(crate) mod releases;
 mod revisions;
 pub(crate) mod workloads;

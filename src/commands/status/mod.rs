@@ -5,6 +5,8 @@ mod evictions;
 pub(crate) mod history;
 pub(crate) mod watch;
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
@@ -25,10 +27,11 @@ use crate::core::eviction::pending::PendingEviction;
 use crate::core::exit::Exit;
 use crate::core::final_check::FinalCheck;
 use crate::core::followup::{FollowUp, Purpose};
+use crate::core::journal::Record;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::standing::{Standing, Todo};
-use crate::core::status::{Status, next_subcommands, scheduled_check_exit};
+use crate::core::status::{LeaseHolder, Status, next_subcommands, scheduled_check_exit};
 use crate::engine::final_check::read_cached;
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -52,7 +55,7 @@ pub struct StatusArgs {
     /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
-    /// Check in Prometheus whether lowered values have held up since their runs
+    /// Check in Prometheus whether lowered values have held up since their runs or releases
     #[arg(long, conflicts_with = "watch")]
     pub verify: bool,
     /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run
@@ -94,7 +97,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     pending.retain(|eviction| status.pods.iter().any(|pod| pod.uid == eviction.pod.uid));
     let mut follow_up = None;
     if args.verify {
-        let records = [(&reference, &*status.record)];
+        let records = [(RecordOwner::of(&workload), &*status.record)];
         let mut followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
         follow_up = followed.pop().and_then(|followed| followed.follow_up);
     }
@@ -234,15 +237,42 @@ async fn read_list(args: &StatusArgs, session: &Session) -> CommandResult<(Vec<S
     }
     read_present(session, &mut rows).await;
     if args.verify {
-        let records =
-            rows.iter().filter_map(|row| Some((&row.workload, row.record.as_ref().ok()?))).collect::<Vec<_>>();
-        let followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
-        for (row, followed) in rows.iter_mut().filter(|row| row.record.is_ok()).zip(followed) {
-            row.follow_up = followed.follow_up;
-        }
+        verify(args, session, &mut rows).await?;
     }
     let namespace = (!args.all_namespaces).then_some(namespace.as_str());
     Ok((rows, evictions::list(session, namespace).await))
+}
+
+/// Adds the follow-up check, and a row for each workload that has a cut and no record.
+async fn verify(args: &StatusArgs, session: &Session, rows: &mut Vec<StatusRow>) -> CommandResult<()> {
+    let recorded = rows.iter().map(|row| row.uid.clone()).collect::<BTreeSet<_>>();
+    for owner in followup::cut_workloads(session, args.all_namespaces).await? {
+        if !recorded.contains(&owner.uid) {
+            rows.push(new_row(owner, Ok(Record::default()), LeaseHolder::Vacant));
+        }
+    }
+
+    let records = rows.iter().filter_map(|row| Some((owner_of(row), row.record.as_ref().ok()?))).collect::<Vec<_>>();
+    let followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
+    for (row, followed) in rows.iter_mut().filter(|row| row.record.is_ok()).zip(followed) {
+        row.follow_up = followed.follow_up;
+    }
+
+    rows.retain(|row| row.follow_up.is_some() || recorded.contains(&row.uid));
+    rows.sort_by(|a, b| a.workload.cmp(&b.workload));
+    Ok(())
+}
+
+fn new_row(
+    RecordOwner { workload, uid }: RecordOwner,
+    record: Result<Record, String>,
+    holder: LeaseHolder,
+) -> StatusRow {
+    StatusRow { context: None, workload, uid, record, holder, subcommands: None, final_check: None, follow_up: None }
+}
+
+fn owner_of(row: &StatusRow) -> RecordOwner {
+    RecordOwner { workload: row.workload.clone(), uid: row.uid.clone() }
 }
 
 /// The message for an empty list.
@@ -278,16 +308,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
             Err(StoreError::Unreadable { reason, .. }) => Err(reason),
             Err(error) => Err(error.to_string()),
         };
-        StatusRow {
-            context: None,
-            workload: owner.workload,
-            uid: owner.uid,
-            record,
-            holder,
-            subcommands: None,
-            final_check: None,
-            follow_up: None,
-        }
+        new_row(owner, record, holder)
     });
     let mut rows = join_all(rows).await;
     rows.sort_by(|a, b| a.workload.cmp(&b.workload));
@@ -299,7 +320,7 @@ async fn read_present(session: &Session, rows: &mut [StatusRow]) {
     session.start_pod_informers(rows.iter().map(|row| &row.workload));
     let reads = iter(rows).for_each_concurrent(CONCURRENT_READS, |row| async move {
         let Some(record) = row.record.as_ref().ok().filter(|record| record.run.is_some()) else { return };
-        let owner = RecordOwner { workload: row.workload.clone(), uid: row.uid.clone() };
+        let owner = owner_of(row);
         row.final_check = Some(match read_cached(&session.cluster, &owner).await {
             Ok(Some((workload, pods))) => {
                 let check = FinalCheck::of(record, &workload, pods.iter(), session.clock.now());

@@ -20,6 +20,7 @@ pub(crate) use self::run::{
 };
 pub(crate) use self::usage::{UsageChart, ValueStep};
 
+use super::followup::FollowUp;
 use super::model::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Debug)]
@@ -32,6 +33,15 @@ pub(crate) struct Report {
     pub runs: Vec<RunReport>,
     /// Workloads whose record is unreadable, with the reason.
     pub unread: Vec<(WorkloadRef, String)>,
+    /// With `--verify`. They are in no total.
+    pub releases: Vec<ReleaseReport>,
+}
+
+/// A workload without a run, whose values a release has lowered.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ReleaseReport {
+    pub workload: WorkloadRef,
+    pub follow_up: FollowUp,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -169,6 +169,7 @@ fn an_unfinished_run_is_excluded_from_totals() {
 
 fn report(runs: Vec<RunReport>) -> Report {
     Report {
+        releases: Vec::new(),
         generated_at: at(100),
         context: None,
         scope: ReportScope::AllNamespaces,

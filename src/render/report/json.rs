@@ -27,6 +27,7 @@ pub(crate) fn json(report: &Report) -> Value {
             "needingAttention": totals.needing_attention,
         },
         "workloads": report.runs.iter().map(|run| run_json(run, report)).collect::<Vec<_>>(),
+        "releases": report.releases.iter().map(|release| json!({"workload": release.workload, "followUp": followup::json(&release.follow_up)})).collect::<Vec<_>>(),
         "unread": report.unread.iter().map(|(workload, why)| json!({"workload": workload, "reason": why})).collect::<Vec<_>>(),
     })
 }

@@ -32,6 +32,12 @@ pub(crate) fn markdown(report: &Report) -> String {
             }
             write_overview(&mut out, &group.sections);
         }
+        for release in &page.releases {
+            let _ = writeln!(out, "### {}, by a release\n\n- {}\n", release.name, release.verdicts.join("\n- "));
+            if let Some(undo) = &release.undo {
+                let _ = writeln!(out, "To restore the values that need attention:\n\n    {undo}\n");
+            }
+        }
         for unread in &page.unreadable_workloads {
             let _ = writeln!(out, "Not read: {unread}\n");
         }

@@ -6,6 +6,7 @@ mod chart;
 mod figures;
 mod json;
 mod markdown;
+mod releases;
 mod section;
 mod usage_chart;
 mod wording;
@@ -43,6 +44,7 @@ struct Page {
     summary: String,
     is_single_workload: bool,
     sections: Vec<Section>,
+    releases: Vec<releases::ReleaseSection>,
     has_prices: bool,
     /// The totals over all workloads; empty if none has new values.
     figures: Vec<Figure>,
@@ -72,12 +74,15 @@ impl Page {
             let (name, namespace) = (format.quote(&workload.to_string()), format.quote(&workload.namespace));
             format!("{name} in {namespace}: {}", format.quote(error))
         });
+        let of_releases = releases::summary(&report.releases);
+        let of_runs = (of_releases.is_none() || !report.runs.is_empty()).then(|| format.summary(report));
         Self {
             version: env!("CARGO_PKG_VERSION"),
             generated_at: format_minute(report.generated_at),
             context: report.context.as_deref().map(sanitized),
             title: format.title(report),
-            summary: format.summary(report),
+            summary: of_runs.into_iter().chain(of_releases).collect::<Vec<_>>().join(" "),
+            releases: releases::sections(&report.releases, format),
             is_single_workload: report.scope == ReportScope::Workload,
             sections: report.runs.iter().enumerate().map(|(id, run)| Section::new(id, run, report, format)).collect(),
             has_prices: report.prices.is_some(),

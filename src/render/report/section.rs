@@ -160,7 +160,7 @@ impl Section {
     }
 }
 
-fn verdict_text(value: &CheckedCut, format: Format) -> String {
+pub(super) fn verdict_text(value: &CheckedCut, format: Format) -> String {
     let cut = &value.cut;
     let key = cut.slot.key;
     let old = cut.old.map_or("none".to_owned(), |old| key.display(old));

@@ -110,6 +110,7 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let inputs =
         ReportInputs { workload: &workload, record: &builder.record, holder: &LeaseHolder::Vacant, live: &live };
     Report {
+        releases: Vec::new(),
         generated_at: record_fixtures::at(builder.now + 60),
         context: Some(name.to_owned()),
         scope,

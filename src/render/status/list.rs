@@ -121,7 +121,11 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
     };
     let Ok(Record { run: Some(run), .. }) = &status.record else {
         let state = match &status.record {
-            Ok(_) => "None".to_owned(),
+            Ok(_) => status
+                .follow_up
+                .as_ref()
+                .map_or("None", |checked| followup::state(checked).unwrap_or(checked.held().name()))
+                .to_owned(),
             Err(_) if errors_below => "<unreadable>".to_owned(),
             Err(reason) => unreadable(reason),
         };

@@ -1,0 +1,71 @@
+//! The revisions of all workloads of a namespace or of the cluster, from two lists.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use kube::api::{ListParams, ObjectMeta};
+use kube::{Api, Client, Resource};
+use serde::de::DeserializeOwned;
+
+use super::revisions::{StoredTemplate, in_order};
+use super::workloads::PAGE_SIZE;
+use crate::cluster::ClusterError;
+use crate::cluster::wire::partial_workload::{api, resource};
+use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+
+pub(crate) struct Releases {
+    pub workload: WorkloadRef,
+    pub uid: String,
+    /// Oldest first.
+    pub revisions: Vec<TemplateRevision>,
+}
+
+/// Those of the ReplicaSets, and those of the `ControllerRevision`s.
+pub(crate) async fn list(client: &Client, namespace: Option<&str>) -> [Result<Vec<Releases>, ClusterError>; 2] {
+    let kind = WorkloadKind::ReplicaSet;
+    let (sets, revisions) = match namespace {
+        Some(name) => (api(client, kind, name), Api::<ControllerRevision>::namespaced(client.clone(), name)),
+        None => (Api::all_with(client.clone(), &resource(kind)), Api::all(client.clone())),
+    };
+    [
+        by_workload(sets, "ReplicaSets", StoredTemplate::of_replica_set).await,
+        by_workload(revisions, "ControllerRevisions", StoredTemplate::of_controller_revision).await,
+    ]
+}
+
+async fn by_workload<K: Resource + Clone + Debug + DeserializeOwned>(
+    api: Api<K>,
+    plural: &str,
+    template_of: fn(&K) -> Option<StoredTemplate>,
+) -> Result<Vec<Releases>, ClusterError> {
+    let mut stored = BTreeMap::<_, Vec<_>>::new();
+    let mut params = ListParams::default().limit(PAGE_SIZE);
+    loop {
+        let page =
+            api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {plural}"), &error))?;
+        for object in &page.items {
+            if let Some(owner) = controller(object.meta()) {
+                stored.entry(owner).or_default().push(template_of(object));
+            }
+        }
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            break;
+        }
+    }
+
+    let releases = stored.into_iter().filter_map(|((workload, uid), templates)| {
+        Some(Releases { workload, uid, revisions: in_order(templates.into_iter())? })
+    });
+    Ok(releases.collect())
+}
+
+/// The workload that controls the object, and its UID.
+fn controller(meta: &ObjectMeta) -> Option<(WorkloadRef, String)> {
+    let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
+    let (group, _) = owner.api_version.split_once('/')?;
+    let kind = WorkloadKind::from_kind(&owner.kind).filter(|kind| kind.group() == group)?;
+    Some((WorkloadRef { kind, namespace: meta.namespace.clone()?, name: owner.name.clone() }, owner.uid.clone()))
+}
