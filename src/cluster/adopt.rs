@@ -51,7 +51,7 @@ impl KubeCluster {
             kind: workload.kind,
             replica_sets: sets.into_iter().filter(is_owned).map(ReplicaSet).collect(),
             update_revision: view.template_hash.clone(),
-            pods: pods.into_iter().filter(|pod| view.owns(pod) && !pod.terminating).collect(),
+            pods: pods.into_iter().filter(|pod| view.has_replica(pod)).collect(),
             workload: object,
         }))
     }

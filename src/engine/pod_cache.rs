@@ -96,7 +96,7 @@ impl PodCache {
             Some(cached) if pod.is_older_than(cached) => {}
             cached => {
                 let became_unready =
-                    owned && cached.is_some_and(PodView::is_ready) && (pod.terminating || !pod.is_ready());
+                    owned && cached.is_some_and(PodView::is_ready) && (!pod.is_live() || !pod.is_ready());
                 self.disruptions += usize::from(became_unready);
                 self.has_new_unowned |= cached.is_none() && !owned;
                 map.insert(pod.uid.clone(), pod);
@@ -113,7 +113,7 @@ impl PodCache {
     }
 
     fn remove(&mut self, uid: &PodUid) {
-        self.disruptions += usize::from(self.pods.remove(uid).is_some_and(|pod| pod.is_ready() && !pod.terminating));
+        self.disruptions += usize::from(self.pods.remove(uid).is_some_and(|pod| pod.is_ready() && pod.is_live()));
         self.mark_changed(uid);
     }
 

@@ -21,7 +21,7 @@ use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::progress;
 use crate::core::digest::MAX_NAME_LEN;
 use crate::core::journal::{Record, Run};
-use crate::core::model::pod::{PodPhase, PodView};
+use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::{Recommendation, is_valid_name};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -436,9 +436,7 @@ pub(crate) async fn fit_to_workload(
 /// The workload's pods, without those that are ending or have ended.
 async fn current_pods(session: &Session, workload: &WorkloadView) -> Result<Vec<PodView>, ClusterError> {
     let mut pods = session.cluster.cached_pods(workload).await?;
-    pods.retain(|pod| {
-        workload.owns(pod) && !pod.terminating && !matches!(pod.phase, PodPhase::Succeeded | PodPhase::Failed)
-    });
+    pods.retain(|pod| workload.has_replica(pod));
     Ok(pods)
 }
 

@@ -11,7 +11,7 @@ use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
-use crate::core::evidence::recheck::unhealthy_pods;
+use crate::core::final_check::Live;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::name_list::name_list;
 use crate::core::preflight::next_pod::TemplateChange;
@@ -210,9 +210,8 @@ impl Survey {
         let Present { record, pods, standing, .. } = present;
         let mut conditions = Conditions::default();
         if !self.allow_unhealthy {
-            let now = session.clock.now();
-            let running = pods.iter().filter(|pod| !pod.terminating);
-            conditions.unhealthy = unhealthy_pods(&record.summaries(now), &standing.values(), running, now);
+            conditions.unhealthy =
+                Live::of(live, pods.iter(), session.clock.now()).unhealthy_at(record, &standing.values());
             conditions.can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
         }
         let values = review.values_to_admit();

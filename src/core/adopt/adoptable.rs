@@ -8,6 +8,7 @@ use super::preflight::hold_warnings;
 use crate::core::evidence::preflight::{startup_note, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::evidence::scope::Gap;
+use crate::core::final_check::Live;
 use crate::core::journal::Record;
 use crate::core::model::operator_owner::unknown_owner_warning;
 use crate::core::model::pod::PodView;
@@ -38,10 +39,10 @@ impl Adoptable {
         server_minor: u32,
         now: Timestamp,
     ) -> Result<Self, PreflightError> {
-        let owned = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
+        let owned = pods.iter().filter(|pod| workload.has_replica(pod));
         let validated = AdoptableValues::of(record, standing, &workload, owned.clone())?;
         let (reference, target) = (&workload.reference, &validated.values);
-        let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
+        let unhealthy = Live::of(&workload, pods.iter(), now).unhealthy_at(record, target);
         if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy).filter(|_| !options.allow_unhealthy) {
             return Err(refusal);
         }

@@ -14,7 +14,7 @@ pub(crate) fn with_live_requests<'a>(
     template: &ContainerResources,
     pods: impl Iterator<Item = &'a PodView>,
 ) -> ContainerResources {
-    let pods = pods.filter(|pod| !pod.terminating).collect::<Vec<_>>();
+    let pods = pods.filter(|pod| pod.is_live()).collect::<Vec<_>>();
     for (name, resources) in &mut values {
         let merged = template.get(name).copied().unwrap_or_default().overlaid(resources);
         for (request, limit) in ResourceKey::PAIRS {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::core::model::pod::{ContainerRole, ContainerState, PodPhase, PodUid, PodView};
+use crate::core::model::pod::{ContainerRole, ContainerState, PodUid, PodView};
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -180,11 +180,5 @@ fn expected_pod(
             ((&**name).into(), container)
         })
         .collect();
-    ExpectedPod {
-        uid: view.uid.clone(),
-        name: view.name.clone(),
-        group,
-        gone: view.terminating || matches!(view.phase, PodPhase::Succeeded | PodPhase::Failed),
-        containers,
-    }
+    ExpectedPod { uid: view.uid.clone(), name: view.name.clone(), group, gone: !view.is_live(), containers }
 }

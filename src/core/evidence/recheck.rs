@@ -15,11 +15,14 @@ use crate::core::time::elapsed;
 const STABLE_AFTER: Duration = Duration::from_mins(1);
 const MAX_LISTED_PODS: usize = 5;
 
+pub(crate) const OOM_KILLED: &str = "OOMKilled";
+pub(crate) const EVICTED: &str = "Evicted";
+
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct UnhealthyPod {
     pub pod: Box<str>,
     pub container: String,
-    /// `OOMKilled` or `CrashLoopBackOff`.
+    /// `OOMKilled`, `CrashLoopBackOff` or `Evicted`.
     pub reason: &'static str,
 }
 
@@ -39,7 +42,7 @@ pub(crate) fn unhealthy_pods<'a>(
             Some(UnhealthyPod { pod: pod.name.clone(), container: (*name).clone(), reason })
         })
     };
-    let mut unhealthy = pods.filter(|pod| !pod.terminating).filter_map(recheck).collect::<Vec<_>>();
+    let mut unhealthy = pods.filter(|pod| pod.is_live()).filter_map(recheck).collect::<Vec<_>>();
     unhealthy.sort_by(|a, b| a.pod.cmp(&b.pod));
     unhealthy
 }
@@ -81,7 +84,7 @@ fn crash_reason(container: &ContainerView, period: &Period, now: Timestamp) -> O
         }
         ContainerState::Unknown => false,
     };
-    if last_exit.is_oom_kill() { Some("OOMKilled") } else { is_looping.then_some("CrashLoopBackOff") }
+    if last_exit.is_oom_kill() { Some(OOM_KILLED) } else { is_looping.then_some("CrashLoopBackOff") }
 }
 
 /// The period in which a container has had its current values, in whole seconds like pod status.
@@ -129,5 +132,6 @@ pub(crate) fn describe(pods: &[UnhealthyPod]) -> Option<String> {
         count => format!("{count} pods have"),
     };
     let names = name_list(pods.iter().map(|pod| format!("{} ({})", pod.pod, pod.reason)), MAX_LISTED_PODS);
-    Some(format!("{subject} crashed at the validated values: {names}"))
+    let verb = if pods.iter().any(|pod| pod.reason == EVICTED) { "failed" } else { "crashed" };
+    Some(format!("{subject} {verb} at the validated values: {names}"))
 }

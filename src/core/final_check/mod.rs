@@ -3,6 +3,7 @@
 //! A run's result, `status` and `report` all take the present from here, never from the record.
 
 mod again;
+mod health;
 mod problem;
 mod result;
 pub(crate) mod rollback;
@@ -42,9 +43,12 @@ pub enum FinalCheck {
 }
 
 /// A workload and its pods at one time.
-struct Live<'a> {
+pub(crate) struct Live<'a> {
     workload: &'a WorkloadView,
+    /// Its replicas.
     pods: Vec<&'a PodView>,
+    /// Its other pods.
+    ended: Vec<&'a PodView>,
     now: Timestamp,
 }
 
@@ -56,14 +60,13 @@ impl FinalCheck {
         pods: impl Iterator<Item = &'a PodView>,
         now: Timestamp,
     ) -> Self {
-        let (pods, ended) = pods.filter(|pod| workload.owns(pod)).partition(|pod| resize::gone_reason(pod).is_none());
-        let live = Live { workload, pods, now };
+        let live = Live::of(workload, pods, now);
         let crashed = recheck::of_current_run(record, live.pods.iter().copied(), now);
         let (with_values, mut problems) = match &record.run {
             Some(run) => {
                 let (with_values, mut problems) = live.compare(record, run, &crashed);
                 problems.extend(live.standing_problems(record, run));
-                problems.splice(..0, live.evicted(record, ended));
+                problems.splice(..0, live.evicted(record));
                 (with_values, problems)
             }
             None => (0, Vec::new()),
@@ -149,7 +152,13 @@ fn is_paused(workload: &WorkloadView) -> bool {
     workload.reference.kind == WorkloadKind::Deployment && workload.is_paused
 }
 
-impl Live<'_> {
+impl<'a> Live<'a> {
+    /// `pods` may include pods of other workloads.
+    pub(crate) fn of(workload: &'a WorkloadView, pods: impl Iterator<Item = &'a PodView>, now: Timestamp) -> Self {
+        let (pods, ended) = pods.filter(|pod| workload.owns(pod)).partition(|pod| pod.is_live());
+        Self { workload, pods, ended, now }
+    }
+
     /// The number of pods with the run's values, and the problems.
     fn compare(&self, record: &Record, run: &Run, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
         let started = &expected(&run.started, run.outcome());
@@ -272,24 +281,6 @@ impl Live<'_> {
         };
         let uses_template = !workload.is_paused || matches!(workload.update_scope, UpdateScope::FromOrdinal(_));
         self.pods.iter().any(is_due) || uses_template && (self.pods.len() as u64) < workload.replicas
-    }
-
-    /// The `ended` pods that a lowered memory request has exposed to eviction.
-    fn evicted(&self, record: &Record, mut ended: Vec<&PodView>) -> Option<Problem> {
-        ended.retain(|pod| pod.eviction.is_some());
-        if ended.is_empty() {
-            return None;
-        }
-        let mut cuts = Standing::of(record, Some(self.workload), self.pods.iter().copied()).cuts(self.now);
-        cuts.retain(|cut| cut.stands);
-        ended.retain(|pod| cuts.iter().any(|cut| cut.has_evicted(pod)));
-        ended.sort_by_key(|pod| &pod.name);
-        let run = cuts
-            .iter()
-            .filter(|cut| ended.iter().any(|pod| cut.has_evicted(pod)))
-            .filter_map(|cut| cut.by.run())
-            .max()?;
-        Some(Problem::Evicted { pods: ended.into_iter().map(NamedPod::of).collect(), run })
     }
 
     /// What is wrong with the values that stand, apart from those that the last run has just validated.

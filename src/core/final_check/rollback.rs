@@ -108,7 +108,7 @@ impl<'a> ChangedValues<'a> {
             }
             Some((pod, baseline))
         };
-        pods.filter(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none()).filter_map(with_baseline).collect()
+        pods.filter(|pod| workload.has_replica(pod)).filter_map(with_baseline).collect()
     }
 }
 
@@ -128,7 +128,7 @@ fn has(pod: &PodView, (name, key, value, _): Change<'_>) -> bool {
 /// Whether a rollback would restore any of these pods.
 pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> bool {
     let values = ChangedValues::of(run, &workload.template);
-    pods.iter().any(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none() && values.are_on(pod))
+    pods.iter().any(|pod| workload.has_replica(pod) && values.are_on(pod))
 }
 
 /// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its

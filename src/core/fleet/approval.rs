@@ -2,7 +2,7 @@
 //! success must mean that every workload has the values, not only that no run was left to resume.
 
 use crate::core::journal::{Record, Run, Stage};
-use crate::core::model::pod::{PodPhase, PodView};
+use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resize::reports_values;
 use crate::core::model::revision::Revision;
@@ -38,7 +38,7 @@ fn matches_file(run: &Run, file: Option<&Recommendation>) -> bool {
 /// Why `resume` cannot complete the workload's rollout; `None` if it can, or if it is complete. `file` is the
 /// workload's recommendation, if it was selected with `-f`.
 pub(crate) fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodView]) -> Option<Incomplete> {
-    let live = pods.iter().filter(|pod| !pod.terminating && matches!(pod.phase, PodPhase::Running | PodPhase::Pending));
+    let live = pods.iter().filter(|pod| pod.is_live());
     let count_without_values = |values| live.clone().filter(|pod| !reports_values(pod, values)).count();
     let Some(run) = record.run.as_ref().filter(|run| matches_file(run, file)) else {
         return match record.active() {

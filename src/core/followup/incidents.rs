@@ -79,7 +79,7 @@ impl Case<'_> {
         for pod in &self.workload.pods {
             let Some(container) = pod.containers.get(&self.cut.slot.container) else { continue };
             let Some(end) = container.last_termination() else { continue };
-            let has_restarted = container.restart_count > 0 && !pod.terminating && pod.eviction.is_none();
+            let has_restarted = container.restart_count > 0 && pod.is_live() && pod.eviction.is_none();
             let counts = if only_oom_kills { end.is_oom_kill() } else { has_restarted };
             if counts && let Some(at) = end.finished_at {
                 incidents.retain(|(name, seen)| *name != &*pod.name || !(at..after(at, INCIDENT_DELAY)).contains(seen));

@@ -39,7 +39,7 @@ use super::analysis::pod_names::PodNames;
 use super::control::with_edits_undone;
 use super::journal::Record;
 use super::model::hpa::{Hpa, UtilizationTarget};
-use super::model::pod::{PodPhase, PodView};
+use super::model::pod::PodView;
 use super::model::resources::{ContainerResources, ResourceKey, Setting, Slot, format_set_flags};
 use super::model::symptom::Symptom;
 use super::model::workload::{WorkloadRef, WorkloadView};
@@ -159,7 +159,7 @@ impl ChangedWorkload {
     }
 
     fn running_pods(&self) -> impl Iterator<Item = &PodView> {
-        self.pods.iter().filter(|pod| pod.phase == PodPhase::Running && !pod.terminating)
+        self.pods.iter().filter(|pod| pod.is_running())
     }
 
     fn scaling_on(&self, slot: &Slot) -> Option<(&Hpa, &UtilizationTarget)> {

@@ -220,6 +220,26 @@ impl PodView {
         self.resized_by.as_deref() == Some(FIELD_MANAGER)
     }
 
+    /// Why the pod no longer counts as a replica, if it does not. A finished pod can stay in the API for months.
+    pub(crate) const fn gone_reason(&self) -> Option<&'static str> {
+        match self.phase {
+            PodPhase::Succeeded => Some("the pod has finished"),
+            PodPhase::Failed => Some("the pod has failed"),
+            _ if self.terminating => Some("the pod is terminating"),
+            PodPhase::Pending | PodPhase::Running | PodPhase::Unknown => None,
+        }
+    }
+
+    /// Whether the pod counts as a replica.
+    pub(crate) const fn is_live(&self) -> bool {
+        self.gone_reason().is_none()
+    }
+
+    /// Whether it is a replica that has started.
+    pub(crate) fn is_running(&self) -> bool {
+        self.is_live() && self.phase == PodPhase::Running
+    }
+
     pub fn is_ready(&self) -> bool {
         self.ready_since.is_some()
     }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, ResizeCondition};
+use super::pod::{ContainerRole, ContainerState, ContainerView, PodView, ResizeCondition};
 use super::resources::{ContainerResources, ResourceKey, Resources};
 
 /// The progress of a pod's resize.
@@ -38,7 +38,7 @@ pub(crate) const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
 /// The state of the resize to `target`. `target` must have every request and limit of the containers that it names,
 /// not only the changed ones.
 pub fn classify(view: &PodView, target: &ContainerResources) -> ResizeState {
-    if let Some(reason) = gone_reason(view) {
+    if let Some(reason) = view.gone_reason() {
         return ResizeState::Gone(reason);
     }
     if let Some(difference) = spec_difference(view, target) {
@@ -154,17 +154,6 @@ pub(crate) fn applied_resources(container: &ContainerView) -> Resources {
     applied
 }
 
-/// Why the pod counts as gone, if it does.
-pub(crate) fn gone_reason(view: &PodView) -> Option<&'static str> {
-    match view.phase {
-        PodPhase::Succeeded => Some("the pod has finished"),
-        PodPhase::Failed => Some("the pod has failed"),
-        PodPhase::Pending | PodPhase::Running | PodPhase::Unknown => {
-            view.terminating.then_some("the pod is terminating")
-        }
-    }
-}
-
 /// Describes the first spec value that differs from `target`.
 pub(crate) fn spec_difference(view: &PodView, target: &ContainerResources) -> Option<String> {
     for (name, resources) in target {
@@ -242,6 +231,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::model::pod::PodPhase;
     use crate::core::model::pod::ResizeCondition;
     use crate::core::model::quantity::Millicores;
     use crate::core::model::resources::Amounts;

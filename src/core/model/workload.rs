@@ -85,6 +85,11 @@ impl WorkloadView {
         !self.is_paused && self.template.gives_all(target)
     }
 
+    /// Whether the pod is one of its replicas.
+    pub(crate) fn has_replica(&self, pod: &PodView) -> bool {
+        self.owns(pod) && pod.is_live()
+    }
+
     /// Whether the workload owns the pod. The selector may also match other pods.
     pub fn owns(&self, pod: &PodView) -> bool {
         pod.owner_uid.as_deref().is_some_and(|owner| self.pod_owners.contains(owner))

@@ -11,7 +11,7 @@ use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::hpa::Hpa;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
-use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
+use crate::core::model::pod::{ContainerRole, ContainerView, PodView, QosClass};
 use crate::core::model::qos::qos_class;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
@@ -83,7 +83,7 @@ pub struct Candidate {
 
 impl Candidate {
     pub fn new(workload: WorkloadView, mut pods: Vec<PodView>) -> Self {
-        pods.retain(|pod| workload.owns(pod) && is_running(pod));
+        pods.retain(|pod| workload.owns(pod) && pod.is_running());
         let (reference, template) = (&workload.reference, workload.template.clone());
         let (subject, names) = (reference.into(), PodNames::of(reference));
         let managed_by = workload.managed_by;
@@ -127,7 +127,7 @@ impl Candidate {
     /// The pods that `owner` controls directly, as one candidate for each pattern of names.
     pub(crate) fn of_operator(namespace: &str, owner: &OperatorOwner, pods: &[PodView]) -> Vec<Self> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for pod in pods.iter().filter(|pod| is_running(pod)) {
+        for pod in pods.iter().filter(|pod| pod.is_running()) {
             groups.entry(PodNames::like(&pod.name)).or_default().push(pod.clone());
         }
         let patterns = groups.len();
@@ -325,10 +325,6 @@ pub(crate) fn is_short_lived(owner: &OperatorOwner, pod: &Value) -> bool {
 pub(super) fn has_equal_memory(values: &Resources) -> bool {
     let limit = values.get(ResourceKey::LimitsMemory);
     limit.is_some() && values.get(ResourceKey::RequestsMemory) == limit
-}
-
-pub(super) fn is_running(pod: &PodView) -> bool {
-    pod.phase == PodPhase::Running && !pod.terminating
 }
 
 /// The highest values of the pods' containers and sidecars. A value of zero is treated as unset.

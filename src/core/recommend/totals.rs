@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::WorkloadRecommendation;
-use super::candidate::is_running;
 use super::{Balance, Capacity, Flag, Rule};
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::pod::PodView;
@@ -113,7 +112,7 @@ impl<'a> Holding<'a> {
 
 /// What the scheduler counts for those of the pods that are running.
 pub(crate) fn requests_of<'a>(pods: impl IntoIterator<Item = &'a PodView>) -> Amounts {
-    pods.into_iter().filter(|pod| is_running(pod)).fold(Amounts::default(), |total, pod| {
+    pods.into_iter().filter(|pod| pod.is_running()).fold(Amounts::default(), |total, pod| {
         let effective = pod.effective_container_resources(|_, view| view.desired).overlaid(&pod.pod_level);
         total.combine(effective.requests, u64::saturating_add)
     })

@@ -6,7 +6,7 @@ use std::cell::Cell;
 use super::pods::LiveWorkload;
 use crate::core::followup::MeanPods;
 use crate::core::journal::{Run, RunSummary};
-use crate::core::model::pod::{ContainerView, PodPhase, PodView};
+use crate::core::model::pod::{ContainerView, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
@@ -210,7 +210,7 @@ fn reserves_values(pod: &PodView, target: &ContainerResources) -> bool {
 }
 
 const fn occupies_node(pod: &PodView) -> bool {
-    pod.node.is_some() && !pod.terminating && !matches!(pod.phase, PodPhase::Succeeded | PodPhase::Failed)
+    pod.node.is_some() && pod.is_live()
 }
 
 /// The change over the pods that were last observed at target.

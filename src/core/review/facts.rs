@@ -6,7 +6,6 @@ use super::{BranchValues, Checkout, Objection, Rejection, StaleValue, Untested};
 use crate::core::journal::Record;
 use crate::core::model::new_pods::added_requests;
 use crate::core::model::pod::PodView;
-use crate::core::model::resize;
 use crate::core::model::resources::{Amounts, ContainerResources, Setting, Slot, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::in_place::{InPlace, Obstacle};
@@ -232,6 +231,6 @@ pub(super) fn exclude_not_in_place(
 }
 
 fn current_pods(workload: &WorkloadView, pods: &[PodView]) -> Vec<PodView> {
-    let is_current = |pod: &&PodView| workload.owns(pod) && resize::gone_reason(pod).is_none();
+    let is_current = |pod: &&PodView| workload.has_replica(pod);
     pods.iter().filter(is_current).cloned().collect()
 }

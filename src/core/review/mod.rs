@@ -81,7 +81,7 @@ pub(crate) struct Review {
 /// What the cluster says about the values of a review.
 #[derive(Default)]
 pub(crate) struct Conditions {
-    /// The pods that have crashed at the values that stand.
+    /// The pods that have crashed or were evicted at the values that stand.
     pub unhealthy: Vec<UnhealthyPod>,
     pub can_roll_back: bool,
     /// Admission's objection to the target.

@@ -12,7 +12,6 @@ use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask};
 use crate::core::journal::{Entry, ExclusionReason, Stage};
 use crate::core::model::pod::PodView;
-use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::ResourceBlock;
@@ -289,8 +288,7 @@ impl Rollout {
         let adopted = block_values(&undo.previous);
         let values = if is_rollback { &self.run.started.target } else { &adopted };
         let new_pods = observation.pods.values().filter(|pod| {
-            let is_new =
-                !self.run.pods.contains_key(&pod.uid) && workload.owns(pod) && resize::gone_reason(pod).is_none();
+            let is_new = !self.run.pods.contains_key(&pod.uid) && workload.has_replica(pod);
             let is_unready =
                 !pod.is_ready() && values_without_adoption(pod, undo) != pod.desired_of(undo.desired.keys());
             is_new && contains_values(&pod.desired_of(values.keys()), values) && (is_rollback || is_unready)

@@ -7,7 +7,6 @@ use super::reconciler::{PendingOutput, Rollout};
 use super::result::current_template;
 use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
-use crate::core::model::resize;
 use crate::core::persist::{Persist, PersistOutcome, PersistRequest};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::observation::{Observation, ObservedWorkload};
@@ -62,9 +61,8 @@ pub(super) fn roll_back_mutated_pods(rollout: &mut Rollout, observation: &Observ
     if run.started.policy.persist != Persist::Pods || current_template(rollout, observation).gives_all(target) {
         return;
     }
-    let is_new = |pod: &&PodView| {
-        resize::gone_reason(pod).is_none() && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
-    };
+    let is_new =
+        |pod: &&PodView| pod.is_live() && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second());
     let pods = observation.pods.values().filter(is_new).collect::<Vec<_>>();
     rollout.add_to_rollback(&pods, observation, out);
 }

@@ -4,7 +4,6 @@ use super::reconciler::Rollout;
 use super::result::current_template;
 use crate::core::adopt::with_live_requests;
 use crate::core::journal::RunSummary;
-use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, entries, from_entries};
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::RunOutcome;
@@ -15,7 +14,7 @@ impl Rollout {
     pub(super) fn standing(&self, outcome: &RunOutcome, observation: &Observation<'_>) -> Standing {
         let own = RunSummary { outcome: outcome.clone(), ..self.run.summary(self.run.started.run, observation.now) };
         let (runs, template) = ([&self.history.runs[..], &[own]].concat(), current_template(self, observation));
-        let pods = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).collect::<Vec<_>>();
+        let pods = observation.pods.values().filter(|pod| pod.is_live()).collect::<Vec<_>>();
         Standing::of_facts(&Facts {
             runs: &runs,
             unfinished: None,

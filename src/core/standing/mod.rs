@@ -37,7 +37,6 @@ pub(crate) use self::runs::{had_before, is_target_of};
 use self::timeline::{Cut, ValueTimelines, without_old_releases};
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;
-use super::model::resize;
 use super::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::eligibility::has_older_template;
@@ -111,8 +110,7 @@ fn common_reason<'a>(values: impl Iterator<Item = &'a Judged>) -> Option<LapseRe
 impl Standing {
     /// `workload` is `None` if it is gone. `pods` may include pods of other workloads.
     pub fn of<'a>(record: &Record, workload: Option<&WorkloadView>, pods: impl Iterator<Item = &'a PodView>) -> Self {
-        let is_live =
-            |pod: &&PodView| workload.is_some_and(|workload| workload.owns(pod)) && resize::gone_reason(pod).is_none();
+        let is_live = |pod: &&PodView| workload.is_some_and(|workload| workload.owns(pod)) && pod.is_live();
         let pods = pods.filter(is_live).collect::<Vec<_>>();
         let runs =
             record.compacted.runs.iter().cloned().chain(record.run.as_ref().and_then(settled)).collect::<Vec<_>>();
@@ -312,11 +310,8 @@ impl Standing {
     /// Whether deploying the values would replace pods that have them, and that no release is replacing anyway.
     pub(crate) fn needs_hold(&self, workload: &WorkloadView, pods: &[PodView]) -> bool {
         let missing = self.missing_from(&workload.template);
-        let stays = |pod: &&PodView| {
-            workload.owns(pod)
-                && resize::gone_reason(pod).is_none()
-                && !has_older_template(pod, workload.template_hash.as_deref())
-        };
+        let stays =
+            |pod: &&PodView| workload.has_replica(pod) && !has_older_template(pod, workload.template_hash.as_deref());
         pods.iter().filter(stays).any(|pod| missing.settings().any(|setting| is_on_pod(pod, &setting)))
     }
 

@@ -185,7 +185,7 @@ pub fn warning(
     values: &ContainerResources,
     pods: &[PodView],
 ) -> Option<String> {
-    let pods = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
+    let pods = pods.iter().filter(|pod| workload.has_replica(pod));
     match mode {
         None => {
             let pod = pods.min_by_key(|pod| pod.created_at)?;

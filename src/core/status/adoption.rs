@@ -31,7 +31,7 @@ pub(super) fn pods_blocker(
     server_minor: u32,
 ) -> Option<AdoptionBlocker> {
     let workload = observation.workload.view()?;
-    let pods = observation.pods.values().filter(|pod| !pod.terminating);
+    let pods = observation.pods.values().filter(|pod| pod.is_live());
     let adoptable = AdoptableValues::of(record, &named(standing, record), workload, pods.clone()).ok()?;
     adoptable.count_pods_to_resize(record, workload, pods, server_minor).err()?;
     let can_resize = has_eligible_pod(&adoptable.values, observation, server_minor);
@@ -44,7 +44,7 @@ fn named(standing: &Standing, record: &Record) -> Standing {
 }
 
 fn has_eligible_pod(values: &ContainerResources, observation: &Observation<'_>, server_minor: u32) -> bool {
-    let pods = observation.pods.values().filter(|pod| !pod.terminating);
+    let pods = observation.pods.values().filter(|pod| pod.is_live());
     let Some(workload) = observation.workload.view() else { return false };
     plan(workload, pods, values, &Policy::default(), server_minor).eligible().next().is_some()
 }

@@ -58,7 +58,7 @@ pub(crate) fn evict_deferred(run: &Run, observation: &Observation<'_>) -> Option
     }
     let is_deferred = |pod: &&PodView| {
         let is_waiting = pod.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Deferred");
-        is_waiting && resize::gone_reason(pod).is_none() && resize::reports_values(pod, target)
+        is_waiting && pod.is_live() && resize::reports_values(pod, target)
     };
     let names = observation.pods.values().filter(is_deferred).map(|pod| &pod.name).collect::<BTreeSet<_>>();
     let evict = Suggestion::kapr("evict").in_namespace(&workload.reference.namespace);

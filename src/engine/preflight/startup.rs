@@ -33,7 +33,7 @@ impl PreflightRunner<'_> {
         spec: &RunSpec,
     ) -> Result<SafetyChecks, PreflightFailure> {
         let (values, mode, now) = (spec.recommendation.containers(), spec.policy.verify_startup, self.clock.now());
-        let owned = pods.iter().filter(|pod| workload.owns(pod));
+        let owned = pods.iter().filter(|pod| workload.has_replica(pod));
         let is_last_run = record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision());
         let check = FinalCheck::of(record, workload, pods.iter(), now);
         let do_stand = || contains_values(&Standing::of(record, Some(workload), pods.iter()).values(), values);

@@ -105,7 +105,7 @@ impl PreflightRunner<'_> {
         if let Some(reason) = self.lack_of_node(report, &context).await {
             return Ok(Err(reason));
         }
-        let owned = pods.iter().filter(|pod| report.workload.owns(pod) && !pod.terminating);
+        let owned = pods.iter().filter(|pod| report.workload.has_replica(pod));
         let standby = standby_gap(&self.cluster.leases(reference).await, owned.clone());
         if let Some(gap) = standby.as_ref().filter(|_| owned.clone().any(|pod| !pod.is_ready())) {
             return Ok(Err(GapReason::Other(format!("{}, and may never become ready", gap.reason))));

@@ -7,7 +7,6 @@ use super::{block_values, not_persisted_warning};
 use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::resize;
 use crate::core::model::resources::contains_values;
 use crate::core::persist::Persist;
 use crate::core::rollout::health::readiness;
@@ -240,7 +239,7 @@ impl Rollout {
                 && pod.created_at.is_some_and(|at| at.as_second() >= since.as_second())
                 && contains_values(&pod.desired_of(values.keys()), &values)
         };
-        let mut pods = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).peekable();
+        let mut pods = observation.pods.values().filter(|pod| pod.is_live()).peekable();
         // The only pod of a StatefulSet is gone before its replacement is created.
         let wants_pods = matches!(observation.workload, ObservedWorkload::Present(workload) if workload.replicas > 0);
         if adoption.desired != adoption.previous && (wants_pods || pods.peek().is_some()) && pods.all(is_replacement) {

@@ -118,5 +118,5 @@ fn lacks_replacement(run: &Run, observation: &Observation<'_>) -> bool {
     !observation
         .pods
         .values()
-        .any(|pod| pod.is_ready() && (pod.uid == replacement.uid || replacement.is_new(pod)) && !pod.terminating)
+        .any(|pod| pod.is_ready() && (pod.uid == replacement.uid || replacement.is_new(pod)) && pod.is_live())
 }

@@ -21,11 +21,7 @@ use crate::core::startup::{Replacement, StartupCheck, StartupFailure, StartupMod
 
 /// The pods created since the check began, oldest first. The first one is the replacement.
 pub(super) fn new_pods<'a>(replacement: &Replacement, observation: &Observation<'a>) -> Vec<&'a PodView> {
-    let mut pods = observation
-        .pods
-        .values()
-        .filter(|pod| replacement.is_new(pod) && resize::gone_reason(pod).is_none())
-        .collect::<Vec<_>>();
+    let mut pods = observation.pods.values().filter(|pod| replacement.is_new(pod) && pod.is_live()).collect::<Vec<_>>();
     pods.sort_by_key(|pod| pod.created_at);
     pods
 }
@@ -44,7 +40,7 @@ impl Rollout {
         if let Some(stop) = self.adopting.deferred_stop.take() {
             return self.stop(stop, observation);
         }
-        let running = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).map(|pod| &pod.uid);
+        let running = observation.pods.values().filter(|pod| pod.is_live()).map(|pod| &pod.uid);
         let order = stable_order(&self.run.started.workload_uid, running);
         // Evicting a pod that is not ready costs no availability.
         let Some(pod) = order.iter().map(|uid| &observation.pods[uid]).min_by_key(|pod| pod.is_ready()) else {
@@ -62,7 +58,7 @@ impl Rollout {
     ) -> Progress {
         let (policy, now) = (self.run.started.policy.clone(), observation.connected_now);
         let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
-        let original = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
+        let original = observation.pods.get(&replacement.uid).filter(|pod| pod.is_live());
         let verdict = match (new_pods(replacement, observation).first(), original) {
             (Some(pod), _) => match values_mismatch(pod, &self.template_target(observation)) {
                 Some(message) => Some(StartupVerdict::Blocked(message)),

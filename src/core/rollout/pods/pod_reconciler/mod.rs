@@ -42,7 +42,7 @@ pub(crate) fn reconcile_pod(
         recorded.disposition != PodDisposition::Superseded || reconciler.restores_superseded()
     };
     let Some(recorded) = reconciler.run.pods.get(uid).filter(has_goal) else {
-        let view = view.filter(|view| resize::gone_reason(view).is_none())?;
+        let view = view.filter(|view| view.is_live())?;
         return Some(reconciler.reconcile_unselected(uid, view, previous));
     };
     let mut pod = reconciler.with_current_goal(recorded, previous);
@@ -238,7 +238,7 @@ impl PodReconciler<'_> {
     /// The progress implied by the pod's spec and status, ignoring timeouts.
     fn observed_progress(&self, recorded: &RecordedPod, view: Option<&PodView>, pod: &TrackedRunPod) -> PodProgress {
         let Some(view) = view else { return PodProgress::Gone("the pod is gone") };
-        if let Some(reason) = resize::gone_reason(view) {
+        if let Some(reason) = view.gone_reason() {
             return PodProgress::Gone(reason);
         }
         if recorded.disposition == PodDisposition::Foreign {
