@@ -107,6 +107,7 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
         if let Decision::Refused(_) | Decision::CannotBeTested(_) = review.decision {
             lines.push(review.decision.to_string());
         }
+        lines.extend(review.not_held.clone());
         lines.extend(review.pin_violations.iter().cloned());
         if !review.other_changes.is_empty() {
             lines.push(format!("changes {}", name_list(review.other_change_names(), MAX_FIELDS)));
@@ -137,6 +138,7 @@ pub(crate) fn json(branch: &BranchReview) -> Value {
             "otherChanges": review.other_changes.iter().map(|change| &change.field).collect::<Vec<_>>(),
             "otherChangeNames": review.other_change_names(),
             "restarts": review.restarts(),
+            "notHeld": review.not_held,
         })
     });
     json!({

@@ -165,7 +165,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let Selection { workloads: selected, waiting } = select(args, &sessions).await?;
+    let Selection { workloads: selected, waiting, not_held } = select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
     let Checked { targets, unchanged, has_skipped } =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
@@ -173,9 +173,9 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let flags = shared_flags(&sessions);
     // The command runs even if no workload has to be held.
     let proceeds = if targets.is_empty() {
-        !args.command.is_empty() && confirm_without_holds(waiting, args.yes)?
+        !args.command.is_empty() && confirm_without_holds(waiting, not_held, args.yes)?
     } else {
-        confirm(prompt(args, &targets).with_flags(&flags), args.yes)?
+        confirm(prompt(args, &targets, not_held).with_flags(&flags), args.yes)?
     };
     let min_exit = if is_partial || has_skipped { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
@@ -199,7 +199,10 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
 }
 
 /// On the deployed branch, the command may merge the branch of the `waiting` values.
-fn confirm_without_holds(waiting: Vec<String>, yes: bool) -> CommandResult<bool> {
+fn confirm_without_holds(waiting: Vec<String>, not_held: Vec<String>, yes: bool) -> CommandResult<bool> {
+    if !not_held.is_empty() {
+        return confirm(Prompt::new("Run the command. No workload can be held.").fields("restart", not_held), yes);
+    }
     if waiting.is_empty() {
         return Ok(true);
     }
@@ -344,7 +347,7 @@ pub(crate) async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -
     .hint(hint!["if that process has died, this command takes over within a minute: ", command("resume", reference)]))
 }
 
-fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
+fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], not_held: Vec<String>) -> Prompt {
     let describe = |target: &AdoptTarget<'_>| {
         let Adoptable { workload, validated, new_pods, .. } = &target.adoptable;
         let changes = changes(&validated.values, std::slice::from_ref(&workload.template), "→").join("; ");
@@ -362,11 +365,12 @@ fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
         let name = args.command.first().map(|program| deploy_command::program_name(program));
         name.map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
     };
-    let title = format!(
-        "Write validated values into the templates in namespace {namespace} of context {context}, without replacing a pod."
-    );
+    let effect = if not_held.is_empty() { "without replacing a pod" } else { "and restart what cannot be held" };
+    let title =
+        format!("Write validated values into the templates in namespace {namespace} of context {context}, {effect}.");
     Prompt::new(title)
         .fields("change", targets.iter().map(describe))
+        .fields("restart", not_held)
         .fields("hold", hold)
         .fields("startup", args.verify_startup.map(|mode| description(mode).to_owned()))
 }

@@ -20,6 +20,8 @@ pub(super) struct Selection<'a> {
     pub workloads: Vec<(&'a Session, WorkloadRef)>,
     /// See [`merge::Merge::waiting`].
     pub waiting: Vec<String>,
+    /// The labels of [`merge::Merge::not_held`].
+    pub not_held: Vec<String>,
 }
 
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
@@ -46,7 +48,7 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
     }
     // A misspelled label or namespace must not let a deploy through without its holds.
     let Some(session) = sessions.first().filter(|_| selected.is_empty() && !exists) else {
-        return Ok(Selection { workloads: selected, waiting: Vec::new() });
+        return Ok(Selection { workloads: selected, ..Selection::default() });
     };
     let namespace = &session.connection.namespace;
     let message = args.selector.as_ref().map_or_else(
@@ -66,6 +68,7 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
         retain_with_a_run(args, session, &mut merge.to_hold).await?;
         selection.workloads.extend(merge.to_hold.into_iter().map(|workload| (session, workload)));
         selection.waiting.extend(merge.waiting);
+        selection.not_held.extend(merge.not_held.iter().map(|workload| label(args, session, workload)));
     }
     Ok(selection)
 }

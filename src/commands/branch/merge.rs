@@ -12,6 +12,8 @@ use crate::repository::git::Git;
 /// A merge that may go ahead.
 pub(crate) struct Merge {
     pub to_hold: Vec<WorkloadRef>,
+    /// The workloads that can never be held, so that the merge replaces their pods.
+    pub not_held: Vec<WorkloadRef>,
     /// On the deployed branch, a line for each workload whose validated values wait on another one.
     pub waiting: Vec<String>,
 }
@@ -39,7 +41,9 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     }
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     let held = survey.reviews().filter(|(_, review)| gate.action(review) == Action::Hold);
-    Ok(Merge { to_hold: held.map(|(workload, _)| workload.clone()).collect(), waiting })
+    let not_held = survey.reviews().filter(|(_, review)| review.not_held.is_some());
+    let not_held = not_held.map(|(workload, _)| workload.clone()).collect();
+    Ok(Merge { not_held, to_hold: held.map(|(workload, _)| workload.clone()).collect(), waiting })
 }
 
 async fn not_pushed(git: &Git, deployed: &Deployed) -> CommandError {

@@ -2,6 +2,7 @@
 //! may happen to each.
 
 mod deployed;
+mod hold;
 pub(crate) mod merge;
 pub(crate) mod reader;
 pub(crate) mod rollout;

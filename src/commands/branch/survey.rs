@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::MAX_NAMES;
 use super::deployed::{Deployed, Problem};
 use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
+use super::{MAX_NAMES, hold};
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::commands::session::Session;
@@ -214,6 +214,8 @@ impl Survey {
                 Live::of(live, pods.iter(), session.clock.now()).unhealthy_at(record, &standing.values());
             conditions.can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
         }
+        conditions.obstacle =
+            Box::pin(hold::obstacle(session, present, review, self.gate, self.allow_unhealthy)).await?;
         let values = review.values_to_admit();
         if self.asks_admission && !values.is_empty() {
             let change = TemplateChange::new(live, pods, standing, &values);

@@ -20,7 +20,7 @@ mod task;
 mod values;
 
 pub use self::adoptable::Adoptable;
-pub(crate) use self::plan::{AdoptionPlan, plan_adoption, plan_undo};
+pub(crate) use self::plan::{AdoptionPlan, never_held, plan_adoption, plan_undo};
 pub use self::snapshot::ReplicaSet;
 pub(crate) use self::snapshot::WorkloadSnapshot;
 pub(crate) use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};

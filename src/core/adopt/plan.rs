@@ -28,10 +28,8 @@ pub(crate) fn plan_adoption(
     let Some(template) = snapshot.template() else {
         return AdoptionPlan::Refused("has a template that cannot be read".into());
     };
-    if snapshot.workload["spec"]["workloadRef"].is_object() {
-        return AdoptionPlan::Refused(
-            "takes its template from another workload (workloadRef): change that workload".into(),
-        );
+    if let Some(reason) = foreign_template(snapshot) {
+        return AdoptionPlan::Refused(format!("{reason}: change that workload"));
     }
     let (mut desired, mut previous) = (ResourceBlocks::new(), ResourceBlocks::new());
     for (name, container_values) in values {
@@ -96,6 +94,19 @@ fn plan_change(
         Some(reason) => AdoptionPlan::Refused(reason),
         None => AdoptionPlan::Adoption(Box::new(adoption)),
     }
+}
+
+/// Why no hold keeps the workload's pods while its manifest is applied, however long one waits. Worded to follow its name.
+pub(crate) fn never_held(snapshot: &WorkloadSnapshot) -> Option<String> {
+    let ends_hold = |field| format!("has {field} in its manifest, which would end a hold: remove that field first");
+    foreign_template(snapshot)
+        .or_else(|| unsupported_strategy(snapshot))
+        .or_else(|| snapshot.hold_field_in_manifest().map(ends_hold))
+}
+
+fn foreign_template(snapshot: &WorkloadSnapshot) -> Option<String> {
+    let has_reference = snapshot.workload["spec"]["workloadRef"].is_object();
+    has_reference.then(|| "takes its template from another workload (workloadRef)".to_owned())
 }
 
 /// Refuses any strategy that is not known to keep its pods during an adoption.

@@ -91,6 +91,7 @@ impl Gate {
             let values = format_values(&review.merged_early);
             warnings.push(format!("the template already has {values}, which no canary has validated"));
         }
+        warnings.extend(review.not_held.iter().map(|reason| format!("the merge replaces its pods: {reason}")));
         if let Some(pinned) = &review.pinned {
             warnings.push(format!("its owner syncs revision {pinned}, so a merge deploys nothing"));
         }
@@ -116,7 +117,10 @@ impl Review {
 
     /// What `--require-canary` refuses.
     fn strict_objection(&self) -> Option<Objection> {
-        if let Decision::Refused(objection) = &self.decision {
+        // A run may be what ends the obstacle to a hold.
+        if let Decision::Refused(objection) = &self.decision
+            && !matches!(objection, Objection::NotHeldNow(_))
+        {
             Some(objection.clone())
         } else if !self.pin_violations.is_empty() {
             Some(Objection::BelowPin(self.pin_violations.clone()))
@@ -149,7 +153,9 @@ impl Review {
         match &self.decision {
             Decision::Refused(objection) => Action::Refuse(objection.clone()),
             Decision::NeedsCanary(unvalidated) => Action::Refuse(Objection::Unvalidated(unvalidated.clone())),
-            Decision::Validated | Decision::AlreadyDeployed if self.pinned.is_none() => Action::Hold,
+            Decision::Validated | Decision::AlreadyDeployed if self.pinned.is_none() && self.not_held.is_none() => {
+                Action::Hold
+            }
             // A hold would wait for a manifest with only the validated values.
             Decision::Validated
             | Decision::AlreadyDeployed

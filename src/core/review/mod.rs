@@ -66,6 +66,8 @@ pub(crate) struct Review {
     pub pin_violations: Vec<String>,
     /// The other fields of the pod template that the branch changes.
     pub other_changes: Vec<OtherChange>,
+    /// Why the merge goes ahead without a hold, and so replaces the pods.
+    pub not_held: Option<String>,
     checkout: Checkout,
     pinned: Option<String>,
     may_restart: bool,
@@ -87,6 +89,15 @@ pub(crate) struct Conditions {
     /// Admission's objection to the target.
     pub admission: Option<next_pod::Objection>,
     pub pin_violations: Vec<String>,
+    pub obstacle: Option<HoldObstacle>,
+}
+
+/// Why `adopt` cannot hold a workload.
+pub(crate) enum HoldObstacle {
+    /// Waiting would not keep the pods, so the merge replaces them.
+    Lasting(String),
+    /// The merge has to wait for its end.
+    Passing(String),
 }
 
 impl Review {
@@ -102,6 +113,7 @@ impl Review {
             untested: Vec::new(),
             pin_violations: Vec::new(),
             other_changes: Vec::new(),
+            not_held: None,
             checkout: Checkout::default(),
             pinned: None,
             may_restart: true,
@@ -220,6 +232,7 @@ impl Review {
             merged_early: changes.settings().filter(is_merged_early).collect(),
             pin_violations: Vec::new(),
             other_changes,
+            not_held: None,
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
             may_restart: workload.replicas > 0 || branch.new_replicas.is_some(),
@@ -234,7 +247,7 @@ impl Review {
     /// Adds what could only be asked once the values were known.
     #[must_use]
     pub(crate) fn under(mut self, conditions: Conditions) -> Self {
-        let Conditions { mut unhealthy, can_roll_back, admission, pin_violations } = conditions;
+        let Conditions { mut unhealthy, can_roll_back, admission, pin_violations, obstacle } = conditions;
         self.pin_violations = pin_violations;
         if matches!(self.decision, Decision::Refused(_)) || self.pinned.is_some() {
             return self;
@@ -247,8 +260,20 @@ impl Review {
             self.decision = Decision::Refused(Objection::NotAdmitted { objection, is_on_pods });
         } else if !unhealthy.is_empty() {
             self.decision = Decision::Refused(Objection::Unhealthy { pods: unhealthy, can_roll_back });
+        } else if let Some(HoldObstacle::Passing(reason)) = &obstacle {
+            self.decision = Decision::Refused(Objection::NotHeldNow(reason.clone()));
+        }
+        if let Some(HoldObstacle::Lasting(reason)) = obstacle {
+            self.not_held = Some(reason);
         }
         self
+    }
+
+    /// Whether only a hold can keep the pods through the merge, now or after the canary.
+    pub(crate) const fn depends_on_hold(&self) -> bool {
+        self.may_restart
+            && self.pinned.is_none()
+            && matches!(self.decision, Decision::NeedsCanary(_) | Decision::Validated)
     }
 
     /// `target`, and the values that a canary would test if there were pods or `--allow-one-way`.
@@ -275,7 +300,8 @@ impl Review {
     /// Whether the merge replaces the pods, also under `adopt`.
     pub(crate) fn restarts(&self) -> bool {
         let is_deployed_by_merge = self.pinned.is_none() && !matches!(self.checkout, Checkout::Merged { .. });
-        let is_unheld = !self.untested.is_empty() || self.decision == Decision::OutsideSelection;
+        let is_unheld =
+            !self.untested.is_empty() || self.not_held.is_some() || self.decision == Decision::OutsideSelection;
         self.may_restart && is_deployed_by_merge && (is_unheld || !self.other_changes.is_empty())
     }
 }

@@ -51,6 +51,8 @@ pub enum Objection {
     },
     /// The branch touches the source, which cannot be read for this reason.
     Unreadable(String),
+    /// Only against a merge: `adopt` would refuse to hold the workload, for this reason.
+    NotHeldNow(String),
     /// Only against a merge.
     Unvalidated(Unvalidated),
     /// Only with `--require-canary`.
@@ -85,7 +87,14 @@ pub struct Rejection {
 impl Objection {
     /// The others are only against a merge. A run has its own rules for them.
     pub(super) const fn stops_rollout(&self) -> bool {
-        !matches!(self, Self::EmptyUndo { .. } | Self::NoPods(_) | Self::Unhealthy { .. } | Self::NotAdmitted { .. })
+        !matches!(
+            self,
+            Self::EmptyUndo { .. }
+                | Self::NoPods(_)
+                | Self::NotHeldNow(_)
+                | Self::Unhealthy { .. }
+                | Self::NotAdmitted { .. }
+        )
     }
 
     /// Health and admission are refused as for any other source of values.
@@ -110,6 +119,7 @@ impl Objection {
             Self::NoPods(_) => "NoPods",
             Self::Unhealthy { .. } => "Unhealthy",
             Self::NotAdmitted { .. } => "NotAdmitted",
+            Self::NotHeldNow(_) => "NotHeldNow",
             Self::Unreadable(_) => "Unreadable",
             Self::Unvalidated(_) => "Unvalidated",
             Self::BelowPin(_) => "BelowPin",
@@ -146,6 +156,7 @@ impl fmt::Display for Objection {
             Self::NoPods(values) => write!(f, "it has no pods on which a run could validate {}", format_values(values)),
             Self::Unhealthy { pods, .. } => f.write_str(&recheck::describe(pods).unwrap_or_default()),
             Self::NotAdmitted { objection, .. } => objection.fmt(f),
+            Self::NotHeldNow(reason) => write!(f, "the merge has to wait: {reason}"),
             Self::Unreadable(reason) => write!(f, "its source cannot be read: {reason}"),
             Self::Unvalidated(unvalidated) => unvalidated.fmt(f),
             Self::BelowPin(violations) => f.write_str(&violations.join("; ")),

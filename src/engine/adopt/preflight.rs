@@ -101,7 +101,7 @@ impl PreflightRunner<'_> {
         }
     }
 
-    async fn check_template(
+    pub(crate) async fn check_template(
         &self,
         mut adoptable: Adoptable,
         pods: &[PodView],

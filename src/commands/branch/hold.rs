@@ -1,0 +1,49 @@
+//! Asks the preflight of `adopt` whether a workload can be held, so that the gate knows before the merge.
+
+use std::time::Duration;
+
+use crate::clock::Clock as _;
+use crate::commands::session::Session;
+use crate::commands::validated_values::Present;
+use crate::core::adopt::options::AdoptOptions;
+use crate::core::adopt::{Adoptable, never_held};
+use crate::core::review::{Decision, Gate, HoldObstacle, Review};
+use crate::engine::preflight::PreflightFailure;
+use crate::error::CommandResult;
+
+pub(super) async fn obstacle(
+    session: &Session,
+    present: &Present,
+    review: &Review,
+    gate: Gate,
+    allow_unhealthy: bool,
+) -> CommandResult<Option<HoldObstacle>> {
+    let Present { workload: Some(workload), record, standing, pods, .. } = present else { return Ok(None) };
+    if !review.depends_on_hold() || matches!(gate, Gate::Deploy | Gate::Commit) {
+        return Ok(None);
+    }
+    let snapshot = session.cluster.snapshot(&workload.reference).await?;
+    if let Some(reason) = snapshot.as_ref().and_then(never_held) {
+        return Ok(Some(HoldObstacle::Lasting(format!("it {reason}"))));
+    }
+
+    // `adopt` goes on to this check itself, and its refusal has the next step.
+    if matches!(gate, Gate::Merge { .. }) || review.decision != Decision::Validated {
+        return Ok(None);
+    }
+    let options = AdoptOptions { hold_timeout: Some(Duration::ZERO), allow_unhealthy, verify_startup: None };
+    let now = session.clock.now();
+    let checked = match Adoptable::check(workload.clone(), record, standing, pods, options, session.version.minor, now)
+    {
+        Ok(adoptable) => session.preflight().check_template(adoptable, pods, options).await,
+        Err(refusal) => Err(PreflightFailure::Refused(refusal)),
+    };
+    match checked {
+        Ok(_) => Ok(None),
+        Err(PreflightFailure::Refused(refusal)) if standing.needs_hold(workload, pods) => {
+            Ok(Some(HoldObstacle::Passing(refusal.to_string())))
+        }
+        Err(PreflightFailure::Refused(refusal)) => Ok(Some(HoldObstacle::Lasting(refusal.to_string()))),
+        Err(failure) => Err(failure.into()),
+    }
+}
