@@ -131,6 +131,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         required_collision_count: None,
         revisions: Some(Vec::new()),
         is_paused: false,
+        add_on: None,
         update_scope: UpdateScope::All,
         managed_by: None,
         deployer: None,

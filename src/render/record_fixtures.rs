@@ -52,6 +52,7 @@ pub(crate) fn workload() -> WorkloadView {
         required_collision_count: None,
         revisions: Some(Vec::new()),
         is_paused: false,
+        add_on: None,
         update_scope: UpdateScope::All,
         managed_by: None,
         deployer: None,

@@ -16,6 +16,7 @@ use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
 use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resource};
 use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
+use crate::core::model::add_on::AddOn;
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
@@ -296,7 +297,8 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
     let pod_level = pod_spec.and_then(|pod_spec| pod_spec.resources.as_ref());
     let template_meta = template.and_then(|template| template.metadata.as_ref());
     let replicas = spec.replicas.or(spec.parallelism);
-    let deployer = Deployer::of(&json!(meta));
+    let meta_json = json!(meta);
+    let deployer = Deployer::of(&meta_json);
     let template_annotations =
         template_meta.map(|meta| team_annotations(Holder::PodTemplate, meta)).unwrap_or_default();
     WorkloadView {
@@ -319,6 +321,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         update_scope: update_scope(object),
         managed_by: deployer.as_ref().map(|deployer| deployer.tool),
         deployer: deployer.map(Box::new),
+        add_on: AddOn::of(&meta_json),
         annotations: team_annotations(Holder::Workload, meta).or(&template_annotations),
     }
 }

@@ -1,5 +1,6 @@
 //! Domain types: pods, workloads, resources and recommendations. They import no feature.
 
+pub mod add_on;
 pub(crate) mod containers;
 pub mod duration_text;
 pub(crate) mod effective_resources;

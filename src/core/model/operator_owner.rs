@@ -229,9 +229,16 @@ pub(crate) fn controlling_operator(workload: &WorkloadView) -> Option<&OperatorO
     operator_owner(workload).filter(|owner| owner.decides_template())
 }
 
-/// The warning that an unknown owner may overwrite the template.
+/// The warning that an unknown owner or the cluster's provider may overwrite the template.
 pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
+    if let Some(add_on) = workload.add_on {
+        return Some(format!(
+            "{reference} is an add-on ({}): its provider's next reconciliation undoes a change of its template, \
+             which replaces the pods and loses the values",
+            add_on.mark()
+        ));
+    }
     let owner = operator_owner(workload)
         .filter(|owner| owner.resource_source.is_none() && !reference.kind.has_immutable_template())?;
     let effect = if owner.is_controller { ", which replaces the pods and loses the values" } else { "" };

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::add_on::AddOn;
 use super::pod::PodView;
 use super::resources::{ContainerResources, Resources};
 use super::template_revision::TemplateRevision;
@@ -70,6 +71,7 @@ pub struct WorkloadView {
     pub managed_by: Option<ManagedBy>,
     /// That tool's object for it.
     pub deployer: Option<Box<Deployer>>,
+    pub add_on: Option<AddOn>,
     /// kapr's annotations of the workload and its pod template.
     pub annotations: TeamAnnotations,
 }

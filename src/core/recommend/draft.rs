@@ -186,6 +186,7 @@ impl Candidate {
             is_daemon_set: self.is_daemon_set(),
             is_intermittent: self.pod_template.is_some(),
             has_operator: self.operator().is_some(),
+            is_left_to_provider: !self.is_named && self.workload().is_some_and(|workload| workload.add_on.is_some()),
             limit_range: constraints.limit_ranges.container,
             heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),
             autoscaled: Vec::new(),

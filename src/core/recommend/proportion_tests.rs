@@ -3,11 +3,13 @@
 use jiff::Timestamp;
 use rstest::rstest;
 
+use super::Rule;
 use super::candidate::Controller;
 use super::proposal::MIB;
 use super::tests::{Fixture, usage};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::followup::{Attention, CheckedCut, CutVerdict, Finding};
+use crate::core::model::add_on::AddOn;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::WorkloadKind;
@@ -70,4 +72,15 @@ fn a_busier_pod_raises_no_daemon_set(#[case] current: &str, #[case] want: Option
     let Controller::Workload(workload) = &mut fixture.candidate.controller else { unreachable!() };
     workload.reference.kind = WorkloadKind::DaemonSet;
     assert_eq!(fixture.draft().containers[0].changes().get(ResourceKey::RequestsCpu), want);
+}
+
+#[test]
+fn an_add_on_counts_as_held() {
+    let mut fixture = Fixture::new(&[("app", "requests.cpu=1")], usage());
+    let Controller::Workload(workload) = &mut fixture.candidate.controller else { unreachable!() };
+    workload.add_on = Some(AddOn::Reconciled);
+
+    let draft = fixture.verified();
+    assert!(draft.containers[0].changes().is_empty());
+    assert_eq!(draft.balance.held[&Rule::AddOn].millicores, 2 * 880);
 }

@@ -9,6 +9,8 @@ pub enum Rule {
     EqualLimit,
     Guaranteed,
     Operator,
+    /// The cluster's provider owns the template.
+    AddOn,
     /// The values of `--all-values` free it once they are merged.
     NoCanary,
     HpaUtilization,

@@ -65,6 +65,8 @@ pub(super) struct Sizing<'a> {
     /// It runs on a schedule or on demand. Its runs may have a few samples each, which miss the peak.
     pub is_intermittent: bool,
     pub has_operator: bool,
+    /// The cluster's provider would undo any change, and the user has not named the workload.
+    pub is_left_to_provider: bool,
     pub limit_range: LimitRange,
     pub heaps: Vec<&'a Heap>,
     /// For each request that an HPA measures, the value below which the HPA would add pods.
@@ -102,6 +104,11 @@ impl Sizing<'_> {
     pub(super) fn proposals(&self) -> Vec<(ResourceKey, Proposal)> {
         let mut proposals = Vec::new();
         for demand in self.demands() {
+            if self.is_left_to_provider {
+                let kept = |amount| Proposal::new(amount, "its provider owns the template").by(Rule::AddOn);
+                proposals.extend(self.current.get(demand.request_key).map(|amount| (demand.request_key, kept(amount))));
+                continue;
+            }
             let current_limit = self.current.get(demand.limit_key);
             let limit = current_limit.map(|limit| self.limit(&demand, limit));
             let new_limit = limit.as_ref().map(|limit| limit.value);

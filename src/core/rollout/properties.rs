@@ -71,6 +71,7 @@ impl FakeCluster {
             required_collision_count: None,
             revisions: Some(Vec::new()),
             is_paused: false,
+            add_on: None,
             update_scope: UpdateScope::All,
             managed_by: None,
             deployer: None,
