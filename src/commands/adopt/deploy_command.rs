@@ -6,18 +6,15 @@ use futures::future::{Either, select};
 use tokio::sync::watch;
 
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, inform};
+use crate::commands::session::inform;
 use crate::commands::ui::signals::{self, exit_with_signal};
 use crate::core::exit::Exit;
-use crate::core::model::resources::{ContainerResources, restrict_to_keys};
-use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::run::outcome::StopReason;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::rollout::wording::changes;
 use crate::render::term::mode::OutputFlag;
 use crate::render::term::text::sanitize;
 
@@ -32,9 +29,6 @@ const MIN_SECRET_LENGTH: usize = 12;
 
 /// Delay between the end of the command and the notice that the manifests have not arrived.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
-
-/// A workload that is not held because its template already has the values of its pods, and those values.
-pub(crate) type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
 
 pub(crate) struct DeployCommand<'a> {
     /// Empty with `--hold`, and when kapr patches the template itself.
@@ -139,13 +133,8 @@ impl<'a> DeployCommand<'a> {
             .hint("fix the command and run adopt again"))
     }
 
-    /// The exit code that the deploy command contributes. Warns if it changed the resources of an `unchanged` workload,
-    /// which was not held.
-    pub(crate) async fn exit_code(
-        &self,
-        command_result: CommandResult<bool>,
-        unchanged: &[Unchanged<'_>],
-    ) -> CommandResult {
+    /// The exit code that the deploy command contributes.
+    pub(crate) fn exit_code(&self, command_result: CommandResult<bool>) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
         if let Some(reason) = self.shutdown.reason() {
             return Ok(Outcome::Unfinished(reason).exit());
@@ -156,20 +145,8 @@ impl<'a> DeployCommand<'a> {
             write_line(&format!(
                 "Warning: `{name}` was not run: a workload could not be held, so its pods would have been replaced"
             ));
-            return Ok(Exit::Done);
         }
-        let mut exit = Exit::Done;
-        for (session, reference, pod_values) in unchanged.iter().filter(|_| !self.command.is_empty()) {
-            let workload = session.find_workload(reference).await?.filter(|live| !live.new_pods_have(pod_values));
-            let Some(workload) = workload else { continue };
-            let template_values = restrict_to_keys(&workload.template, pod_values);
-            let changes = changes(&template_values, std::slice::from_ref(pod_values), "→").join("; ");
-            write_line(&format!(
-                "Warning: `{name}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
-            ));
-            exit = Exit::PartiallyDone;
-        }
-        Ok(exit)
+        Ok(Exit::Done)
     }
 }
 

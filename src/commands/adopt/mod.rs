@@ -1,5 +1,6 @@
 //! `kubectl kapr adopt`: writes validated values into pod templates without replacing pods.
 
+mod after_deploy;
 pub(crate) mod deploy_command;
 mod selection;
 mod summary;
@@ -12,7 +13,8 @@ use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
 use tokio::sync::Semaphore;
 
-use self::deploy_command::{DeployCommand, Unchanged};
+use self::after_deploy::Expected;
+use self::deploy_command::DeployCommand;
 use self::selection::{Selection, how_selected, select, warn_left_out};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
@@ -45,6 +47,7 @@ use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::adopt::{AdoptReporter, SharedNotes};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
 use crate::render::term::mode::OutputFlag;
@@ -167,35 +170,47 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     }
     let Selection { workloads: selected, waiting, not_held } = select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
-    let Checked { targets, unchanged, has_skipped } =
+    let checked =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
             .await?;
     let flags = shared_flags(&sessions);
     // The command runs even if no workload has to be held.
-    let proceeds = if targets.is_empty() {
-        !args.command.is_empty() && confirm_without_holds(waiting, not_held, args.yes)?
+    let proceeds = if checked.targets.is_empty() {
+        args.hold || (!args.command.is_empty() && confirm_without_holds(waiting, not_held, args.yes)?)
     } else {
-        confirm(prompt(args, &targets, not_held).with_flags(&flags), args.yes)?
+        confirm(prompt(args, &checked.targets, not_held).with_flags(&flags), args.yes)?
     };
-    let min_exit = if is_partial || has_skipped { Exit::PartiallyDone } else { Exit::Done };
+    let min_exit = if is_partial || checked.has_skipped { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
         return Ok(min_exit);
     }
+    execute(args, checked, min_exit, mode.output, &flags).await
+}
+
+/// Holds the targets, runs the deploy command, and checks what that has left.
+async fn execute(
+    args: &AdoptArgs,
+    checked: Checked<'_>,
+    min_exit: Exit,
+    output: OutputFlag,
+    flags: &ConnectionFlags,
+) -> CommandResult {
+    let Checked { targets, unchanged, expected, .. } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
-    let deploy = DeployCommand::new(&args.command, flags.clone(), mode.output);
+    let deploy = DeployCommand::new(&args.command, flags.clone(), output);
     let notes = SharedNotes::default();
     let (outcomes, command_result) = adopt_all(args, targets, &deploy, &notes).await;
     let was_command_skipped = matches!(command_result, Ok(false));
-    let deploy_exit = deploy.exit_code(command_result, &unchanged).await.map(|exit| exit.max(min_exit));
-    let unchanged =
-        unchanged.iter().map(|(session, workload, _)| (label(args, session, workload), Ok(Outcome::Unchanged)));
-    summary::finish(
-        labels.into_iter().zip(outcomes).chain(unchanged).collect(),
-        deploy_exit,
-        was_command_skipped,
-        (mode.output == OutputFlag::Text).then_some(&notes),
-        &flags,
-    )
+    let deploy_exit = deploy.exit_code(command_result);
+
+    let unchanged = unchanged.into_iter().map(|label| (label, Ok(Outcome::Unchanged)));
+    let mut results = labels.into_iter().zip(outcomes).chain(unchanged).collect();
+    if args.waits_for_manifest() && !was_command_skipped && matches!(deploy_exit, Ok(Exit::Done)) {
+        after_deploy::check(args, expected, &mut results).await;
+    }
+
+    let notes = (output == OutputFlag::Text).then_some(&notes);
+    summary::finish(results, deploy_exit.map(|exit| exit.max(min_exit)), was_command_skipped, notes, flags)
 }
 
 /// On the deployed branch, the command may merge the branch of the `waiting` values.
@@ -254,8 +269,10 @@ async fn adopt_all(
 #[derive(Default)]
 struct Checked<'a> {
     targets: Vec<AdoptTarget<'a>>,
-    /// Their templates already have the values.
-    unchanged: Vec<Unchanged<'a>>,
+    /// The labels of those whose templates already have the values.
+    unchanged: Vec<String>,
+    /// All that have values, held or not.
+    expected: Vec<Expected<'a>>,
     /// A workload that is left out has values that its template lacks.
     has_skipped: bool,
 }
@@ -279,7 +296,7 @@ async fn check_all<'a>(
                     && reference.kind.is_argo_rollout()
                     && !matches!(error, PreflightError::NotAdmitted { .. }) =>
             {
-                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true }
+                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, kept: None }
             }
             Err(error) if args.contexts_arg.is_set() => {
                 return Err(CommandError::from(error).hint(format!("the affected workload is {label}")));
@@ -294,13 +311,17 @@ async fn check_all<'a>(
         progress::advance();
         let target = match check {
             AdoptionCheck::Ready(adoptable) => AdoptTarget { session, label, adoptable: *adoptable },
-            AdoptionCheck::LeftOut { reason, lacks_values } => {
+            AdoptionCheck::LeftOut { reason, lacks_values, kept } => {
                 warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
                 checked.has_skipped |= lacks_values;
+                checked
+                    .expected
+                    .extend(kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values)));
                 continue;
             }
         };
         let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
+        checked.expected.push(Expected::new(session, &target.label, workload, &validated.values));
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
         target.session.warn(&warnings.collect::<Vec<_>>());
         target
@@ -313,7 +334,7 @@ async fn check_all<'a>(
             let mut printed = Ok(());
             progress::suspend(|| printed = target.session.print_notice(&line));
             printed?;
-            checked.unchanged.push((target.session, workload.reference.clone(), validated.values.clone()));
+            checked.unchanged.push(target.label);
         } else {
             checked.targets.push(target);
         }

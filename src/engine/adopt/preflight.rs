@@ -11,7 +11,7 @@ use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight as adoption;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::TemplateChange;
@@ -35,6 +35,8 @@ pub enum AdoptionCheck {
     LeftOut {
         reason: Option<String>,
         lacks_values: bool,
+        /// The workload and the values that stand, if there are any.
+        kept: Option<(Box<WorkloadView>, ContainerResources)>,
     },
 }
 
@@ -59,6 +61,7 @@ impl PreflightRunner<'_> {
             return Ok(AdoptionCheck::LeftOut {
                 reason: standing.last_lapse().map(ToString::to_string),
                 lacks_values: false,
+                kept: None,
             });
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
@@ -76,7 +79,7 @@ impl PreflightRunner<'_> {
             Some(refusal) => Err(refusal),
             None => {
                 let now = self.clock.now();
-                match Adoptable::check(workload, &record, &standing, &pods, options, self.version.minor, now) {
+                match Adoptable::check(workload.clone(), &record, &standing, &pods, options, self.version.minor, now) {
                     Ok(mut adoptable) => {
                         adoptable.warnings.extend(next_pod.not_checked);
                         let undo = self.try_next_pod(&adoptable.workload, &change.of_undo()).await;
@@ -91,11 +94,9 @@ impl PreflightRunner<'_> {
         };
         match checked {
             Err(PreflightFailure::Refused(error)) if is_optional => {
-                let is_unchecked = options.verify_startup.is_some();
-                Ok(AdoptionCheck::LeftOut {
-                    reason: Some(error.to_string()),
-                    lacks_values: lacks_values || is_unchecked,
-                })
+                let lacks_values = lacks_values || options.verify_startup.is_some();
+                let kept = Some((Box::new(workload), standing.values()));
+                Ok(AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values, kept })
             }
             result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }
