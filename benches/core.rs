@@ -146,6 +146,7 @@ fn started_rollout(count: usize) -> Rollout {
         restarting: [].into(),
         not_admitted: None,
         job: None,
+        known_rollback: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: ContainerResources::new(),

@@ -101,9 +101,9 @@ impl CommandError {
                 Self::refused(format!("another command has changed {workload} since the confirmation; run adopt again"))
             }
             Declined::JobOverruled { run } => {
-                Self::refused(format!("this Job worked on run {run} of {workload}, which was since undone or replaced"))
+                Self::refused(format!("run {run} of {workload} was undone or replaced after this Job was made"))
                     .hint(hint!["to see why: ", command("history", workload)])
-                    .hint("to roll the values out again, create a Job with another --name")
+                    .hint("to roll the values out again, print a new Job with another --name")
             }
             Declined::UnconfirmedHolder(holder) => {
                 let message =

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use jiff::Timestamp;
 
 use super::args::formats;
 use super::args::global::DEFAULT_HEADING;
@@ -12,6 +13,7 @@ use super::fleet;
 use super::pipeline::Clusters;
 use super::session::{Session, inform, print, warn, write_stderr};
 use super::ui::progress;
+use crate::clock::Clock as _;
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
 use crate::core::digest::hex_digest;
 use crate::core::exit::Exit;
@@ -107,9 +109,10 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
              a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `{resume}`\n"
         ));
     }
+    let known_rollback = last_rollback(session, &specs).await;
     let name = args.name.clone().unwrap_or_else(|| {
         // The hash covers every immutable field, so other flags yield a new Job and `kubectl apply` does not fail.
-        let text = format!("{recommendations:?} {} {max_failed} {:?}", args.image, args.reason);
+        let text = format!("{recommendations:?} {} {max_failed} {:?} {known_rollback}", args.image, args.reason);
         format!("kapr-{}", hex_digest(text, 8))
     });
     let job = FleetJob {
@@ -119,6 +122,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         parallel: args.parallel.resolve(specs.len()).min(specs.len()),
         max_failed,
         reason: args.reason.as_deref(),
+        known_rollback,
         recommendations,
     };
     let (count, namespace) = (plural(specs.len(), "recommendation"), job.namespace);
@@ -133,6 +137,21 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         write_stderr(&format!("Note: the nodes need the image {}; --image names one in your registry\n", args.image));
     }
     Ok(Exit::Done)
+}
+
+/// When a rollback of any of the workloads last ended. Unlike the present time, that gives the same manifest twice.
+async fn last_rollback(session: &Session, specs: &[RunSpec]) -> Timestamp {
+    let mut last = Timestamp::UNIX_EPOCH;
+    for spec in specs {
+        // The Job may read more than the user who prints it.
+        let Ok(found) = session.cluster.get_cached(&spec.recommendation.workload).await else {
+            return session.clock.now();
+        };
+        let Some(workload) = found else { continue };
+        let Ok(record) = session.record(&workload).await else { return session.clock.now() };
+        last = record.last_requested_rollback().map_or(last, |rollback| last.max(rollback.ended));
+    }
+    last
 }
 
 /// Sets the Prometheus of each recommendation that needs one, and returns the notices. The Job cannot list Services to

@@ -317,6 +317,7 @@ pub(crate) mod tests {
             restarting: [].into(),
             not_admitted: None,
             job: None,
+            known_rollback: None,
             template_revisions: Vec::new(),
             not_checked: Vec::new(),
             template: [].into(),

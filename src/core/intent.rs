@@ -101,10 +101,17 @@ impl RunIntent {
     }
 }
 
-/// The run that an earlier pod of the same Job worked on, unless it is still the last one and has not been given up.
+/// A run that was rolled back after the Job was made, whoever began it. Or the run that an earlier pod of the Job worked
+/// on, unless it is still the last one and has not been given up.
 /// Kubernetes retries a pod for many reasons, none of which may undo what an operator has done since.
 fn overruled_run(record: &Record, start: &RunStarted, by: &str) -> Option<u32> {
     start.job.as_ref()?;
+    if let Some(rollback) = record.last_requested_rollback()
+        && start.known_rollback.is_some_and(|known| rollback.ended > known)
+    {
+        return Some(rollback.started.run);
+    }
+
     // A pod that resumed another's run is recorded only as its operator, which all pods of the Job's index share.
     let is_own = |run: &RunStarted, takeovers: &[Takeover]| {
         run.revision == start.revision && (run.job == start.job || takeovers.iter().any(|takeover| takeover.by == by))
@@ -151,6 +158,17 @@ mod tests {
         started.job = Some("a".into());
         let retry = RunStarted { job: job.map(str::to_owned), ..started.clone() };
         assert_eq!(overruled_run(&record, &retry, "job@resize-0"), expected);
+    }
+
+    #[rstest]
+    #[case::made_before_it(1, Some(1))]
+    #[case::made_after_it(0, None)]
+    fn a_rollback_ends_a_job_that_never_worked_on_the_run(#[case] seconds_before: u64, #[case] want: Option<u32>) {
+        let record = record(vec![Entry::Ended { ending: undone(), not_restored: Vec::new(), preempted: Vec::new() }]);
+        let rollback = record.last_requested_rollback().unwrap();
+        let known_rollback = Some(rollback.ended - std::time::Duration::from_secs(seconds_before));
+        let start = RunStarted { job: Some("a".into()), known_rollback, ..rollback.started };
+        assert_eq!(overruled_run(&record, &start, "job@resize-0"), want);
     }
 
     #[test]

@@ -85,6 +85,7 @@ pub(crate) fn run_started() -> RunStarted {
         restarting: [].into(),
         not_admitted: None,
         job: None,
+        known_rollback: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: ContainerResources::new(),

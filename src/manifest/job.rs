@@ -14,6 +14,8 @@ pub(crate) struct FleetJob<'a> {
     pub parallel: usize,
     pub max_failed: usize,
     pub reason: Option<&'a str>,
+    /// The end of the last rollback of any of its workloads. A later one ends the work on its workload.
+    pub known_rollback: jiff::Timestamp,
     /// Recommendation files, in execution order. The position of each is its completion index.
     pub recommendations: Vec<Json>,
 }
@@ -31,6 +33,9 @@ pub(crate) const JOB_USER: &str = "job";
 
 /// Lets a retried pod recognize the run that an earlier pod of its Job started.
 pub(crate) const JOB_UID_VARIABLE: &str = "KAPR_JOB_UID";
+
+/// Has [`FleetJob::known_rollback`].
+pub(crate) const KNOWN_ROLLBACK_VARIABLE: &str = "KAPR_JOB_KNOWN_ROLLBACK";
 
 /// Exit codes after which a retry would be refused or a human must decide.
 const NON_RETRYABLE_EXITS: [Exit; 7] = [
@@ -122,7 +127,11 @@ impl FleetJob<'_> {
                             "image": self.image,
                             "args": args,
                             // Records name their writer as USER@HOST, and the host is the pod's name.
-                            "env": [{"name": "USER", "value": JOB_USER}, {"name": JOB_UID_VARIABLE, "valueFrom": job_uid}],
+                            "env": [
+                                {"name": "USER", "value": JOB_USER},
+                                {"name": JOB_UID_VARIABLE, "valueFrom": job_uid},
+                                {"name": KNOWN_ROLLBACK_VARIABLE, "value": self.known_rollback},
+                            ],
                             "terminationMessagePolicy": "FallbackToLogsOnError",
                             "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "256Mi"}},
                             "securityContext": {

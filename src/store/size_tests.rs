@@ -64,6 +64,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         restarting: [].into(),
         not_admitted: None,
         job: None,
+        known_rollback: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: ContainerResources::new(),

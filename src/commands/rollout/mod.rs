@@ -28,7 +28,7 @@ use crate::core::suggestion::command;
 use crate::engine::RunRequest;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER};
+use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER, KNOWN_ROLLBACK_VARIABLE};
 use crate::render::plan as plan_view;
 use crate::render::prompt::Prompt;
 use crate::source::is_url;
@@ -271,7 +271,11 @@ pub(crate) async fn preflight(
         workload: report.workload,
         read_at,
         cached_record: Some(StoredRecord { record: report.record, version: record_version }),
-        intent: RunIntent::Start(Box::new(RunStarted { job: job_identity(session), ..start })),
+        intent: RunIntent::Start(Box::new(RunStarted {
+            job: job_identity(session),
+            known_rollback: known_rollback(),
+            ..start
+        })),
         revision: spec.revision(),
     };
     Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
@@ -283,6 +287,10 @@ fn job_identity(session: &Session) -> Option<String> {
     let variable = |name| environment::current().variable(name)?.into_string().ok().filter(|value| !value.is_empty());
     let is_job = variable("USER").is_some_and(|user| user == JOB_USER);
     variable(JOB_UID_VARIABLE).or_else(|| is_job.then(|| session.process.operator.clone()))
+}
+
+fn known_rollback() -> Option<jiff::Timestamp> {
+    environment::current().variable(KNOWN_ROLLBACK_VARIABLE)?.to_str()?.parse().ok()
 }
 
 fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt {

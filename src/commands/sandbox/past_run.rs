@@ -57,6 +57,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         restarting: [].into(),
         not_admitted: None,
         job: None,
+        known_rollback: None,
         template_revisions: Vec::new(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };

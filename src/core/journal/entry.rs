@@ -220,6 +220,9 @@ pub struct RunStarted {
     /// Identifies the Job whose pod started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
+    /// For a Job's pod, the end of the last rollback that its manifest was made after. It is not stored.
+    #[serde(skip)]
+    pub known_rollback: Option<Timestamp>,
     /// Version of this program.
     #[serde(rename = "program")]
     pub version: String,

@@ -147,6 +147,11 @@ impl Record {
         template_revision::to_record(revisions, first.map(|revision| revision.number))
     }
 
+    /// The last run that a person has rolled back.
+    pub(crate) fn last_requested_rollback(&self) -> Option<RunSummary> {
+        self.all_runs().into_iter().rfind(|run| matches!(run.outcome.cause(), Some(Cause::Requested { .. })))
+    }
+
     /// The policies of all runs.
     fn policies(&self) -> impl Iterator<Item = &Policy> {
         let compacted = self.compacted.runs.iter().map(|run| &run.started.policy);

@@ -422,6 +422,7 @@ impl PreflightReport {
             restarting: self.safety.restarting.clone(),
             not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
             job: None,
+            known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),
             version: version.to_owned(),
         }

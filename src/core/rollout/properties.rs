@@ -110,6 +110,7 @@ impl FakeCluster {
             restarting: [].into(),
             not_admitted: None,
             job: None,
+            known_rollback: None,
             template_revisions: Vec::new(),
             not_checked: Vec::new(),
             template: ContainerResources::new(),

@@ -256,6 +256,7 @@ mod tests {
             restarting: [].into(),
             not_admitted: None,
             job: None,
+            known_rollback: None,
             template_revisions: Vec::new(),
             not_checked: Vec::new(),
             template: ContainerResources::new(),

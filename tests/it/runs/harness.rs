@@ -309,6 +309,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         restarting: [].into(),
         not_admitted: None,
         job: None,
+        known_rollback: None,
         template_revisions: Vec::new(),
         not_checked: Vec::new(),
         template: [].into(),
