@@ -9,13 +9,13 @@ use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::eviction::mode::Mode;
 use crate::core::evidence::preflight::{SafetyChecks, startup_note};
-use crate::core::evidence::recheck::unhealthy_pods;
+use crate::core::evidence::recheck::{OOM_KILLED, unhealthy_pods};
 use crate::core::evidence::restarting::restarting_containers;
 use crate::core::evidence::scope::Gap;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Record, Run};
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, contains_values};
+use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::{HoldMethod, WorkloadView};
 use crate::core::persist::{Persist, PolicyType};
 use crate::core::preflight::error::PreflightError;
@@ -47,6 +47,15 @@ impl PreflightRunner<'_> {
             _ => None,
         };
         let runs = record.summaries(now);
+        let mut unhealthy = unhealthy_pods(&runs, values, owned.clone(), now);
+        if unhealthy.is_empty() && !spec.policy.persist.is_none() {
+            // An earlier run's limit is persisted with these values, so the recheck would stop the run at its end.
+            let keeps_limit =
+                |container| values.get(container).is_some_and(|own| own.get(ResourceKey::LimitsMemory).is_none());
+            unhealthy.extend(
+                check.crashed().iter().filter(|pod| pod.reason == OOM_KILLED && keeps_limit(&pod.container)).cloned(),
+            );
+        }
         Ok(SafetyChecks {
             branch_refusal,
             unready: check.unready().filter(|_| is_last_run && !spec.policy.allow_unhealthy).cloned(),
@@ -57,8 +66,8 @@ impl PreflightRunner<'_> {
             startup_warning: preflight::warning(mode, workload, values, pods).and_then(|warning| {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
-            restarting: restarting_containers(&runs, owned.clone(), now),
-            unhealthy: unhealthy_pods(&runs, values, owned, now),
+            restarting: restarting_containers(&runs, owned, now),
+            unhealthy,
         })
     }
 

@@ -66,7 +66,9 @@ impl Inspection<'_> {
         }
         let is_well = |pod: &Pod| pod.is_ready && pod.has(&target["app"]) && !pod.has_restarted;
         let is_overwritten = self.report["state"] == "Persisted" && !contains(&self.now.template, &run.values);
-        (target[SIDECAR].is_null() && pods.iter().all(is_well) && !is_overwritten).then_some(true)
+        // A pod that differs from the others may lack what an earlier run has validated, which is worth an alarm.
+        let are_alike = pods.iter().all(|pod| pod.spec == pods[0].spec);
+        (target[SIDECAR].is_null() && pods.iter().all(is_well) && are_alike && !is_overwritten).then_some(true)
     }
 
     fn pod(&self, name: &Value) -> Option<&Pod> {
