@@ -65,6 +65,8 @@ pub enum Invariant {
     UnhealthyNotMerged,
     OtherNamespaceNamed,
     WrongBranchStops,
+    MergedAsPlanned,
+    MergedCutChecked,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -120,8 +122,12 @@ impl Invariant {
             Self::UndoRestoresDeployed => "undoing a merged change restores what the deployed branch had before it",
             Self::RequestFollowsLimit => "a request that the manifest omits follows its limit, and is not written",
             Self::RemovalNamed => "adopt warns of a removed limit that it merges",
-            Self::UnhealthyNotMerged => "values at which a pod was OOM-killed are not merged",
+            Self::UnhealthyNotMerged => "values at which a pod was OOM-killed or evicted are not merged",
             Self::OtherNamespaceNamed => "adopt names a changed object of another namespace, and commit changes none",
+            Self::MergedAsPlanned => {
+                "adopt merges a branch that the plan accepts, and restarts exactly what it announces"
+            }
+            Self::MergedCutChecked => "status --verify examines a cut that was merged without kapr",
             Self::WrongBranchStops => "a command on the wrong or an outdated branch refuses, or asks first",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }

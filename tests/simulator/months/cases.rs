@@ -286,7 +286,7 @@ async fn runs_on_different_containers_add_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_follows_its_limit_is_kept_and_undone_without_being_written() {
-    let layout = Layout { has_lone_limits: true, has_twins: false };
+    let layout = Layout { has_lone_limits: true, ..Layout::default() };
     let cut_and_raise = Step::Recommend(vec![(ASH, vec![(1, 96)]), (BIRCH, vec![(1, 256)])]);
     let mut team = Simulation::with_layout(layout, &[cut_and_raise]).await;
     let pods = team.world.pod_uids();

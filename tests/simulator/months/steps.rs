@@ -35,6 +35,9 @@ pub struct Layout {
     pub has_lone_limits: bool,
     /// Each file also has its workload's twin, with the same name in another namespace.
     pub has_twins: bool,
+    /// The first workload's manifest has `paused: false`, so it can never be held.
+    #[serde(default)]
+    pub is_first_unheld: bool,
 }
 
 /// An index of [`SLOTS`], and millicores or mebibytes.
@@ -102,8 +105,14 @@ impl Months {
         let replicas = (0..rng.pick(&[2, 2, 3])).map(|_| rng.pick(&[1, 1, 2])).collect::<Vec<_>>();
         let is_gitops = rng.below(3) > 0;
         if seed.is_multiple_of(2) {
-            let layout = Layout { has_lone_limits: seed.is_multiple_of(4), has_twins: seed.is_multiple_of(3) };
+            let layout = Layout {
+                has_lone_limits: seed.is_multiple_of(4),
+                has_twins: seed.is_multiple_of(3),
+                is_first_unheld: seed.is_multiple_of(5),
+            };
+            let lived_in = SeededRng(rng.0.rotate_left(17));
             let actions = detours::insert(SeededRng(!rng.0), layout, &actions::draw(rng, replicas.len()));
+            let actions = detours::add_ended_pods(lived_in, actions);
             return Self { seed, is_gitops, replicas, layout, steps: actions.into_iter().map(Step::Review).collect() };
         }
         let mut generator = Generator { rng, workloads: replicas.len(), last_amount: 200, steps: Vec::new() };

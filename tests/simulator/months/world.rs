@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
+use super::review::actions::PodEnd;
 use super::steps::{Layout, Months, NAMES, SLOTS};
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, sandbox_config};
@@ -118,7 +119,13 @@ fn manifest(workload: usize, months: &Months) -> Value {
         metadata["annotations"]["argocd.argoproj.io/tracking-id"] = name.into();
     }
     let selector = json!({"matchLabels": {"app": name}});
-    let spec = json!({"replicas": months.replicas[workload], "selector": selector, "template": template});
+    let mut spec = json!({"replicas": months.replicas[workload], "selector": selector, "template": template});
+    if months.layout.is_first_unheld && workload == 0 {
+        spec["paused"] = false.into();
+        // Unlike kubectl's, the sandbox's apply does not note which fields it has set.
+        let applied = json!({"spec": {"paused": false}}).to_string();
+        metadata["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = applied.into();
+    }
     json!({"apiVersion": "apps/v1", "kind": kind(workload), "metadata": metadata, "spec": spec})
 }
 
@@ -200,6 +207,25 @@ impl World {
         }
     }
 
+    /// Writes the status that the kubelet leaves. The workload is the first, whose ReplicaSet keeps such pods.
+    pub async fn end_pod(&self, end: PodEnd) {
+        let view = self.sandbox.view();
+        let Some(pod) = self.pods(&view, 0).next() else { return };
+        let message = match end {
+            PodEnd::Succeeded | PodEnd::NodeShutdown => "Pod was terminated in response to imminent node shutdown.",
+            PodEnd::EvictedForDisk => "The node was low on resource: ephemeral-storage. Container app was using 1Gi.",
+            PodEnd::EvictedForMemory => "The node was low on resource: memory. Container app was using 1Gi.",
+        };
+        let disruption =
+            json!({"type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet", "message": message});
+        let phase = if end == PodEnd::Succeeded { "Succeeded" } else { "Failed" };
+        let patch = json!({"status": {"phase": phase, "conditions": [disruption]}});
+
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/status", text(&pod["metadata"]["name"]));
+        self.sandbox.request("PATCH", &path, "application/merge-patch+json", patch.to_string().into()).await.unwrap();
+        self.settle().await;
+    }
+
     /// The team changes a manifest and commits it.
     pub fn edit(&self, workload: usize, change: impl FnOnce(&mut Value)) {
         self.edit_in(self.repository.path(), workload, change);
@@ -255,7 +281,8 @@ impl World {
         let name = NAMES[..self.workloads][workload];
         let pods = view.list("pods", NAMESPACE).into_iter();
         pods.filter(move |pod| {
-            pod["metadata"]["labels"]["app"] == name && pod["metadata"]["deletionTimestamp"].is_null()
+            let has_ended = matches!(text(&pod["status"]["phase"]), "Failed" | "Succeeded");
+            pod["metadata"]["labels"]["app"] == name && pod["metadata"]["deletionTimestamp"].is_null() && !has_ended
         })
     }
 

@@ -61,6 +61,10 @@ pub enum Action {
     MergeOnDeployed,
     /// The workload's pods are OOM-killed, and the team tries to merge. Nothing follows it.
     MergeAfterOomKill(usize),
+    /// A pod of the first workload ends, and stays in the API.
+    EndPod(PodEnd),
+    /// A pod of the first workload is evicted for exceeding its memory request, and the team tries to merge. Nothing follows it.
+    MergeAfterEviction,
     Rollback(usize),
     /// `rollback`, then `commit` on a new branch, which is pushed and merged with `adopt --from git`.
     Undo(usize),
@@ -70,6 +74,14 @@ pub enum Action {
     Allow(usize),
     /// `commit` without a file, on the branch.
     Commit,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum PodEnd {
+    Succeeded,
+    NodeShutdown,
+    EvictedForDisk,
+    EvictedForMemory,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use kapr::sandbox::SeededRng;
 
-use super::actions::Action;
+use super::actions::{Action, Author, PodEnd};
 use crate::months::steps::Layout;
 
 pub fn insert(mut rng: SeededRng, layout: Layout, drawn: &[Action]) -> Vec<Action> {
@@ -35,6 +35,28 @@ pub fn insert(mut rng: SeededRng, layout: Layout, drawn: &[Action]) -> Vec<Actio
             Action::Merge if one_in(5) => actions.extend([Action::MergeOnDeployed, Action::Merge]),
             Action::Undo(workload) if one_in(2) => actions.push(Action::UndoOnMerged(workload)),
             _ => actions.push(action.clone()),
+        }
+    }
+    actions
+}
+
+/// Pods end before some canaries and merges. A last month may cut memory, and end with an eviction or a plain merge.
+pub fn add_ended_pods(mut rng: SeededRng, drawn: Vec<Action>) -> Vec<Action> {
+    let mut actions = Vec::new();
+    for action in drawn {
+        if matches!(action, Action::Rollout | Action::Merge) && rng.below(4) == 0 {
+            actions.push(Action::EndPod(rng.pick(&[PodEnd::Succeeded, PodEnd::NodeShutdown, PodEnd::EvictedForDisk])));
+        }
+        actions.push(action);
+    }
+
+    if !matches!(actions.last(), Some(Action::MergeAfterOomKill(_))) {
+        // Below every amount that the generator draws, and above the request.
+        let cut = Action::Open(Author::Person, vec![(0, vec![(1, 66)])]);
+        match rng.below(3) {
+            0 => actions.extend([cut, Action::Rollout, Action::MergeAfterEviction]),
+            1 => actions.extend([cut, Action::MergeByHand]),
+            _ => {}
         }
     }
     actions

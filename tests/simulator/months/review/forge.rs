@@ -127,6 +127,10 @@ impl Forge {
         self.world.edit_in(&self.clone_path(), workload, change);
     }
 
+    pub fn is_pushed(&self) -> bool {
+        self.head() == self.in_clone(&["rev-parse", "@{upstream}"])
+    }
+
     pub fn head(&self) -> String {
         self.in_clone(&["rev-parse", "HEAD"])
     }

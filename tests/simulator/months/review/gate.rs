@@ -96,7 +96,7 @@ impl Simulation {
     }
 
     /// The workloads whose validated values await the merge of the pull request.
-    fn waiting(&self, review: &Review) -> Vec<usize> {
+    pub(super) fn waiting(&self, review: &Review) -> Vec<usize> {
         let branches = review.forge.read_clone();
         let states = self.world.states();
         let waits =

@@ -6,6 +6,7 @@ pub mod actions;
 pub mod detours;
 mod forge;
 mod gate;
+mod lived_in;
 
 use std::sync::Arc;
 
@@ -96,11 +97,9 @@ impl Simulation {
                 self.world.settle().await;
             }
             Action::RevertMerge => self.revert_merge(review).await,
-            Action::MergeByHand => {
-                if forge.squash() {
-                    self.deploy().await;
-                }
-            }
+            Action::MergeByHand => self.merge_by_hand(forge).await,
+            Action::EndPod(end) => self.world.end_pod(end).await,
+            Action::MergeAfterEviction => self.merge_after_eviction(review).await,
             Action::Fetch => forge.fetch(),
             Action::Pull => forge.pull(),
             Action::Push => {
@@ -232,7 +231,11 @@ impl Simulation {
         let before = self.world.states();
         let pods_before = self.world.pod_uids();
         let untested_before = self.untested_parts();
+        let planned = self.planned_restarts(&review.forge).await;
         let ran = self.run_in_clone(&review.forge, "adopt", MERGE).await;
+        if planned.is_some() && !ran.has_deployed {
+            self.violate(Invariant::MergedAsPlanned, 0, "adopt does not run the merge");
+        }
         self.world.settle().await;
         let after = self.world.states();
         let pods_after = self.world.pod_uids();
@@ -254,7 +257,16 @@ impl Simulation {
                 if keeps_pods && self.world.layout.has_lone_limits && before.git[1] != after.git[1] {
                     self.cover("a limit without a request is merged");
                 }
-                if keeps_pods && pods_before[workload] != pods_after[workload] {
+                let is_restarted = pods_before[workload] != pods_after[workload];
+                if let Some(planned) = &planned
+                    && needs_no_new_pod(before, after)
+                    && planned[workload] != is_restarted
+                {
+                    self.violate(Invariant::MergedAsPlanned, workload, &format!("restarted: {is_restarted}"));
+                }
+                if self.world.layout.is_first_unheld && workload == 0 {
+                    self.cover("a workload that cannot be held is merged");
+                } else if keeps_pods && is_restarted {
                     self.violate(Invariant::NoPodReplaced, workload, "the merge of validated values replaces a pod");
                 }
             } else if account.stale_slot(branch, before).is_some() {
