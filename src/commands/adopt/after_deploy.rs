@@ -1,32 +1,41 @@
 //! The final check of each workload after the deploy command, whether it was held or not.
 
+use std::time::Duration;
+
 use futures::stream::{StreamExt as _, iter};
+use tokio::time::{Instant, sleep};
 
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY};
 use crate::clock::Clock as _;
-use crate::commands::session::Session;
-use crate::core::final_check::Live;
+use crate::commands::session::{Session, inform};
+use crate::core::final_check::{Live, Problem};
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::outcome::Outcome;
 use crate::core::suggestion::{command, hint};
+use crate::engine::Shutdown;
 use crate::engine::final_check::read_live;
 use crate::error::CommandResult;
 use crate::render::rollout::wording::changes;
 use crate::store::RecordOwner;
 
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
 /// A selected workload, and the values that it should have after the deploy.
 pub(super) struct Expected<'a> {
     session: &'a Session,
-    label: String,
+    pub label: String,
     /// As it was before the deploy.
     workload: WorkloadView,
     values: ContainerResources,
+    /// No restart was announced, so other values are a failure.
+    keeps_pods: bool,
 }
 
 /// Corrects the `results`, which are by label. A workload that was left out gets one if it fails.
 pub(super) async fn check(
     args: &AdoptArgs,
+    shutdown: &Shutdown,
     mut all: Vec<Expected<'_>>,
     results: &mut Vec<(String, CommandResult<Outcome>)>,
 ) {
@@ -34,7 +43,8 @@ pub(super) async fn check(
     all.retain(|one| {
         !results.iter().any(|(label, result)| *label == one.label && !result.as_ref().is_ok_and(Outcome::is_success))
     });
-    let failures = iter(&all).map(|one| one.failure(args)).buffered(PREFLIGHT_CONCURRENCY).collect::<Vec<_>>().await;
+    let failures =
+        iter(&all).map(|one| one.failure(args, shutdown)).buffered(PREFLIGHT_CONCURRENCY).collect::<Vec<_>>().await;
 
     for (one, failure) in all.into_iter().zip(failures) {
         if let Some(result) = failure.transpose() {
@@ -48,33 +58,56 @@ impl<'a> Expected<'a> {
     pub(super) fn new(session: &'a Session, label: &str, workload: &WorkloadView, values: &ContainerResources) -> Self {
         // New pods get the injector's values for an injected container.
         let values = values.settings().filter(|value| workload.template.contains_key(&value.slot.container)).collect();
-        Self { session, label: label.to_owned(), workload: workload.clone(), values }
+        Self { session, label: label.to_owned(), workload: workload.clone(), values, keeps_pods: true }
+    }
+
+    /// It is judged at whatever values the deploy brings, which may be a fix.
+    pub(super) fn not_held(self) -> Self {
+        Self { keeps_pods: false, ..self }
     }
 
     /// Names what is wrong, and returns the outcome if that fails the command.
-    async fn failure(&self, args: &AdoptArgs) -> CommandResult<Option<Outcome>> {
-        let Self { session, label, workload: before, values } = self;
-        let Some((workload, pods)) = read_live(&session.cluster, &RecordOwner::of(before)).await? else {
-            return Ok(None);
-        };
-        let is_changed = workload.template != before.template;
-        if is_changed && !workload.template.gives_all(values) {
-            let deployed = restrict_to_keys(&workload.template, values);
-            let changes = changes(&deployed, std::slice::from_ref(values), "→").join("; ");
-            session.warn(&[format!(
-                "the deploy changed the resources of {label} ({changes}): a normal rollout replaces the pods"
-            )]);
-            return Ok(Some(Outcome::Unconfirmed));
+    async fn failure(&self, args: &AdoptArgs, shutdown: &Shutdown) -> CommandResult<Option<Outcome>> {
+        let Self { session, label, workload: before, values, .. } = self;
+        let record = session.record(before).await?;
+        let time_to_start = record.run.as_ref().map_or(Duration::ZERO, |run| run.started.policy.resize_timeout);
+        let deadline = Instant::now() + time_to_start.min(args.hold_timeout);
+
+        let mut has_waited = false;
+        while let Some((workload, pods)) = read_live(&session.cluster, &RecordOwner::of(before)).await? {
+            let is_changed = workload.template != before.template;
+            let has_other_values = is_changed && !workload.template.gives_all(values);
+            let deployed = if has_other_values { restrict_to_keys(&workload.template, values) } else { values.clone() };
+            if has_other_values && self.keeps_pods {
+                let changes = changes(&deployed, std::slice::from_ref(values), "→").join("; ");
+                session.warn(&[format!(
+                    "the deploy changed the resources of {label} ({changes}): a normal rollout replaces the pods"
+                )]);
+                return Ok(Some(Outcome::Unconfirmed));
+            }
+
+            let live = Live::of(&workload, pods.iter(), session.clock.now());
+            let Some(problem) = live.after_deploy(&record, &deployed, args.allow_unhealthy) else { break };
+            // Old trouble must not fail a pipeline for the other workloads.
+            let fails = is_changed || !args.workload.is_empty();
+            let may_wait = fails && Instant::now() < deadline && shutdown.reason().is_none();
+            if !may_wait || !live.may_recover(before, &record, &deployed, args.allow_unhealthy) {
+                self.report(&problem);
+                return Ok(fails.then_some(Outcome::Unconfirmed));
+            }
+
+            if !has_waited {
+                inform(&[format!("waiting for new pods of {label}: {problem}")]);
+                has_waited = true;
+            }
+            sleep(POLL_INTERVAL).await;
         }
+        Ok(None)
+    }
 
-        let record = session.record(&workload).await?;
-        let live = Live::of(&workload, pods.iter(), session.clock.now());
-        let Some(problem) = live.after_deploy(&record, values, args.allow_unhealthy) else { return Ok(None) };
-        session.warn(&[format!("{label}: {problem}")]);
-        session.suggest(hint!["for its pods, and the command that helps: ", command("status", &workload.reference)]);
-
-        // Old trouble must not fail a pipeline for the other workloads.
-        let is_named = !args.workload.is_empty();
-        Ok((is_named || is_changed).then_some(Outcome::Unconfirmed))
+    fn report(&self, problem: &Problem) {
+        let status = command("status", &self.workload.reference);
+        self.session.warn(&[format!("{}: {problem}", self.label)]);
+        self.session.suggest(hint!["for its pods, and the command that helps: ", status]);
     }
 }

@@ -170,15 +170,19 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     }
     let Selection { workloads: selected, waiting, not_held } = select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
-    let checked =
+    let mut checked =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
             .await?;
+    let restarted = not_held.iter().map(|one| one.label.clone()).collect();
+    checked.expected.extend(not_held);
+
     let flags = shared_flags(&sessions);
     // The command runs even if no workload has to be held.
     let proceeds = if checked.targets.is_empty() {
-        args.hold || (!args.command.is_empty() && confirm_without_holds(waiting, not_held, args.yes)?)
+        let waiting = if args.hold { Vec::new() } else { waiting };
+        args.waits_for_manifest() && confirm_without_holds(waiting, restarted, args.yes)?
     } else {
-        confirm(prompt(args, &checked.targets, not_held).with_flags(&flags), args.yes)?
+        confirm(prompt(args, &checked.targets, restarted).with_flags(&flags), args.yes)?
     };
     let min_exit = if is_partial || checked.has_skipped { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
@@ -206,7 +210,7 @@ async fn execute(
     let unchanged = unchanged.into_iter().map(|label| (label, Ok(Outcome::Unchanged)));
     let mut results = labels.into_iter().zip(outcomes).chain(unchanged).collect();
     if args.waits_for_manifest() && !was_command_skipped && matches!(deploy_exit, Ok(Exit::Done)) {
-        after_deploy::check(args, expected, &mut results).await;
+        after_deploy::check(args, &deploy.shutdown, expected, &mut results).await;
     }
 
     let notes = (output == OutputFlag::Text).then_some(&notes);
@@ -216,7 +220,7 @@ async fn execute(
 /// On the deployed branch, the command may merge the branch of the `waiting` values.
 fn confirm_without_holds(waiting: Vec<String>, not_held: Vec<String>, yes: bool) -> CommandResult<bool> {
     if !not_held.is_empty() {
-        return confirm(Prompt::new("Run the command. No workload can be held.").fields("restart", not_held), yes);
+        return confirm(Prompt::new("Go on without a hold: no workload can be held.").fields("restart", not_held), yes);
     }
     if waiting.is_empty() {
         return Ok(true);
@@ -314,15 +318,18 @@ async fn check_all<'a>(
             AdoptionCheck::LeftOut { reason, lacks_values, kept } => {
                 warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
                 checked.has_skipped |= lacks_values;
-                checked
-                    .expected
-                    .extend(kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values)));
+                checked.expected.extend(
+                    kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values).not_held()),
+                );
                 continue;
             }
         };
         let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
         checked.expected.push(Expected::new(session, &target.label, workload, &validated.values));
-        let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
+        let name = workload.reference.to_string();
+        let warnings = warnings
+            .iter()
+            .map(|warning| if warning.starts_with(&name) { warning.clone() } else { format!("{name}: {warning}") });
         target.session.warn(&warnings.collect::<Vec<_>>());
         target
             .session

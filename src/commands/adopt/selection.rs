@@ -2,6 +2,7 @@
 
 use futures::stream::{StreamExt as _, iter};
 
+use super::after_deploy::Expected;
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
 use crate::commands::args::recommendation::{SourceArgs, file_flags};
 use crate::commands::args::workload::parse_all;
@@ -20,8 +21,8 @@ pub(super) struct Selection<'a> {
     pub workloads: Vec<(&'a Session, WorkloadRef)>,
     /// See [`merge::Merge::waiting`].
     pub waiting: Vec<String>,
-    /// The labels of [`merge::Merge::not_held`].
-    pub not_held: Vec<String>,
+    /// See [`merge::Merge::not_held`].
+    pub not_held: Vec<Expected<'a>>,
 }
 
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
@@ -68,7 +69,12 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
         retain_with_a_run(args, session, &mut merge.to_hold).await?;
         selection.workloads.extend(merge.to_hold.into_iter().map(|workload| (session, workload)));
         selection.waiting.extend(merge.waiting);
-        selection.not_held.extend(merge.not_held.iter().map(|workload| label(args, session, workload)));
+        for (reference, values) in &merge.not_held {
+            let workload = session.workload(reference).await?;
+            selection
+                .not_held
+                .push(Expected::new(session, &label(args, session, reference), &workload, values).not_held());
+        }
     }
     Ok(selection)
 }

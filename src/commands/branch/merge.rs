@@ -1,5 +1,8 @@
 //! The gate for `adopt --from git`. It never looks at the merge command.
 
+use crate::core::model::resources::ContainerResources;
+use std::collections::BTreeMap;
+
 use super::deployed::Deployed;
 use super::{GitArgs, Survey, workloads_in};
 use crate::commands::session::Session;
@@ -12,8 +15,8 @@ use crate::repository::git::Git;
 /// A merge that may go ahead.
 pub(crate) struct Merge {
     pub to_hold: Vec<WorkloadRef>,
-    /// The workloads that can never be held, so that the merge replaces their pods.
-    pub not_held: Vec<WorkloadRef>,
+    /// The workloads that can never be held, so that the merge replaces their pods, with their new values.
+    pub not_held: BTreeMap<WorkloadRef, ContainerResources>,
     /// On the deployed branch, a line for each workload whose validated values wait on another one.
     pub waiting: Vec<String>,
 }
@@ -42,7 +45,7 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     let held = survey.reviews().filter(|(_, review)| gate.action(review) == Action::Hold);
     let not_held = survey.reviews().filter(|(_, review)| review.not_held.is_some());
-    let not_held = not_held.map(|(workload, _)| workload.clone()).collect();
+    let not_held = not_held.map(|(workload, review)| (workload.clone(), review.target.clone())).collect();
     Ok(Merge { not_held, to_hold: held.map(|(workload, _)| workload.clone()).collect(), waiting })
 }
 

@@ -39,6 +39,7 @@ pub(crate) fn check_again(
             Problem::Unready { .. }
             | Problem::Crashed { .. }
             | Problem::Evicted { .. }
+            | Problem::NoneReady
             | Problem::Held
             | Problem::EarlierValuesLost { .. }
             | Problem::HadValuesBefore { .. }

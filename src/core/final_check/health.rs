@@ -6,13 +6,37 @@ use crate::core::journal::{Record, RunStarted};
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadView;
 use crate::core::standing::Standing;
 use crate::core::standing::timeline::Cut;
 
 /// A pod that a lowered memory request has exposed to eviction.
-struct Eviction<'a> {
+pub(crate) struct Eviction<'a> {
     pod: &'a PodView,
     cut: Cut,
+}
+
+impl<'a> Eviction<'a> {
+    /// Those at the cut of a run, by the pod's name. `cuts` is asked only if a pod was evicted.
+    pub(crate) fn all(pods: impl Iterator<Item = &'a PodView>, cuts: impl FnOnce() -> Vec<Cut>) -> Vec<Self> {
+        let mut evicted = pods.filter(|pod| !pod.is_live() && pod.eviction.is_some()).collect::<Vec<_>>();
+        if evicted.is_empty() {
+            return Vec::new();
+        }
+        evicted.sort_by_key(|pod| &pod.name);
+
+        let mut cuts = cuts();
+        cuts.retain(|cut| cut.stands && cut.by.run().is_some());
+        let with_cut = evicted.into_iter().filter_map(|pod| {
+            let cut = cuts.iter().filter(|cut| cut.has_evicted(pod)).max_by_key(|cut| cut.started)?;
+            Some(Self { pod, cut: cut.clone() })
+        });
+        with_cut.collect()
+    }
+
+    pub(crate) fn into_unhealthy(self) -> UnhealthyPod {
+        UnhealthyPod { pod: self.pod.name.clone(), container: self.cut.slot.container, reason: EVICTED }
+    }
 }
 
 impl Live<'_> {
@@ -20,11 +44,11 @@ impl Live<'_> {
     pub(crate) fn unhealthy_at(&self, record: &Record, values: &ContainerResources) -> Vec<UnhealthyPod> {
         let mut unhealthy =
             recheck::unhealthy_pods(&record.summaries(self.now), values, self.pods.iter().copied(), self.now);
-        for Eviction { pod, cut } in self.evictions(record) {
-            if values.has(&cut.setting()) {
-                unhealthy.push(UnhealthyPod { pod: pod.name.clone(), container: cut.slot.container, reason: EVICTED });
-            }
-        }
+
+        // Values that leave a request as it is keep it too.
+        let is_kept =
+            |Eviction { cut, .. }: &Eviction<'_>| values.amount(&cut.slot).is_none_or(|amount| amount == cut.new);
+        unhealthy.extend(self.evictions(record).into_iter().filter(is_kept).map(Eviction::into_unhealthy));
         unhealthy
     }
 
@@ -35,6 +59,27 @@ impl Live<'_> {
         values: &ContainerResources,
         allow_unhealthy: bool,
     ) -> Option<Problem> {
+        let is_down = self.workload.replicas > 0 && !self.pods.iter().any(|pod| pod.is_ready());
+        let outage = (is_down && !allow_unhealthy).then_some(Problem::NoneReady);
+        self.problem_of_pods(record, values, allow_unhealthy).or(outage)
+    }
+
+    /// Whether that problem may end as pods start, or as the deploy replaces those of the template `before` it.
+    pub(crate) fn may_recover(
+        mut self,
+        before: &WorkloadView,
+        record: &Record,
+        values: &ContainerResources,
+        allow_unhealthy: bool,
+    ) -> bool {
+        if self.workload.template_hash != before.template_hash && !super::is_paused(self.workload) {
+            let is_observed = self.workload.template_hash.is_some();
+            self.pods = self.pods.iter().copied().filter(|pod| is_observed && !self.is_due(pod)).collect();
+        }
+        self.problem_of_pods(record, values, allow_unhealthy).is_none()
+    }
+
+    fn problem_of_pods(&self, record: &Record, values: &ContainerResources, allow_unhealthy: bool) -> Option<Problem> {
         if !allow_unhealthy && let Some(run) = &record.run {
             let unhealthy = self.unhealthy_at(record, values);
             if !unhealthy.is_empty() {
@@ -54,20 +99,8 @@ impl Live<'_> {
         Some(Problem::Evicted { pods: evictions.iter().map(|eviction| NamedPod::of(eviction.pod)).collect(), run })
     }
 
-    /// Those at the cut of a run, by the pod's name.
     fn evictions(&self, record: &Record) -> Vec<Eviction<'_>> {
-        let mut evicted = self.ended.iter().copied().filter(|pod| pod.eviction.is_some()).collect::<Vec<_>>();
-        if evicted.is_empty() {
-            return Vec::new();
-        }
-        evicted.sort_by_key(|pod| &pod.name);
-
-        let mut cuts = Standing::of(record, Some(self.workload), self.pods.iter().copied()).cuts(self.now);
-        cuts.retain(|cut| cut.stands && cut.by.run().is_some());
-        let with_cut = evicted.into_iter().filter_map(|pod| {
-            let cut = cuts.iter().filter(|cut| cut.has_evicted(pod)).max_by_key(|cut| cut.started)?;
-            Some(Eviction { pod, cut: cut.clone() })
-        });
-        with_cut.collect()
+        let cuts = || Standing::of(record, Some(self.workload), self.pods.iter().copied()).cuts(self.now);
+        Eviction::all(self.ended.iter().copied(), cuts)
     }
 }

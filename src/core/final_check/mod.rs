@@ -3,7 +3,7 @@
 //! A run's result, `status` and `report` all take the present from here, never from the record.
 
 mod again;
-mod health;
+pub(crate) mod health;
 mod problem;
 mod result;
 pub(crate) mod rollback;
@@ -276,11 +276,14 @@ impl<'a> Live<'a> {
     /// Whether the controller will create pods without any further change: missing ones, or those of a rolling update.
     fn awaits_new_pods(&self) -> bool {
         let workload = self.workload;
-        let is_due = |pod: &&PodView| {
-            workload.update_scope.includes(&pod.name) && has_older_template(pod, workload.template_hash.as_deref())
-        };
         let uses_template = !workload.is_paused || matches!(workload.update_scope, UpdateScope::FromOrdinal(_));
-        self.pods.iter().any(is_due) || uses_template && (self.pods.len() as u64) < workload.replicas
+        self.pods.iter().any(|pod| self.is_due(pod)) || uses_template && (self.pods.len() as u64) < workload.replicas
+    }
+
+    /// Whether the controller will replace the pod.
+    fn is_due(&self, pod: &PodView) -> bool {
+        self.workload.update_scope.includes(&pod.name)
+            && has_older_template(pod, self.workload.template_hash.as_deref())
     }
 
     /// What is wrong with the values that stand, apart from those that the last run has just validated.

@@ -21,6 +21,8 @@ pub enum Problem {
     Unready {
         pods: Vec<NamedPod>,
     },
+    /// Only after a deploy.
+    NoneReady,
     /// The kubelet has evicted pods for using more memory than the request that this run lowered.
     Evicted {
         pods: Vec<NamedPod>,
@@ -92,6 +94,7 @@ impl fmt::Display for Problem {
         match self {
             Self::Crashed { pods } => f.write_str(&recheck::describe(pods).unwrap_or_default()),
             Self::Unready { pods } => write_pods(f, pods, ["is", "are"], "not ready with the values"),
+            Self::NoneReady => f.write_str("no pod is ready"),
             Self::Evicted { pods, run } => {
                 write_pods(f, pods, ["was", "were"], &format!("evicted for exceeding the memory request of run {run}"))
             }

@@ -50,7 +50,7 @@ impl RunResult {
             Problem::KeepsValues { pods } => self.mark(pods, PodState::NotRestored, "still has the run's values"),
             Problem::ResizePending { pods } => self.mark(pods, PodState::Pending, "its resize was not cancelled"),
             Problem::HadValuesBefore { any_restored, .. } => !any_restored,
-            Problem::TemplateLacksValues | Problem::Held | Problem::UpdateBringsValues => true,
+            Problem::TemplateLacksValues | Problem::NoneReady | Problem::Held | Problem::UpdateBringsValues => true,
             Problem::Crashed { .. }
             | Problem::Evicted { .. }
             | Problem::EarlierValuesLost { .. }

@@ -162,3 +162,24 @@ fn newer_pods_with_the_values_do_not_outvote_the_original_baseline() {
         vec![containers(&[("app", OLD)]); 3]
     );
 }
+
+/// The template had the hash `old` before the deploy. The pod, if there is one, is not ready.
+#[rstest]
+#[case::nothing_deployed("old", Some("old"), false)]
+#[case::being_replaced("new", Some("old"), true)]
+#[case::the_replacement_fails("new", Some("new"), false)]
+#[case::no_pod_yet("new", None, true)]
+fn only_new_pods_can_end_a_problem_after_a_deploy(
+    #[case] template: &str,
+    #[case] of_pod: Option<&str>,
+    #[case] want: bool,
+) {
+    let [before, after] =
+        ["old", template].map(|hash| WorkloadView { template_hash: Some(hash.into()), replicas: 1, ..workload(NEW) });
+    let pod = of_pod.map(|hash| PodView { template_hash: Some(hash.into()), ready_since: None, ..pod(0, NEW) });
+    let record = ended(RunOutcome::Persisted);
+
+    let live = Live::of(&after, pod.iter(), Timestamp::UNIX_EPOCH);
+    assert!(live.after_deploy(&record, &after.template, false).is_some());
+    assert_eq!(live.may_recover(&before, &record, &after.template, false), want);
+}

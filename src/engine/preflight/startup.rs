@@ -9,10 +9,10 @@ use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::eviction::mode::Mode;
 use crate::core::evidence::preflight::{SafetyChecks, startup_note};
-use crate::core::evidence::recheck::{OOM_KILLED, unhealthy_pods};
+use crate::core::evidence::recheck::{EVICTED, OOM_KILLED};
 use crate::core::evidence::restarting::restarting_containers;
 use crate::core::evidence::scope::Gap;
-use crate::core::final_check::FinalCheck;
+use crate::core::final_check::{FinalCheck, Live};
 use crate::core::journal::{Record, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
@@ -47,8 +47,11 @@ impl PreflightRunner<'_> {
             _ => None,
         };
         let runs = record.summaries(now);
-        let mut unhealthy = unhealthy_pods(&runs, values, owned.clone(), now);
-        if unhealthy.is_empty() && !spec.policy.persist.is_none() {
+        let mut unhealthy = Live::of(workload, pods.iter(), now).unhealthy_at(record, values);
+        if spec.policy.persist.is_none() {
+            // An eviction only speaks against keeping the values.
+            unhealthy.retain(|pod| pod.reason != EVICTED);
+        } else if unhealthy.is_empty() {
             // An earlier run's limit is persisted with these values, so the recheck would stop the run at its end.
             let keeps_limit =
                 |container| values.get(container).is_some_and(|own| own.get(ResourceKey::LimitsMemory).is_none());

@@ -165,7 +165,7 @@ pub(super) fn present_state(check: &FinalCheck) -> Option<&'static str> {
     }
     Some(match check.alarm()? {
         Problem::Crashed { pods } => pods.first()?.reason,
-        Problem::Unready { .. } => "Unready",
+        Problem::Unready { .. } | Problem::NoneReady => "Unready",
         Problem::Evicted { .. } => "Evicted",
         Problem::TemplateLacksValues => "Overwritten",
         Problem::LacksValues { .. } if !matches!(check, FinalCheck::Read { with_values: 0, .. }) => "PartlyLost",

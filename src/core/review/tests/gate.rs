@@ -46,6 +46,10 @@ fn not_admitted(review: Review) -> Review {
     review.under(Conditions { admission, ..Conditions::default() })
 }
 
+fn unheld(review: Review, obstacle: fn(String) -> HoldObstacle) -> Review {
+    review.under(Conditions { obstacle: Some(obstacle("a reason".into())), ..Conditions::default() })
+}
+
 fn below_pin(review: Review) -> Review {
     review.under(Conditions { pin_violations: vec!["below its pin".into()], ..Conditions::default() })
 }
@@ -122,6 +126,9 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 #[case(crashed(only(NO_LIMIT, VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
 #[case(not_admitted(cut(&[])), "Refused NotAdmitted", "roll no no no no pass")]
 #[case(not_admitted(only(NO_LIMIT, VALIDATED)), "Refused NotAdmitted", "roll no no no pass pass")]
+#[case(unheld(cut(&[]), HoldObstacle::Lasting), "NeedsCanary NewValues", "roll roll no no no pass")]
+#[case(unheld(cut(VALIDATED), HoldObstacle::Lasting), "Validated ValuesStand", "roll roll pass pass pass pass")]
+#[case(unheld(cut(VALIDATED), HoldObstacle::Passing), "Refused NotHeldNow", "roll roll no no pass pass")]
 #[case(Review::unreadable("no render".into()), "Refused Unreadable", "no no no no pass pass")]
 fn every_command_has_its_action(#[case] review: Review, #[case] decision: &str, #[case] actions: &str) {
     assert_eq!(format!("{} {}", review.decision.name(), review.decision.reason()), decision);

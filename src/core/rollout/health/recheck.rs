@@ -4,16 +4,17 @@
 use super::recovery;
 use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck::{describe, unhealthy_pods};
+use crate::core::final_check::health::Eviction;
 use crate::core::model::pod::PodView;
 use crate::core::rollout::adopt::NewPods;
 use crate::core::rollout::pods::state::PodProgress;
 use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::run::observation::Observation;
-use crate::core::run::outcome::StopReason;
+use crate::core::run::outcome::{RunOutcome, StopReason};
 
 impl Rollout {
-    /// Ends or stops the run if pods have crashed at its values. A template change that has begun is always completed.
+    /// Ends or stops the run if pods have crashed or were evicted at its values. A template change that has begun is always completed.
     pub(crate) fn recheck_health(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let started = &self.run.started;
         let is_persisting_or_stopping = self.process != ProcessState::Running;
@@ -30,7 +31,11 @@ impl Rollout {
                 && self.run.pods.get(&pod.uid).is_some_and(|pod| pod.is_from_adoption)
         };
         let pods = observation.pods.values().filter(|pod| !is_in_step(pod) && !self.crashed_only_at_baseline(pod));
-        let Some(message) = describe(&unhealthy_pods(&runs, &started.target, pods, observation.now)) else {
+        let mut unhealthy = unhealthy_pods(&runs, &started.target, pods, observation.now);
+        let cuts = || self.standing(&RunOutcome::ValidatedWithoutPersistence, observation).cuts(observation.now);
+        unhealthy.extend(Eviction::all(observation.pods.values(), cuts).into_iter().map(Eviction::into_unhealthy));
+
+        let Some(message) = describe(&unhealthy) else {
             return Progress::Continue;
         };
         if self.run.adoption.is_some() {
