@@ -40,7 +40,7 @@ pub(super) async fn cut_workloads(session: &Session, all_namespaces: bool) -> Co
         match listed {
             // The role may be one for recorded runs alone.
             Err(error @ ClusterError::Forbidden { .. }) => {
-                session.warn(&[format!("cuts without a run are not checked: {error}")])
+                session.warn(&[format!("cuts without a run are not checked: {error}")]);
             }
             listed => all.extend(listed?),
         }

@@ -76,6 +76,9 @@ pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &Conn
                 lines.extend(text::wrap(&message, room, usize::MAX).into_iter().map(String::from));
             }
             if next.is_none() && follow_up.troubled().next().is_some() {
+                let releases = follow_up.troubled().filter(|value| value.cut.by.run().is_none());
+                let released = releases.map(|value| value.cut.started).max();
+                lines.extend(released.map(|at| format!("released: {}", at.strftime("%Y-%m-%d %H:%M UTC"))));
                 lines.push(match &follow_up.undo {
                     Some(undo) => format!("to undo it: {}", flags.for_member(context).show(undo.clone())),
                     None => "to undo it, deploy a manifest without the limit".to_owned(),
@@ -115,6 +118,7 @@ fn value_json(value: &CheckedCut) -> Value {
         "from": cut.old.map(|old| key.exact(old)),
         "to": key.exact(cut.new),
         "run": cut.by.number(),
+        "since": cut.started,
         "byRelease": cut.by.run().is_none(),
         "verdict": value.held(),
         "attention": value.attention,

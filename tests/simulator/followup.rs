@@ -76,7 +76,8 @@ async fn a_cut_is_unconfirmed_then_confirmed_and_regresses_once_its_node_fills()
 
 #[tokio::test(start_paused = true)]
 async fn a_regression_is_no_saving_and_recommend_takes_a_step_up() {
-    let cluster = Cluster::after_cut().await;
+    let cluster = Cluster::start().await;
+    cluster.run(&format!("rollout deployment/web --set requests.cpu=180m --persist=adopt {QUICK}"), 0).await;
     cluster.fill_the_node(Duration::from_hours(26)).await;
     let totals = cluster.run("report --verify -o json", 0).await.document()["totals"].clone();
     assert_eq!((&totals["regressed"], &totals["changed"]), (&json!(1), &json!(0)));
@@ -85,7 +86,7 @@ async fn a_regression_is_no_saving_and_recommend_takes_a_step_up() {
     let file = cluster.run("recommend --history 2d -o yaml", 0).await.stdout;
     assert!(file.contains("a step up after run 1, whose cut has regressed: CPU pressure"), "{file}");
     let result = cluster.run("recommend --history 2d -o json", 0).await.document();
-    assert_eq!(result["workloads"][0]["containers"][0]["recommended"]["requests"]["cpu"], "350m");
+    assert_eq!(result["workloads"][0]["containers"][0]["recommended"]["requests"]["cpu"], "360m");
 }
 
 #[tokio::test(start_paused = true)]
@@ -152,11 +153,24 @@ async fn a_cut_by_a_release_is_checked_accepted_and_held_after_its_revert() {
     cluster.run(accept, 0).await;
     cluster.follow_up(0).await;
 
-    cluster.sandbox.apply(deployment("web", 2, "1")).await.unwrap();
+    cluster.sandbox.apply(deployment("web", 2, "900m")).await.unwrap();
     sleep(Duration::from_mins(5)).await;
     let held = async || cluster.run("denied deployment/web -o json", 0).await.document()["held"][0].clone();
     let hold = held().await;
-    assert_eq!(hold["message"], "a release raised it to 1 after the cut to 100m by a release");
+    assert_eq!(hold["message"], "a release raised it to 900m after the cut to 100m by a release");
     cluster.run(&format!("allow deployment/web {}", hold["revision"].as_str().unwrap()), 0).await;
     assert_eq!(held().await, Value::Null);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_restarts_at_a_reverted_memory_limit_do_not_count_against_a_cpu_cut() {
+    let cluster = Cluster::start().await;
+    cluster.sandbox.behave(NAMESPACE, "", |pod| pod.startup_memory = Some(1500 << 20));
+    for (limit, want) in [("1Gi", 10), ("2Gi", 0)] {
+        let mut web = deployment("web", 2, "500m");
+        web["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"] = json!({"memory": limit});
+        cluster.sandbox.apply(web).await.unwrap();
+        sleep(Duration::from_mins(30)).await;
+        cluster.follow_up(want).await;
+    }
 }

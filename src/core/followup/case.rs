@@ -109,7 +109,7 @@ impl<'a> Case<'a> {
             Evidence::Harm(finding) => return CutVerdict::Regressed(finding.clone()),
             Evidence::Unattributed(_) => missing.push(Missing::Baseline),
             Evidence::Suspect(finding) if finding.symptom == Symptom::UsageAtRequest => {
-                missing.extend(self.missing_series())
+                missing.extend(self.missing_series());
             }
             Evidence::Suspect(_) => missing.push(Missing::Cause),
             Evidence::Unexplained(_) => missing.extend(self.missing(None).into_iter().chain([Missing::Cause])),

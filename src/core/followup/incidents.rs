@@ -10,9 +10,10 @@ use super::case::Case;
 use super::confirmation::{NEAR_MEMORY_PEAK, percent};
 use super::symptoms::Evidence;
 use super::windows::{length, samples, worst};
-use super::{BASELINE, Finding, Symptom};
+use super::{BASELINE, Finding, OtherTimes, Symptom};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ResourceKey, Slot};
 use crate::core::time::{after, elapsed};
 use crate::core::usage::{HOUR, INCIDENT_DELAY, MIN_HISTORY, Signal};
 
@@ -93,6 +94,15 @@ impl Case<'_> {
     pub(super) fn restarts(&self, from: Timestamp) -> Evidence {
         let mut restarts = self.with_pod_status(self.timelines.distinct_restarts(), false);
         restarts.retain(|(_, at)| !self.workload.may_have_resized(&self.cut.slot.container, *at));
+
+        // A memory limit that has been raised since is the likelier cause of the restarts of its time.
+        let limit = Slot { key: ResourceKey::LimitsMemory, ..self.cut.slot.clone() };
+        if let Some(timeline) = self.workload.values.get(&limit)
+            && limit != self.cut.slot
+        {
+            let too_low = OtherTimes(timeline.times_below(timeline.amount()).collect());
+            restarts.retain(|(_, at)| *at <= from || !too_low.overlaps(*at, INCIDENT_DELAY));
+        }
 
         self.recurring_restarts(&restarts, from).if_caused(|_| {
             // A request that has lasted through a week's peaks is an unlikely cause.

@@ -110,10 +110,20 @@ impl ChangedWorkload {
         let mut cuts = standing.cuts(now);
         // With `OnDelete` or a partition, a release may have reached no pod.
         cuts.retain(|cut| cut.by != Author::Release || pods.iter().any(|pod| is_on_pod(pod, &cut.setting())));
+        let acceptable = acceptable(record, &cuts);
+
+        // Nor may its revert: a StatefulSet does not replace a pod that is crash-looping.
+        for cut in standing.timelines.iter().flat_map(|timeline| timeline.reverted_releases(now)) {
+            if pods.iter().any(|pod| pod.is_live() && is_on_pod(pod, &cut.setting())) {
+                cuts.retain(|other| other.slot != cut.slot);
+                cuts.push(cut);
+            }
+        }
+        cuts.sort_by(|a, b| a.slot.cmp(&b.slot));
 
         Self {
             reference: workload.reference.clone(),
-            acceptable: acceptable(record, &cuts),
+            acceptable,
             cuts,
             values: standing.timelines,
             hpas: Ok(Vec::new()),

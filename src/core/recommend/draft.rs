@@ -307,8 +307,12 @@ impl Candidate {
                 "container {name} was OOM-killed without a limit of its own: check the memory of its node, and raise requests.memory"
             ));
         };
+        let with_margin = Proposal::with_margin(key, "", limit, constraints.options.margins.limit).value;
+        let mut cuts = constraints.regressed.iter().map(|value| &value.cut);
+        let before_cut = cuts.find(|cut| cut.slot.container == name && cut.slot.key == key).and_then(|cut| cut.old);
+
         let mut raised = Resources::default();
-        raised.set(key, Some(Proposal::with_margin(key, "", limit, constraints.options.margins.limit).value));
+        raised.set(key, Some(with_margin).max(before_cut));
         if current.get(ResourceKey::RequestsMemory) == Some(limit) {
             raised.set(ResourceKey::RequestsMemory, raised.get(key));
         }

@@ -151,7 +151,7 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
             _ => "The pods' requests are unchanged.".to_owned(),
         });
     } else {
-        notes.push("No workload has new values, so there is no total.".to_owned());
+        notes.push("No workload has new values from a run, so there is no total.".to_owned());
     }
     if report.scope != ReportScope::Workload {
         notes.push(

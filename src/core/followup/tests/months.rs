@@ -219,3 +219,12 @@ fn without_psi_a_working_set_above_the_request_is_suspect_and_doubles_nothing() 
     assert_eq!(result(&week), "Unconfirmed Symptom");
     assert_eq!(week.follow_up().values[0].reason_to_raise(true), None);
 }
+
+#[test]
+fn a_reverted_release_is_judged_while_a_pod_has_its_amount() {
+    let story = Story::of("release 200, days 1, release 1000, days 1");
+    let cuts_with = |pod| ChangedWorkload::of(&story.record, &story.workload, &[pod], story.now).cuts;
+
+    assert_eq!(cuts_with(story.pod()), []);
+    assert_eq!(cuts_with(Story::of("release 200").pod())[0].new, 200);
+}

@@ -49,6 +49,15 @@ fn with_first_releases(revisions: &[TemplateRevision]) -> Vec<TemplateRevision> 
     releases
 }
 
+impl ValueTimeline {
+    /// The recent cuts by releases to less than the current amount, oldest first.
+    pub(crate) fn reverted_releases(&self, now: Timestamp) -> impl Iterator<Item = Cut> {
+        let lower = self.periods.iter().filter(|period| self.is_cut(self.amount(), period.amount));
+        let cuts = lower.filter_map(move |period| without_old_releases(self.cuts_to(period.amount?), now).pop());
+        cuts.filter(|cut| cut.by == Author::Release)
+    }
+}
+
 /// `cuts` have led to one amount, oldest first. None is judged if the last one is too old.
 pub(crate) fn without_old_releases(mut cuts: Vec<Cut>, now: Timestamp) -> Vec<Cut> {
     let is_old = |cut: &Cut| cut.by == Author::Release && elapsed(cut.started, now) > MAX_AGE;
@@ -59,11 +68,12 @@ pub(crate) fn without_old_releases(mut cuts: Vec<Cut>, now: Timestamp) -> Vec<Cu
     cuts
 }
 
-/// Whether a workload without a run has a cut to judge. Only then is it worth reading its pods.
+/// Whether a workload without a run may have a cut to judge. Only then is it worth reading its pods.
 pub(crate) fn has_recent_cut(revisions: &[TemplateRevision], now: Timestamp) -> bool {
     let mut timelines = ValueTimelines::default();
     timelines.begin_from_releases(revisions, &ContainerResources::new(), None);
     timelines.iter().any(|timeline| {
-        timeline.amount().is_some_and(|amount| !without_old_releases(timeline.cuts_to(amount), now).is_empty())
+        let in_force = timeline.amount().map(|amount| without_old_releases(timeline.cuts_to(amount), now));
+        in_force.is_some_and(|cuts| !cuts.is_empty()) || timeline.reverted_releases(now).next().is_some()
     })
 }
