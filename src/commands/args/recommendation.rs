@@ -379,12 +379,7 @@ pub(crate) async fn fit_to_workload(
         Err(ClusterError::Forbidden { .. }) if all_in_template => Vec::new(),
         pods => pods?,
     };
-    let limit_range = if options.caps_to_limit_range {
-        // If the range is unreadable, the server dry run reports violations instead.
-        session.cluster.limit_ranges(&reference.namespace).await.unwrap_or_default().container
-    } else {
-        LimitRange::default()
-    };
+    let limit_range = capping_range(session, &reference.namespace, options.caps_to_limit_range).await;
     let hpas = keda::autoscalers(&session.connection.read, reference).await.map_err(|error| error.to_string());
     let namespace = namespaces::annotations(&session.connection.read, &reference.namespace).await;
     let mut notices = Vec::from_iter(namespace.as_ref().err().map(|error| format!("not checked: {error}")));
@@ -431,6 +426,15 @@ pub(crate) async fn fit_to_workload(
         ..CommandError::refused(message)
     })?;
     Ok(Fit::Done)
+}
+
+/// If the range is unreadable, the server dry run reports violations instead.
+async fn capping_range(session: &Session, namespace: &str, caps: bool) -> LimitRange {
+    if caps {
+        session.cluster.limit_ranges(namespace).await.unwrap_or_default().container
+    } else {
+        LimitRange::default()
+    }
 }
 
 /// The workload's pods, without those that are ending or have ended.

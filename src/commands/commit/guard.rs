@@ -44,8 +44,11 @@ pub(crate) async fn check_deploy(
         let tools = tools_for(session).await;
         let problems = check_branch(session, &git, &tools, loaded).await?;
         let is_on_branch = !problems.is_empty();
-        let problems =
-            if is_on_branch { problems } else { unvalidated(session, &git, &tools, &proposals, loaded).await? };
+        let problems = if is_on_branch {
+            problems
+        } else {
+            Box::pin(unvalidated(session, &git, &tools, &proposals, loaded)).await?
+        };
         if !problems.is_empty() {
             let suggest = |verb| Suggestion::kapr(verb).with_flags(files);
             let error = CommandError::refused(format!("{REFUSAL}: {}", problems.join("; ")));

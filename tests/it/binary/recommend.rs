@@ -97,7 +97,7 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
 
     HELD-BY  CPU  MEMORY  LARGEST
     heap     -    396Mi   api
-      set a smaller heap first, as with -Xmx or --max-old-space-size
+      set a smaller heap first, as with -Xmx, --max-old-space-size, GCHeapHardLimit
 
     next       save the values, and roll them out, with the same Prometheus flags:
                kubectl kapr recommend -n shop -o yaml > recommended.yaml
