@@ -1,11 +1,11 @@
 //! The gate for `adopt --from git`. It never looks at the merge command.
 
-use crate::core::model::resources::ContainerResources;
 use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
 use super::{GitArgs, Survey, workloads_in};
 use crate::commands::session::Session;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::Checkout;
 use crate::core::review::{Action, Gate, Passage};

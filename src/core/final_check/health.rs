@@ -45,7 +45,7 @@ impl Live<'_> {
         let mut unhealthy =
             recheck::unhealthy_pods(&record.summaries(self.now), values, self.pods.iter().copied(), self.now);
 
-        // Values that leave a request as it is keep it too.
+        // A lowered request stays in force unless `values` changes it.
         let is_kept =
             |Eviction { cut, .. }: &Eviction<'_>| values.amount(&cut.slot).is_none_or(|amount| amount == cut.new);
         unhealthy.extend(self.evictions(record).into_iter().filter(is_kept).map(Eviction::into_unhealthy));

@@ -112,7 +112,7 @@ impl ChangedWorkload {
         cuts.retain(|cut| cut.by != Author::Release || pods.iter().any(|pod| is_on_pod(pod, &cut.setting())));
         let acceptable = acceptable(record, &cuts);
 
-        // Nor may its revert: a StatefulSet does not replace a pod that is crash-looping.
+        // A reverted cut may still be on a pod: a StatefulSet does not replace one that is crash-looping.
         for cut in standing.timelines.iter().flat_map(|timeline| timeline.reverted_releases(now)) {
             if pods.iter().any(|pod| pod.is_live() && is_on_pod(pod, &cut.setting())) {
                 cuts.retain(|other| other.slot != cut.slot);

@@ -110,7 +110,7 @@ fn common_reason<'a>(values: impl Iterator<Item = &'a Judged>) -> Option<LapseRe
 impl Standing {
     /// `workload` is `None` if it is gone. `pods` may include pods of other workloads.
     pub fn of<'a>(record: &Record, workload: Option<&WorkloadView>, pods: impl Iterator<Item = &'a PodView>) -> Self {
-        let is_live = |pod: &&PodView| workload.is_some_and(|workload| workload.owns(pod)) && pod.is_live();
+        let is_live = |pod: &&PodView| workload.is_some_and(|workload| workload.has_replica(pod));
         let pods = pods.filter(is_live).collect::<Vec<_>>();
         let runs =
             record.compacted.runs.iter().cloned().chain(record.run.as_ref().and_then(settled)).collect::<Vec<_>>();
