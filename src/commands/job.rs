@@ -184,6 +184,12 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
         Export { recommendation: &spec.recommendation, template: None, header_lines: &[] }.recommendation_file();
     document["spec"]["policy"] =
         serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
+    // In a file, the default steps would count as explicit, and so hold up a rescue.
+    if !spec.has_explicit_pace
+        && let Some(fields) = document["spec"]["policy"].as_object_mut()
+    {
+        fields.retain(|name, _| name != "steps" && name != "pause");
+    }
     // A default that is written out would be explicit in the Job.
     if let Some(analysis) = document.pointer_mut("/spec/policy/analysis").and_then(|value| value.as_object_mut()) {
         analysis.retain(|name, _| match name.as_str() {

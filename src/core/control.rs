@@ -315,6 +315,7 @@ pub(crate) mod tests {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            rescue: None,
             not_admitted: None,
             job: None,
             known_rollback: None,

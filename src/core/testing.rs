@@ -83,6 +83,7 @@ pub(crate) fn run_started() -> RunStarted {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        rescue: None,
         not_admitted: None,
         job: None,
         known_rollback: None,
@@ -181,6 +182,7 @@ pub(crate) fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> R
     let recommendation = serde_json::json!({"workload": workload, "containers": target});
     RunSpec {
         branch: None,
+        has_explicit_pace: false,
         recommendation: serde_json::from_value(recommendation).unwrap(),
         policy: Policy::default(),
         origin: "--set".into(),

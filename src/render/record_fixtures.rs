@@ -132,6 +132,7 @@ impl RecordBuilder {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            rescue: None,
             not_admitted: None,
             job: None,
             known_rollback: None,

@@ -62,6 +62,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        rescue: None,
         not_admitted: None,
         job: None,
         known_rollback: None,

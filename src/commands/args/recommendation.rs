@@ -463,8 +463,11 @@ impl RecommendationArgs {
 
     /// The flags override the source's `policy`.
     pub(crate) fn spec(&self, recommendation: Recommendation, policy: &PolicyPatch, origin: String) -> RunSpec {
-        let policy = self.policy.patch().apply_to(policy.apply_to(Policy::default()));
-        RunSpec { recommendation, policy, origin, branch: None }
+        let flags = self.policy.patch();
+        let sets_steps = [&flags, policy].iter().any(|patch| patch.steps.is_some() || patch.pause.is_some());
+        let policy = flags.apply_to(policy.apply_to(Policy::default()));
+        let has_explicit_pace = sets_steps || policy.analysis.is_enabled();
+        RunSpec { recommendation, policy, has_explicit_pace, origin, branch: None }
     }
 
     /// Adds the Prometheus of the environment variables, and validates the analysis.

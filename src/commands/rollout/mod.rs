@@ -313,6 +313,7 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
     Prompt::new(format!("{action} {workload} in namespace {} of context {context}.", workload.namespace))
         .fields("change", changes)
         .field("pods", format!("{} of {} (after each step: {steps})", plan.to_resize_count(), plan.pods.len()))
+        .fields("", report.pace_note().map(str::to_owned))
         .fields("pause", (policy.pause == Pause::Manual).then(|| plan_view::MANUAL_PAUSE.to_owned()))
         .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
         .fields("then", persistence.map(str::to_owned))

@@ -55,6 +55,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         history: Vec::new(),
         has_pod_level_resources: false,
         restarting: [].into(),
+        rescue: None,
         not_admitted: None,
         job: None,
         known_rollback: None,

@@ -96,6 +96,7 @@ impl AdoptableValues {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            rescue: None,
             not_admitted: None,
             job: None,
             template_revisions: record.new_revisions_of(workload),

@@ -1,6 +1,7 @@
 //! The evidence for a run's values: which checks passed, and whether the pods are still healthy.
 
 pub mod caveat;
+pub(crate) mod oom;
 pub(crate) mod preflight;
 pub(crate) mod recheck;
 pub(crate) mod restarting;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::recheck::{self, UnhealthyPod};
 use super::scope::OptionalCheck;
 use crate::core::final_check::Problem;
-use crate::core::journal::{Record, Run};
+use crate::core::journal::{Record, Rescue, Run};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
@@ -29,6 +29,8 @@ pub struct SafetyChecks {
     pub unhealthy: Vec<UnhealthyPod>,
     /// The containers that have recently restarted in any pod.
     pub restarting: BTreeSet<Box<str>>,
+    /// Set if the run only raises values, including a memory limit.
+    pub rescue: Option<Rescue>,
     /// Pods that are not ready with the recommended values, if those are the last run's.
     pub unready: Option<Problem>,
     /// The record has the requested persistence, but the cluster lacks its admission policy.

@@ -148,6 +148,10 @@ impl FleetMember {
         let shortage = preflight.shortages().first().map(ToString::to_string);
         let ((policy, not_checked), is_single) =
             (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
+        let mut notes = [preflight.input_warnings.clone(), preflight.prompt_warnings(spec)].concat();
+        if preflight.is_urgent() {
+            notes.extend(preflight.pace_note().map(str::to_owned));
+        }
         Self {
             workload: preflight.workload.reference.clone(),
             context,
@@ -164,7 +168,7 @@ impl FleetMember {
             min_duration: preflight.plan.min_duration(&policy),
             prometheus: policy.analysis.needs_prometheus().then(|| policy.analysis.prometheus.to_string()),
             notices: preflight.notices.clone(),
-            notes: preflight.input_warnings.iter().cloned().chain(preflight.prompt_warnings(spec)).collect(),
+            notes,
             requests_delta,
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::RETAINED_RUNS;
 use super::entry::RunStarted;
-use super::run::StepRecord;
 use super::snapshot::RunSnapshot;
+use super::step::StepRecord;
 use super::takeover::Takeover;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::core::model::revision::Revision;

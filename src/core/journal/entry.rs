@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Record;
+use super::rescue::{OomKill, Rescue};
 use crate::core::adopt::Adoption;
 use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};
 use crate::core::analysis::gate::ServerTiming;
@@ -85,6 +86,10 @@ pub enum Entry {
     PodsExcluded {
         why: ExclusionReason,
         pods: Vec<PodUid>,
+    },
+    /// Containers of a rescue were OOM-killed.
+    OomKilled {
+        kills: Vec<OomKill>,
     },
     /// Every step passed. From now on, admission policies of this run may exist.
     Persisting,
@@ -214,6 +219,9 @@ pub struct RunStarted {
     /// The containers that had recently restarted in any pod.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restarting: BTreeSet<Box<str>>,
+    /// Set if the run only raises values, including a memory limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rescue: Option<Rescue>,
     /// Admission's objection, at the start, to a template with these values and those that stood.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_admitted: Option<String>,
@@ -335,6 +343,9 @@ const UNDONE_EDITS_SCHEMA: u32 = 8;
 /// The first format with accepted symptoms.
 const ACCEPTANCE_SCHEMA: u32 = 9;
 
+/// The first format with the OOM kills of a rescue.
+const OOM_KILL_SCHEMA: u32 = 10;
+
 /// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
 fn policy_schema(policy: &Policy) -> Option<u32> {
     let analysis = &policy.analysis;
@@ -372,6 +383,9 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
+        if matches!(self, Self::OomKilled { .. }) {
+            return OOM_KILL_SCHEMA;
+        }
         if matches!(self, Self::Accepted { .. }) {
             return ACCEPTANCE_SCHEMA;
         }
@@ -428,6 +442,7 @@ impl Entry {
             Self::Approved { .. } => "approved",
             Self::Passed { .. } => "passed",
             Self::PodsExcluded { .. } => "leftAlone",
+            Self::OomKilled { .. } => "oomKilled",
             Self::Persisting => "persisting",
             Self::Adopt { .. } => "adopt",
             Self::Adopting(_) => "adopting",

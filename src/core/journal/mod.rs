@@ -7,9 +7,11 @@ mod compacted;
 mod entry;
 mod persistence;
 mod pod;
+mod rescue;
 mod run;
 mod settings;
 mod snapshot;
+mod step;
 mod takeover;
 
 use std::collections::BTreeMap;
@@ -22,8 +24,10 @@ pub use entry::{Append, Entry, Reference, RunStarted};
 pub(crate) use entry::{ExclusionReason, GIT_ORIGIN, Generations, SelectedPod};
 pub use pod::PodDisposition;
 pub(crate) use pod::RecordedPod;
-pub(crate) use run::{Approval, StepRecord, most_frequent};
+pub use rescue::{OomKill, Pace, Rescue};
+pub(crate) use run::most_frequent;
 pub use run::{Run, Stage};
+pub(crate) use step::{Approval, StepRecord};
 pub(crate) use takeover::Takeover;
 
 use self::snapshot::RunSnapshot;
@@ -39,7 +43,7 @@ use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 9;
+pub const SCHEMA: u32 = 10;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;
@@ -215,6 +219,7 @@ impl Record {
             | Entry::Startup { .. }
             | Entry::TrialPodRequested
             | Entry::TrialPodDeleted
+            | Entry::OomKilled { .. }
             | Entry::PodsExcluded { .. }
             | Entry::RollbackStarted { .. }
             | Entry::EditsUndone(_)

@@ -12,6 +12,7 @@ use super::JournalError;
 use super::compacted::RunSummary;
 use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod};
 use super::pod::{PodDisposition, RecordedPod};
+use super::step::{Approval, StepRecord};
 use super::takeover::Takeover;
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
@@ -101,44 +102,6 @@ pub enum Stage {
     },
 }
 
-/// The history of a step, for display.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct StepRecord {
-    pub step: usize,
-    pub started: Timestamp,
-    pub pods: usize,
-    pub at_target: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub approval: Option<Approval>,
-    pub passed: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "looks")]
-    pub measurements: Vec<Measurement>,
-}
-
-/// The manual approval that follows a step.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(tag = "state")]
-pub enum Approval {
-    Pending,
-    Granted { by: String },
-}
-
-impl StepRecord {
-    /// The compacted form, which keeps only the worst pod samples of each measurement.
-    fn compacted(&self) -> Self {
-        let mut compacted = self.clone();
-        for measurement in &mut compacted.measurements {
-            measurement.pods.truncate(RETAINED_SAMPLES);
-        }
-        compacted
-    }
-}
-
-/// Pod samples retained per measurement in a finished run.
-const RETAINED_SAMPLES: usize = 5;
-
 /// Distinct values with their counts, most frequent first.
 pub(crate) fn most_frequent(
     values: impl Iterator<Item = impl Borrow<ContainerResources> + Ord>,
@@ -205,7 +168,7 @@ impl Run {
             (RunOutcome::Superseded { by_run }, at, Vec::new())
         };
         RunSummary {
-            started: self.started.clone(),
+            started: self.started.compacted(),
             at: self.at,
             by: self.by.clone(),
             takeovers: self.takeovers.clone(),
@@ -254,6 +217,7 @@ impl Run {
                 }
             }
             Entry::PodsExcluded { why, pods } => self.exclude_pods(why, pods),
+            Entry::OomKilled { kills } => self.add_oom_kills(kills),
             Entry::Persisting => self.enter(Stage::Persisting { since: at }),
             Entry::Adopt { until, allow_unhealthy } => self.request_adoption(until, allow_unhealthy, at),
             Entry::Startup { check, gap } => self.set_startup(check, gap, at),

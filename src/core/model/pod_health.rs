@@ -32,13 +32,13 @@ pub(crate) fn was_last_oom_killed(container: &ContainerView) -> bool {
     container.last_termination().is_some_and(ContainerTermination::is_oom_kill)
 }
 
-/// Whether the container is unavailable because of repeated OOM kills.
+/// Whether the container is unavailable after an OOM kill, and is being restarted.
 pub(crate) fn is_oom_looping(container: &ContainerView) -> bool {
     let is_looping = match &container.state {
         ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff",
         // Without an earlier restart, the restart policy may be `Never`.
         ContainerState::Terminated(_) => container.restart_count > 0,
-        ContainerState::Running { ready, .. } => !ready && container.restart_count > 1,
+        ContainerState::Running { ready, .. } => !ready && container.restart_count > 0,
         ContainerState::Unknown => false,
     };
     is_looping && was_last_oom_killed(container)
@@ -51,11 +51,6 @@ const FATAL_WAITING_REASONS: [&str; 4] =
 /// Compares a pod with its restart counts before the run. `expected` has the restarts that `resizePolicy` explains.
 /// Exit code 137 alone does not indicate an OOM kill: a container that ignores SIGTERM also exits with it when the
 /// kubelet restarts it for a resize.
-pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
-    unhealthy_containers(view, before, expected).next()
-}
-
-/// Like [`check_pod`], for every container.
 pub(crate) fn unhealthy_containers(
     view: &PodView,
     before: &Restarts,
@@ -130,6 +125,10 @@ mod tests {
     }
 
     /// The container had restarted twice before the run, unless `actual` is 0.
+    fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
+        unhealthy_containers(view, before, expected).next()
+    }
+
     #[rstest]
     #[case(0, 0, None)]
     #[case(2, 0, None)]

@@ -131,6 +131,12 @@ impl Steps {
         &self.0
     }
 
+    /// The steps before the zero-based `step`, and then one for all pods.
+    #[must_use]
+    pub(crate) fn ending_at(&self, step: usize) -> Self {
+        Self(self.0.iter().copied().take(step).chain([Share::Percent(100)]).collect())
+    }
+
     /// Prepends a one-pod step if the first step was probably meant as a percentage: `50` would resize all of 8 pods
     /// at once.
     #[must_use]

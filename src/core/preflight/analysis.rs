@@ -35,7 +35,8 @@ impl PreflightReport {
 
     /// The settings of a new run. A resumed run uses those in the record.
     pub fn policy(&self, spec: &RunSpec) -> Policy {
-        let steps = spec.policy.steps.with_safe_first_step(self.plan.eligible().count());
+        let paced = spec.paced_policy(self.safety.rescue.as_ref(), &self.record);
+        let steps = paced.steps.with_safe_first_step(self.plan.eligible().count());
         let chosen = match self.start_decision(spec) {
             StartDecision::Resume(run) if spec.policy.verify => run.started.policy.verify_startup,
             StartDecision::Start
@@ -44,7 +45,7 @@ impl PreflightReport {
             | StartDecision::Denied(_) => self.chosen_startup,
         };
         let verify_startup = spec.policy.verify_startup.or(chosen);
-        Policy { steps, verify_startup, analysis: self.requested_analysis(spec), ..spec.policy.clone() }
+        Policy { steps, verify_startup, analysis: self.requested_analysis(spec), ..paced }
     }
 
     /// The settings that the run will have, and what it cannot check.

@@ -15,6 +15,7 @@ pub(crate) mod operator;
 pub mod plan;
 pub(crate) mod recommender;
 mod reference;
+mod rescue;
 pub(crate) mod reversibility;
 pub(crate) mod runtime;
 mod selection;
@@ -55,6 +56,8 @@ use crate::core::model::ineligible::IneligibleReason;
 pub struct RunSpec {
     pub recommendation: Recommendation,
     pub policy: Policy,
+    /// The user has set the steps, the pause or an analysis.
+    pub has_explicit_pace: bool,
     /// The file, URL or object that the recommendation came from.
     pub origin: String,
     /// With `--from git`, what the recommendation was derived from.
@@ -420,6 +423,7 @@ impl PreflightReport {
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             restarting: self.safety.restarting.clone(),
+            rescue: self.safety.rescue.clone(),
             not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
             job: None,
             known_rollback: None,

@@ -208,6 +208,7 @@ impl WorkloadRecommendation {
     pub fn run_spec(&self) -> Option<RunSpec> {
         Some(RunSpec {
             branch: None,
+            has_explicit_pace: false,
             recommendation: self.recommendation()?,
             policy: Policy::default(),
             origin: "recommend".to_owned(),

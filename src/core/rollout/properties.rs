@@ -108,6 +108,7 @@ impl FakeCluster {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            rescue: None,
             not_admitted: None,
             job: None,
             known_rollback: None,

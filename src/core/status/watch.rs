@@ -254,6 +254,7 @@ mod tests {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            rescue: None,
             not_admitted: None,
             job: None,
             known_rollback: None,

@@ -146,7 +146,9 @@ impl PreflightRunner<'_> {
         let pods = pods?;
         let (StoredRecord { record, version: record_version }, mut warnings) = record?;
         let owned = pods.iter().filter(|pod| workload.owns(pod));
-        let plan = plan(&workload, owned, spec.recommendation.containers(), &spec.policy, self.version.minor);
+        let safety = self.safety_checks(&workload, &record, &pods, spec).await?;
+        let policy = spec.paced_policy(safety.rescue.as_ref(), &record);
+        let plan = plan(&workload, owned, spec.recommendation.containers(), &policy, self.version.minor);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
         let is_plan_or_run = matches!(depth, PreflightDepth::Plan | PreflightDepth::Run);
         let dry_runs =
@@ -160,7 +162,7 @@ impl PreflightRunner<'_> {
         );
         let mut preflight = PreflightReport {
             dry_runs: dry_runs?,
-            safety: self.safety_checks(&workload, &record, &pods, spec).await?,
+            safety,
             workload,
             plan,
             record,
@@ -386,7 +388,7 @@ impl PreflightRunner<'_> {
             preflight.input_warnings.extend(doubt);
             preflight.not_checked.extend(standby);
         }
-        if spec.policy.verify {
+        if spec.policy.verify && !preflight.is_urgent() {
             Box::pin(self.choose_checks(preflight, spec, &pods)).await?;
         }
         if spec.policy.analysis.is_enabled() {

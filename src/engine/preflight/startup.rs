@@ -13,7 +13,7 @@ use crate::core::evidence::recheck::{EVICTED, OOM_KILLED};
 use crate::core::evidence::restarting::restarting_containers;
 use crate::core::evidence::scope::Gap;
 use crate::core::final_check::{FinalCheck, Live};
-use crate::core::journal::{Record, Run};
+use crate::core::journal::{Record, Rescue, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::{HoldMethod, WorkloadView};
@@ -69,6 +69,7 @@ impl PreflightRunner<'_> {
             startup_warning: preflight::warning(mode, workload, values, pods).and_then(|warning| {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
+            rescue: Rescue::of(spec, record, &owned.clone().collect::<Vec<_>>(), now),
             restarting: restarting_containers(&runs, owned, now),
             unhealthy,
         })

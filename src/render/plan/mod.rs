@@ -92,6 +92,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     page.fields("change", &changes(spec.recommendation.containers(), plan));
     let steps = plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
     page.field("steps", &steps.collect::<Vec<_>>().join(", "));
+    page.messages("", preflight.pace_note());
     if spec.policy.pause == Pause::Manual {
         page.field("pause", MANUAL_PAUSE);
     }

@@ -307,6 +307,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        rescue: None,
         not_admitted: None,
         job: None,
         known_rollback: None,

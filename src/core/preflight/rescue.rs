@@ -1,0 +1,81 @@
+//! Whether a run is a rescue, and whether OOM kills make it urgent from its start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::{PreflightReport, RunSpec};
+use crate::core::evidence::oom::kill_at_current_limit;
+use crate::core::journal::{Pace, Record, Rescue, Run};
+use crate::core::model::pod::PodView;
+use crate::core::model::resize::raises_memory_limit;
+use crate::core::model::resources::ResourceKey;
+use crate::core::run::policy::Policy;
+use crate::core::standing::{lowered, raised};
+use crate::core::time::elapsed;
+
+const RECENT: Duration = Duration::from_hours(1);
+
+impl Rescue {
+    /// `None` unless the run only raises values of the `replicas`, including a memory limit.
+    pub(crate) fn of(spec: &RunSpec, record: &Record, replicas: &[&PodView], now: Timestamp) -> Option<Self> {
+        if let Some(resumed) = record.active().filter(|run| run.started.revision == spec.revision()) {
+            return resumed.started.rescue.clone();
+        }
+
+        let target = spec.recommendation.containers();
+        let mut befores = replicas.iter().map(|pod| pod.desired_of(target.keys())).collect::<BTreeSet<_>>();
+        // A rollback returns to the baselines of a superseded run, which may be higher.
+        befores.extend(record.active().into_iter().flat_map(Run::distinct_baselines));
+        let raises = raised(target, &befores);
+        let limits = raises.settings().filter(|raise| raise.slot.key == ResourceKey::LimitsMemory);
+        let containers = limits.map(|raise| raise.slot.container).collect::<BTreeSet<_>>();
+        if containers.is_empty() || !lowered(target, &befores).is_empty() {
+            return None;
+        }
+
+        let runs = record.summaries(now);
+        let was_killed = |pod: &PodView, name: &String| {
+            let container = pod.containers.get(name.as_str());
+            let has_old_limit = container.is_some_and(|view| raises_memory_limit(&view.desired, &target[name]));
+            has_old_limit && kill_at_current_limit(&runs, pod, name, now).is_some_and(|at| elapsed(at, now) <= RECENT)
+        };
+        let pace = if spec.has_explicit_pace {
+            Pace::Explicit
+        } else if replicas.iter().any(|pod| containers.iter().any(|name| was_killed(pod, name))) {
+            Pace::Urgent
+        } else {
+            Pace::Default
+        };
+        Some(Self { containers, pace, since: now, kills: BTreeMap::new() })
+    }
+}
+
+impl RunSpec {
+    /// The requested settings, at the pace of the rescue.
+    pub(crate) fn paced_policy(&self, rescue: Option<&Rescue>, record: &Record) -> Policy {
+        if self.has_explicit_pace || rescue.is_none_or(|rescue| rescue.pace != Pace::Urgent) {
+            return self.policy.clone();
+        }
+        let resumed = record.active().filter(|run| run.started.revision == self.revision());
+        self.policy.urgent_from(resumed.map_or(0, Run::last_step))
+    }
+}
+
+impl PreflightReport {
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.safety.rescue.as_ref().is_some_and(|rescue| rescue.pace == Pace::Urgent)
+    }
+
+    /// How OOM kills change the steps, if they do or may.
+    pub(crate) fn pace_note(&self) -> Option<&'static str> {
+        match self.safety.rescue.as_ref()?.pace {
+            Pace::Urgent => {
+                Some("a pod was OOM-killed at the old limit, so one step resizes all, without a pause or an analysis")
+            }
+            Pace::Default => Some("after an OOM kill, one step resizes all remaining pods"),
+            Pace::Explicit => None,
+        }
+    }
+}
