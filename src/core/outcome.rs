@@ -30,6 +30,8 @@ pub enum Outcome {
     Partial(Goal),
     /// Every step passed, but the requested startup check did not run.
     Unchecked(Goal),
+    /// The pods keep a raised memory limit, although some were OOM-killed at it.
+    Outgrown,
     /// Every step passed, but the final check found unready pods, or none with the values.
     Unconfirmed,
     /// The run ended, but the cluster could not be read afterwards.
@@ -61,7 +63,9 @@ impl Outcome {
         match self {
             Self::Unchanged | Self::NothingToDo | Self::Done(_) => Exit::Done,
             Self::Planned => Exit::ChangesPending,
-            Self::Partial(_) | Self::Unchecked(_) | Self::Unconfirmed | Self::Unhealthy => Exit::PartiallyDone,
+            Self::Partial(_) | Self::Unchecked(_) | Self::Unconfirmed | Self::Unhealthy | Self::Outgrown => {
+                Exit::PartiallyDone
+            }
             Self::Unknown | Self::Error => Exit::Unexpected,
             Self::StartupInconclusive(_) => Exit::Inconclusive,
             Self::Failed => Exit::RolledBack,
@@ -85,7 +89,7 @@ impl Outcome {
         match self {
             Self::Planned => "planned",
             Self::Unchanged => "unchanged",
-            Self::Unhealthy => "unhealthy",
+            Self::Unhealthy | Self::Outgrown => "unhealthy",
             Self::NothingToDo => "nothing to do",
             Self::Done(goal) | Self::Partial(goal) | Self::Unchecked(goal) | Self::StartupInconclusive(goal) => {
                 goal.label()

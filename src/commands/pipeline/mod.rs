@@ -351,7 +351,7 @@ pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<
             confirmed.is_some() && !matches!(outcome, Outcome::Unchanged | Outcome::NothingToDo | Outcome::Unhealthy);
         worst = worst.max(outcome.exit());
         let may_continue = outcome.is_success()
-            || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy)
+            || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy | Outcome::Outgrown)
             || outcome.awaits_approval() && !target.prompts_for_approval();
         finished.push((target, outcome));
         if !may_continue {

@@ -99,6 +99,7 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
                 outcome,
                 Outcome::Partial(_)
                     | Outcome::Unchecked(_)
+                    | Outcome::Outgrown
                     | Outcome::Busy
                     | Outcome::Unfinished(StopReason::SupersedeRequested { .. })
                     | Outcome::StoppedWhilePersisting(StopReason::SupersedeRequested { .. })

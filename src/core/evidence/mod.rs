@@ -62,6 +62,12 @@ impl Checks {
             metrics: passed_if(steps_passed && metrics_passed(&analyzed_steps(run))),
             startup: passed_if(run.startup == Some(StartupCheck::Passed)),
         };
+        if run.started.is_outgrown() {
+            checks.readiness = CheckResult::Failed;
+        }
+        if run.started.is_outgrown() || run.started.is_urgent() {
+            checks.metrics = CheckResult::NotChecked;
+        }
         match run.outcome.cause() {
             Some(
                 Cause::Infeasible { .. }

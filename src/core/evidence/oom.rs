@@ -1,11 +1,16 @@
-//! Whether a container was OOM-killed at the memory limit that it has now. Pod status keeps a kill through a resize.
+//! OOM kills: the limit at which they happened, and the values that give a container more.
+
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use crate::core::journal::RunSummary;
-use crate::core::model::pod::PodView;
+use crate::core::journal::{OomKill, RunSummary};
+use crate::core::model::pod::{PodView, QosClass};
 use crate::core::model::resize::{applied_resources, raises_memory_limit};
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::name_list::name_list;
+
+const MAX_LISTED_PODS: usize = 3;
 
 /// The time of the container's last termination, if that was an OOM kill and none of the `runs` has raised the limit
 /// since. A kill without a time counts as one of `now`.
@@ -35,4 +40,38 @@ pub(crate) fn kill_at_current_limit(
         has_raised && second < completed.as_second() && !run.started.is_outgrown_by(&pod.uid, name)
     };
     (!runs.iter().any(has_raised_since)).then_some(killed_at)
+}
+
+/// The values that give the container at least this memory limit. They lower it in no pod, and keep the QoS class.
+pub(crate) fn with_memory_limit<'a>(name: &str, limit: u64, pods: impl Iterator<Item = &'a PodView>) -> Resources {
+    let mut values = Resources::default();
+    values.set(ResourceKey::LimitsMemory, Some(limit));
+    let mut is_guaranteed = false;
+    for pod in pods.filter(|pod| pod.is_live()) {
+        let current = pod.containers.get(name).and_then(|container| container.desired.limits.memory);
+        values.limits.memory = values.limits.memory.max(current);
+        is_guaranteed |= pod.qos == QosClass::Guaranteed;
+    }
+    if is_guaranteed {
+        values.requests.memory = values.limits.memory;
+    }
+    values
+}
+
+impl OomKill {
+    /// `OOM-killed at the old limit of 64Mi`.
+    pub(crate) fn phrase(&self) -> String {
+        let which = if self.is_at_new_limit { "new" } else { "old" };
+        format!("OOM-killed at the {which} limit of {}", ResourceKey::LimitsMemory.display(self.limit))
+    }
+}
+
+/// One sentence for each container and limit.
+pub(crate) fn describe_kills<'a>(kills: impl IntoIterator<Item = &'a OomKill>) -> Vec<String> {
+    let mut pods_by_event = BTreeMap::<String, Vec<&str>>::new();
+    for kill in kills {
+        let event = format!("container {} was {}", kill.container, kill.phrase());
+        pods_by_event.entry(event).or_default().push(&kill.pod);
+    }
+    pods_by_event.into_iter().map(|(event, pods)| format!("{event} in {}", name_list(pods, MAX_LISTED_PODS))).collect()
 }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use super::{FinalCheck, NamedPod, Problem};
 use crate::core::evidence::CheckResult;
+use crate::core::evidence::oom::describe_kills;
+use crate::core::model::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::PodState;
@@ -34,8 +36,11 @@ impl RunResult {
         let has_failed = matches!(self.outcome, Outcome::Failed | Outcome::StartupInconclusive(Goal::Undone));
         let is_news = match problem {
             Problem::Unready { pods } => {
+                let is_killed =
+                    |pod: &NamedPod| self.oom_kills.iter().any(|kill| kill.is_at_new_limit && kill.uid == pod.uid);
                 self.conclusion.is_validated()
                     && !allow_unhealthy
+                    && !pods.iter().all(is_killed)
                     && self.mark(pods, PodState::Unhealthy, "has the values and is not ready")
             }
             Problem::LacksValues { pods } => self.mark(pods, PodState::Skipped, "does not have the values"),
@@ -108,14 +113,25 @@ impl RunResult {
         is_news
     }
 
-    /// What the final check found that the rest of the result does not say, one sentence each without its period.
+    /// The OOM kills and the findings that the rest of the result does not have, one sentence each without its period.
     pub(crate) fn final_notes(&self) -> Vec<String> {
+        let mut notes = describe_kills(&self.oom_kills);
+        if self.oom_kills.iter().any(|kill| kill.may_keep_pod_limit) {
+            notes.push(POD_LIMIT_ADVICE.to_owned());
+        }
+        notes.extend(self.notes_of_final_check());
+        notes
+    }
+
+    fn notes_of_final_check(&self) -> Vec<String> {
         match &self.final_check {
             Some(FinalCheck::Unknown { reason }) => vec![format!("the workload could not be read again: {reason}")],
             Some(FinalCheck::Read { problems, .. }) => {
                 let is_note = |problem: &&Problem| {
                     let is_listed = matches!(problem, Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. });
-                    !is_listed && self.contradiction.as_ref() != Some(problem)
+                    let is_crash = matches!(problem, Problem::Crashed { .. } | Problem::Unready { .. });
+                    let is_explained = is_crash && self.outcome == Outcome::Outgrown;
+                    !is_listed && !is_explained && self.contradiction.as_ref() != Some(problem)
                 };
                 problems.iter().filter(is_note).map(ToString::to_string).collect()
             }

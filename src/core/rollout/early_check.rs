@@ -60,7 +60,8 @@ impl Rollout {
         else {
             return None;
         };
-        let is_analyzed = self.is_running() && self.run.started.policy.analysis.needs_prometheus();
+        let is_analyzed =
+            self.is_running() && self.run.started.policy.analysis.needs_prometheus() && !self.skips_analysis();
         (is_analyzed && step <= self.run.last_step()).then_some(step)
     }
 

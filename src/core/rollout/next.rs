@@ -2,6 +2,7 @@
 
 use super::pods::selection;
 use super::reconciler::Rollout;
+use crate::core::evidence::oom::with_memory_limit;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
 use crate::core::run::cause::Cause;
@@ -69,6 +70,16 @@ pub(super) fn next_commands(
             subcommands_after_stop(reason).iter().map(suggest).collect()
         }
     }
+}
+
+/// A rollout of twice each raised limit at which a container was OOM-killed.
+pub(super) fn further_raise(rollout: &Rollout, observation: &Observation<'_>) -> Option<Suggestion> {
+    let mut values = ContainerResources::new();
+    for kill in rollout.run.started.oom_kills().filter(|kill| kill.is_at_new_limit) {
+        let doubled = || with_memory_limit(&kill.container, kill.limit.saturating_mul(2), observation.pods.values());
+        values.entry(kill.container.clone()).or_insert_with(doubled);
+    }
+    (!values.is_empty()).then(|| command("rollout", &rollout.workload).with_flags(&format_set_flags(&values)))
 }
 
 const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] {

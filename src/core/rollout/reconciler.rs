@@ -377,6 +377,7 @@ impl Rollout {
             server_minor: self.server_minor,
         };
         let mut excluded = BTreeMap::<ExclusionReason, Vec<PodUid>>::new();
+        let mut kills = Vec::new();
         for uid in uids {
             let view = observation.pods.get(&uid);
             let previous = self.pods.get(&uid);
@@ -389,16 +390,17 @@ impl Rollout {
             if let Some(reason) = pod.unrecorded_exclusion() {
                 excluded.entry(reason).or_default().push(uid.clone());
             }
+            kills.extend(view.into_iter().flat_map(|view| self.unrecorded_kills(view, &pod)));
             self.pods.insert(uid, pod);
         }
-        let mut excluded_uids = BTreeSet::new();
+        let mut recorded_uids = self.record_kills(kills, out);
         for (reason, pods) in excluded {
-            excluded_uids.extend(pods.iter().cloned());
+            recorded_uids.extend(pods.iter().cloned());
             self.record(out, Entry::PodsExcluded { why: reason, pods });
         }
         self.counts = PodCounts::of(&self.pods, &self.run);
-        // Recording an exclusion changes the disposition of these pods.
-        self.reconcile_pods(excluded_uids, observation, out);
+        // A recorded exclusion or kill changes the state of its pod.
+        self.reconcile_pods(recorded_uids, observation, out);
     }
 
     fn send_patches_and_evictions(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> PatchBlockers {

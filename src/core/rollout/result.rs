@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::adopt::block_values;
-use super::next::next_commands;
+use super::next::{further_raise, next_commands};
 use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
@@ -71,6 +71,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let (owner, mut next) =
         (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation));
     next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb.to_string(), &command.flags));
+    if validated {
+        next.splice(..0, further_raise(rollout, observation));
+    }
     if validated && !lowered(&rollout.run.started.target, &rollout.run.distinct_baselines()).is_empty() {
         let server = rollout.run.started.policy.analysis.prometheus.as_url_flag();
         next.push(follow_up().with_flags(&server.unwrap_or_default()).on(&rollout.workload));
@@ -94,6 +97,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
         restored_persistence: restored_policy.map(|policy| policy.request.target.clone()).unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
+        oom_kills: rollout.run.started.oom_kills().cloned().collect(),
         final_check: None,
         contradiction: None,
         is_rolling_back: ControlAction::Resume.restores(&rollout.run),
@@ -156,6 +160,8 @@ fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Ou
     match (&rollout.adopting.deferred_stop, &rollout.run.startup) {
         // A stop that was deferred during the adoption explains why the values were not persisted.
         (Some(stop), _) if persist_failed => Outcome::StoppedWhilePersisting(stop.clone()),
+        // `adopt` was asked to keep the raise as it is.
+        _ if rollout.run.started.is_outgrown() && rollout.run.first_ended.is_none() => Outcome::Outgrown,
         (_, None | Some(StartupCheck::Passed)) => reached(goal, is_partial || lacks_values || persist_failed),
         (_, Some(StartupCheck::Inconclusive { .. })) => Outcome::StartupInconclusive(goal),
         // The check was requested and never ran.

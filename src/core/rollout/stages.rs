@@ -42,7 +42,7 @@ impl Rollout {
             } else if let Some(PodProgress::Failed(_, cause)) = failed_pod.map(|pod| &pod.progress) {
                 self.roll_back((**cause).clone(), observation, out);
             } else if let Some(cause) = self.early_failure(observation, out) {
-                self.roll_back(cause, observation, out);
+                self.fail_analysis(cause, observation, out);
             }
         }
         while self.is_running() && self.advance(observation, out) == Progress::Changed {
@@ -71,6 +71,10 @@ impl Rollout {
                     self.analysis = None;
                     return progress;
                 }
+                if self.skips_analysis() {
+                    self.pass_if_approved(step, observation, out);
+                    return Progress::Changed;
+                }
                 match analysis::advance(self, step, observation, out) {
                     analysis::AnalysisStep::Wait => Progress::Waiting,
                     analysis::AnalysisStep::Pass => {
@@ -78,7 +82,7 @@ impl Rollout {
                         Progress::Changed
                     }
                     analysis::AnalysisStep::Fail(cause) => {
-                        self.roll_back(cause, observation, out);
+                        self.fail_analysis(cause, observation, out);
                         Progress::Changed
                     }
                     analysis::AnalysisStep::Stop(stop) => {
@@ -183,7 +187,7 @@ impl Rollout {
             self.stop(StopReason::AwaitingApproval { step }, observation);
         } else if skips_pause {
             self.pass_step(step, out);
-        } else if !self.is_analyzed(step) {
+        } else if self.skips_analysis() || !self.is_analyzed(step) {
             self.pass_if_approved(step, observation, out);
         } else {
             self.record(out, Entry::Analyzing { step });

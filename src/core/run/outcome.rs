@@ -9,6 +9,7 @@ use super::pod_state::PodState;
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::{FinalCheck, Problem};
+use crate::core::journal::OomKill;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
@@ -148,6 +149,9 @@ pub struct RunResult {
     /// Pods that the scheduler preempted for this run, as `namespace/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<String>,
+    /// Those during a rescue.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub oom_kills: Vec<OomKill>,
     /// The workload and its pods as they were read after the run had ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub final_check: Option<FinalCheck>,

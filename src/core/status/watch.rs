@@ -354,6 +354,7 @@ mod tests {
             restored_persistence: ContainerResources::new(),
             final_check: None,
             contradiction: None,
+            oom_kills: Vec::new(),
             holds_workload: false,
             is_rolling_back: false,
             preempted: Vec::new(),

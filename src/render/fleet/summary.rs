@@ -205,7 +205,8 @@ const fn needs_rerun(outcome: &Outcome) -> bool {
 }
 
 /// The outcomes that leave something to do, each with its label and default verb.
-const NEXT_STEPS: [(OutcomeFilter, &str, Verb); 4] = [
+const NEXT_STEPS: [(OutcomeFilter, &str, Verb); 5] = [
+    (|outcome| *outcome == Outcome::Outgrown, "to raise it further", Verb::Rollout),
     (is_held, "to undo held runs", Verb::Rollback),
     (needs_persistence, "to keep the values", Verb::Adopt),
     (is_undone, "to finish the undo", Verb::Commit),
@@ -259,7 +260,10 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             let is_taken_out = item.outcome.outcome == Outcome::Failed && merged[0].1.verb == Verb::Commit;
             is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && has_next_step(item))
         };
-        let is_whole = merged.len() == 1 && totals.items.len() > 1 && totals.items.iter().all(is_covered);
+        let is_whole = default_verb != Verb::Rollout
+            && merged.len() == 1
+            && totals.items.len() > 1
+            && totals.items.iter().all(is_covered);
         let files = totals.files.as_ref().filter(|_| is_whole);
         for (item, suggestion) in merged {
             add(

@@ -129,7 +129,13 @@ impl RunViewModel {
     pub(crate) fn apply(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.start(at, started),
-            Event::StepStarted { step, wanted: desired, eligible, pods, .. } => {
+            Event::StepStarted { step, share, wanted: desired, eligible, pods } => {
+                // A rescue has made this step the last.
+                if let Some(row) = self.steps.get_mut(*step).filter(|row| row.share != *share) {
+                    row.share = *share;
+                    self.steps.truncate(step + 1);
+                    self.min_step_duration = SignedDuration::ZERO;
+                }
                 self.not_started = eligible.saturating_sub(*desired);
                 self.start_step(*step, *desired, at);
                 for name in pods {

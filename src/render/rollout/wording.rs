@@ -214,7 +214,7 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
     if result.pods.is_empty() {
         return format!("the pods have {}{suffix}", values_in_prose(&result.target));
     }
-    let pods = result.pods.iter().filter(|pod| pod.state == PodState::Ready).count();
+    let pods = result.pods.iter().filter(|pod| matches!(pod.state, PodState::Ready | PodState::Unhealthy)).count();
     if pods == 0 {
         return "every step passed, but the resized pods no longer exist".to_owned();
     }
@@ -269,6 +269,10 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     let success = |message: String| {
         if result.outcome.is_success() { (state_style::GOOD, TextStyle::Good, message) } else { warning(message) }
     };
+    if result.outcome == Outcome::Outgrown {
+        let (values, except) = (values_in_prose(&result.target), except_suffix(result, EXCLUDED));
+        return failure(format!("still out of memory; the pods keep {values}{except}"));
+    }
     if let Some(message) = final_check_headline(result) {
         return if result.outcome.counts_as_failure() { failure(message) } else { warning(message) };
     }

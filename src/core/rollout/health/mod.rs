@@ -4,6 +4,7 @@ pub(crate) mod raise;
 pub(crate) mod readiness;
 pub(crate) mod recheck;
 pub(crate) mod recovery;
+pub(crate) mod rescue;
 pub(crate) mod reverts;
 mod shared_failure;
 pub(crate) mod stability;

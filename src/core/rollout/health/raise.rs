@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::rescue::has_outgrown;
 use crate::core::analysis::evaluators::restarts;
 use crate::core::journal::Run;
 use crate::core::model::pod::{ContainerRole, ContainerState};
@@ -30,7 +31,8 @@ fn crashed_containers(run: &Run, cause: &Cause, observation: &Observation<'_>) -
     for (uid, recorded) in run.pods.iter().filter(|(_, recorded)| recorded.disposition.is_selected()) {
         let Some(view) = observation.pods.get(uid) else { continue };
         let expected = expected_restarts(run, recorded, view);
-        crashed.extend(unhealthy_containers(view, &recorded.restarts, &expected).map(|unhealthy| unhealthy.container));
+        let unhealthy = unhealthy_containers(view, &recorded.restarts, &expected);
+        crashed.extend(unhealthy.filter(|one| !has_outgrown(run, recorded, one)).map(|one| one.container));
     }
     let is_crash = if let Cause::Unhealthy { container, .. } = cause {
         // Readiness flapping has this cause too.

@@ -169,7 +169,11 @@ impl PodCounts {
     fn add_wait(&mut self, uid: &PodUid, pod: &TrackedRunPod) {
         // An abort does not wait for pods that it leaves unchanged.
         let is_left_unchanged = pod.goal == PodGoal::Current && pod.is_rollback_complete();
-        if let Some(rank) = pod.state().filter(|_| !is_left_unchanged).and_then(|state| urgency(state, &pod.progress)) {
+        let is_given_up = pod.observed.has_outgrown && matches!(pod.progress, PodProgress::AtTarget { .. });
+        if is_left_unchanged || is_given_up {
+            return;
+        }
+        if let Some(rank) = pod.state().and_then(|state| urgency(state, &pod.progress)) {
             self.awaited += 1;
             let is_more_urgent =
                 |(top, since, _): &(u8, ConnectedInstant, _)| rank > *top || rank == *top && pod.since < *since;

@@ -79,6 +79,8 @@ pub(crate) struct PodFacts {
     pub old_template: bool,
     /// It restarted after it was selected, but before the kubelet started the resize.
     pub restarted_early: bool,
+    /// It was OOM-killed at the higher limit of a rescue, so the run no longer waits for it to be ready.
+    pub has_outgrown: bool,
     pub spec: SpecMatches,
 }
 
@@ -286,6 +288,7 @@ impl TrackedRunPod {
             }
             PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. } => PodState::Chosen,
             PodProgress::Resizing(state) => to_pod_state(state),
+            PodProgress::AtTarget { .. } if self.observed.has_outgrown => PodState::Unhealthy,
             PodProgress::AtTarget { awaiting_ready_since: None, .. } => PodState::Ready,
             PodProgress::AtTarget { .. } => PodState::Applied,
             PodProgress::Restored => PodState::Restored,
@@ -305,6 +308,7 @@ impl TrackedRunPod {
             (PodProgress::Resizing(_) | PodProgress::AtTarget { .. }, _) if self.observed.is_node_unready => {
                 NODE_NOT_READY.to_owned()
             }
+            (PodProgress::AtTarget { .. }, _) if self.observed.has_outgrown => "OOM-killed at the new limit".to_owned(),
             (PodProgress::Resizing(state), _) => kubelet_message(state).to_owned(),
             (PodProgress::Failed(_, cause) | PodProgress::DoesNotFit { cause, .. }, _) => cause.message(),
             (PodProgress::Gone(reason), _) => (*reason).to_owned(),

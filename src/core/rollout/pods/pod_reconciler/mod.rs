@@ -13,7 +13,7 @@ use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::preflight::eligibility;
 use crate::core::preflight::plan;
-use crate::core::rollout::health::{readiness, recovery, reverts};
+use crate::core::rollout::health::{readiness, recovery, rescue, reverts};
 use crate::core::rollout::pods::desired::{causes_restart, check_not_foreign, desired_resources};
 use crate::core::rollout::pods::state::{PodFacts, PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::run::observation::ObservedWorkload;
@@ -93,7 +93,10 @@ impl PodReconciler<'_> {
             pod.progress,
             PodProgress::Resizing(_) | PodProgress::AtTarget { awaiting_ready_since: Some(_), .. }
         ) && pod.accepted_at.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
-        is_resize_unstarted(&pod.progress) || may_lag && recovery::is_recovering(self.run, recorded, view)
+        let has_old_limit = matches!(pod.progress, PodProgress::Resizing(_)) && rescue::awaits_rescue(self.run, view);
+        is_resize_unstarted(&pod.progress)
+            || has_old_limit
+            || may_lag && recovery::is_recovering(self.run, recorded, view)
     }
 
     /// Whether pods of a superseded run must be restored now. They keep their values until a step selects them, to
@@ -173,6 +176,7 @@ impl PodReconciler<'_> {
             restart_pending: resize_outstanding && !is_infeasible && has_unapplied_restart(view),
             old_template,
             restarted_early: false,
+            has_outgrown: self.run.started.oom_kills_of(&view.uid).iter().any(|kill| kill.is_at_new_limit),
             spec,
         }
     }
@@ -212,8 +216,9 @@ impl PodReconciler<'_> {
         let observed = self.observe(recorded, view);
         // Pods of a superseded run are exempt: that run's resize may have restarted them.
         let is_untouched = recorded.is_none() && observed.spec != SpecMatches::Target;
+        let must_settle = is_untouched && !rescue::awaits_rescue(self.run, view);
         let starting =
-            previous.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_untouched);
+            previous.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && must_settle);
         let ready_since = starting
             .filter(|_| progress == PodProgress::Eligible)
             .map(|pod| pod.starting_ready_since.unwrap_or(self.now));
@@ -288,11 +293,10 @@ impl PodReconciler<'_> {
         }
         // An unrelated spec change makes `observedGeneration` lag again, although the values are still applied.
         let generation_lags = state == ResizeState::Pending && matches!(pod.progress, PodProgress::AtTarget { .. });
-        // A container that was crash-looping at its baseline counts as restored even if it is not running.
-        let is_restored = pod.goal == PodGoal::Baseline
-            && recovery::is_recovering(self.run, recorded, view)
-            && resize::kubelet_reports(view, &desired);
-        if state == ResizeState::Applied || is_restored || (generation_lags && resize::runs_with(view, &desired)) {
+        // A container that these values cannot keep running has them even while it is stopped.
+        let was_crash_looping = pod.goal == PodGoal::Baseline && recovery::is_recovering(self.run, recorded, view);
+        let has_values = (was_crash_looping || pod.observed.has_outgrown) && resize::kubelet_reports(view, &desired);
+        if state == ResizeState::Applied || has_values || (generation_lags && resize::runs_with(view, &desired)) {
             self.at_target(recorded, view, &pod.progress)
         } else {
             PodProgress::Resizing(state)

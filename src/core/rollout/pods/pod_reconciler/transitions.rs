@@ -8,7 +8,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::pod_health;
 use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resize_errors::lacks_statistics;
-use crate::core::rollout::health::recovery;
+use crate::core::rollout::health::{recovery, rescue};
 use crate::core::rollout::pods::desired::{expected_restarts, kept_values};
 use crate::core::rollout::pods::state::{
     NODE_NOT_READY, PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state,
@@ -90,6 +90,29 @@ impl PodReconciler<'_> {
         }
     }
 
+    /// Why the pod fails the run, if it has crashed since its resize. Notes a kill that a rescue tolerates.
+    fn check_health(&self, recorded: &RecordedPod, view: &PodView, pod: &mut TrackedRunPod) -> Option<Cause> {
+        let is_patched = matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. });
+        if !is_patched || self.restart_predates_resize(recorded, view, pod) {
+            return None;
+        }
+
+        let expected = expected_restarts(self.run, recorded, view);
+        let (kills, failures) = pod_health::unhealthy_containers(view, &recorded.restarts, &expected)
+            .partition::<Vec<_>, _>(|unhealthy| rescue::has_outgrown(self.run, recorded, unhealthy));
+        if !kills.is_empty() {
+            pod.observed.has_outgrown = true;
+            pod.losses.at_target = 0;
+        }
+
+        let cause = recovery::cause(self.run, recorded, view, failures.into_iter().next()?, self.server_minor);
+        // A node that reboots restarts every container.
+        if pod.had_unready_node && matches!(cause, Cause::Unhealthy { oom_killed: false, .. }) {
+            return Some(Cause::inconclusive_health(&cause, "its node was not ready"));
+        }
+        Some(cause)
+    }
+
     /// Health checks and timeouts of a pod whose goal is the target.
     fn evaluate_rollout(
         &self,
@@ -100,19 +123,7 @@ impl PodReconciler<'_> {
     ) -> PodTransition {
         let policy = &self.run.started.policy;
         let name = view.name.clone();
-        if matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
-            && !self.restart_predates_resize(recorded, view, pod)
-            && let Some(unhealthy) =
-                pod_health::check_pod(view, &recorded.restarts, &expected_restarts(self.run, recorded, view))
-        {
-            let cause = recovery::cause(self.run, recorded, view, unhealthy, self.server_minor);
-            // A node that reboots restarts every container.
-            if pod.had_unready_node && matches!(cause, Cause::Unhealthy { oom_killed: false, .. }) {
-                return PodTransition::failed(
-                    PodState::Unhealthy,
-                    Cause::inconclusive_health(&cause, "its node was not ready"),
-                );
-            }
+        if let Some(cause) = self.check_health(recorded, view, pod) {
             return PodTransition::failed(PodState::Unhealthy, cause);
         }
         let attempt_started = pod.attempt_started.unwrap_or(self.now);
@@ -135,7 +146,8 @@ impl PodReconciler<'_> {
             let is_recovering = recovery::is_recovering(self.run, recorded, view);
             let min_ready =
                 if is_recovering { policy.min_ready.max(MIN_READY_AFTER_RESTART) } else { policy.min_ready };
-            if ready_since.is_some_and(|ready_since| deadlines.has_elapsed(ready_since, min_ready)) {
+            let has_stayed_ready = ready_since.is_some_and(|ready_since| deadlines.has_elapsed(ready_since, min_ready));
+            if has_stayed_ready || pod.observed.has_outgrown {
                 *awaiting_ready_since = None;
             } else if deadlines.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
                 let cause = Cause::NotReady { pod: name, waited: self.now.since(since) };
