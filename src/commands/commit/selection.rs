@@ -15,6 +15,7 @@ use crate::commands::status::list_records;
 use crate::commands::validated_values::{Present, recommendation_of};
 use crate::core::adopt::with_live_requests;
 use crate::core::evidence::preflight::unhealthy_refusal;
+use crate::core::evidence::recheck;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{followers_text, unsynced_text};
@@ -102,14 +103,17 @@ pub(super) async fn select_proposed(
 
 /// Refuses to write values at which pods have crashed.
 fn reject_unhealthy(args: &CommitArgs, present: &Present) -> CommandResult<()> {
-    let refusal = unhealthy_refusal(&present.reference, &present.record, &present.unhealthy);
-    match refusal.filter(|_| !present.standing.validated.is_empty()) {
-        Some(refusal) if !args.allow_unhealthy => Err(refusal.into()),
-        refusal => {
-            warn(refusal.map(|refusal| refusal.to_string()).as_slice());
-            Ok(())
-        }
+    if present.standing.validated.is_empty() {
+        return Ok(());
     }
+    let refusal = unhealthy_refusal(&present.reference, &present.record, &present.unhealthy);
+    if let Some(refusal) = refusal
+        && !args.allow_unhealthy
+    {
+        return Err(refusal.into());
+    }
+    warn(recheck::describe(&present.unhealthy).map(|crashes| format!("{}: {crashes}", present.reference)).as_slice());
+    Ok(())
 }
 
 pub(super) fn workload_label(workload: &WorkloadRef) -> String {

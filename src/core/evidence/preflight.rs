@@ -53,7 +53,8 @@ impl SafetyChecks {
     }
 
     pub fn notes(&self, spec: &RunSpec) -> impl Iterator<Item = String> {
-        let health_note = recheck::describe(&self.unhealthy).filter(|_| spec.policy.allow_unhealthy);
+        let is_tolerated = spec.policy.allow_unhealthy || recheck::objecting(&self.unhealthy).is_empty();
+        let health_note = if is_tolerated { recheck::describe(&self.unhealthy) } else { None };
         self.startup_warning.clone().into_iter().chain(health_note)
     }
 }
@@ -65,11 +66,8 @@ pub(crate) fn unhealthy_refusal(
     pods: &[UnhealthyPod],
 ) -> Option<PreflightError> {
     let can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
-    (!pods.is_empty()).then(|| PreflightError::UnhealthyPods {
-        workload: workload.clone(),
-        pods: pods.to_vec(),
-        can_roll_back,
-    })
+    let pods = recheck::objecting(pods);
+    (!pods.is_empty()).then(|| PreflightError::UnhealthyPods { workload: workload.clone(), pods, can_roll_back })
 }
 
 /// Whether a startup check is requested and the last run has not passed one for this revision. If so, the check runs

@@ -5,10 +5,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::core::journal::{Record, RunSummary};
+use crate::core::journal::{Record, RunStarted, RunSummary};
 use crate::core::model::pod::{ContainerState, ContainerView, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::name_list::name_list;
+use crate::core::standing::Direction;
 use crate::core::time::elapsed;
 
 /// A crash-looping container runs between its crashes. It counts as recovered after running this long.
@@ -24,6 +25,9 @@ pub struct UnhealthyPod {
     pub container: String,
     /// `OOMKilled`, `CrashLoopBackOff` or `Evicted`.
     pub reason: &'static str,
+    /// It was OOM-killed at the limit of a rescue, and the template has no more. That is no reason to refuse the values.
+    #[serde(skip)]
+    pub needs_more_memory: bool,
 }
 
 /// Rechecks every pod that has `values`, including pods created after the run. `runs` is oldest first.
@@ -38,13 +42,34 @@ pub(crate) fn unhealthy_pods<'a>(
         targets.iter().find_map(|(name, target, period)| {
             let container = pod.containers.get(name.as_str())?;
             let has_values = target.changes_from(&container.desired).is_empty();
-            let reason = crash_reason(container, period, now).filter(|_| has_values)?;
-            Some(UnhealthyPod { pod: pod.name.clone(), container: (*name).clone(), reason })
+            let rescue = period.opening_run.filter(|run| run.rescues(name));
+            let was_killed_in_run = rescue.is_some_and(|run| run.is_outgrown_by(&pod.uid, name));
+            let reason = crash_reason(container, period, now).or(was_killed_in_run.then_some(OOM_KILLED))?;
+            let needs_more_memory =
+                reason == OOM_KILLED && rescue.is_some_and(|run| keeps_template_limit(run, name, container));
+            has_values.then(|| UnhealthyPod {
+                pod: pod.name.clone(),
+                container: (*name).clone(),
+                reason,
+                needs_more_memory,
+            })
         })
     };
     let mut unhealthy = pods.filter(|pod| pod.is_live()).filter_map(recheck).collect::<Vec<_>>();
     unhealthy.sort_by(|a, b| a.pod.cmp(&b.pod));
     unhealthy
+}
+
+/// Whether the container has at least the memory limit of the template. Part of a cut may remain after a raise.
+fn keeps_template_limit(run: &RunStarted, name: &str, container: &ContainerView) -> bool {
+    let in_template = run.template.get(name).and_then(|values| values.get(ResourceKey::LimitsMemory));
+    Direction::of(ResourceKey::LimitsMemory, in_template, container.desired.get(ResourceKey::LimitsMemory))
+        != Direction::Cut
+}
+
+/// The pods that speak against keeping their values.
+pub(crate) fn objecting(pods: &[UnhealthyPod]) -> Vec<UnhealthyPod> {
+    pods.iter().filter(|pod| !pod.needs_more_memory).cloned().collect()
 }
 
 /// The recheck of each container at the values of its last validated run.
@@ -72,7 +97,7 @@ pub(crate) fn of_current_run<'a>(
 }
 
 /// Why the container is unhealthy, if it is. A termination outside `period` happened at other values and is ignored.
-fn crash_reason(container: &ContainerView, period: &Period, now: Timestamp) -> Option<&'static str> {
+fn crash_reason(container: &ContainerView, period: &Period<'_>, now: Timestamp) -> Option<&'static str> {
     let last_exit =
         container.last_termination().filter(|exit| exit.finished_at.is_none_or(|at| period.contains(at)))?;
     let crashed_again = container.restart_count >= 2 && last_exit.exit_code != 0;
@@ -88,14 +113,15 @@ fn crash_reason(container: &ContainerView, period: &Period, now: Timestamp) -> O
 }
 
 /// The period in which a container has had its current values, in whole seconds like pod status.
-struct Period {
+struct Period<'a> {
+    opening_run: Option<&'a RunStarted>,
     since: i64,
     /// The time ranges of runs that tried other values and were rolled back.
     except: Vec<std::ops::RangeInclusive<i64>>,
 }
 
-impl Period {
-    fn of(runs: &[RunSummary], container: &str) -> Self {
+impl<'a> Period<'a> {
+    fn of(runs: &'a [RunSummary], container: &str) -> Self {
         let changes_any = |run: &RunSummary, keys: &[ResourceKey]| {
             let value = |containers: &ContainerResources, key: ResourceKey| containers.get(container)?.get(key);
             let is_changed = |key: &ResourceKey| {
@@ -114,6 +140,7 @@ impl Period {
         let rolled_back =
             runs.iter().filter(|run| run.outcome.cause().is_some() && changes_any(run, &ResourceKey::ALL));
         Self {
+            opening_run: opening_run.filter(|run| run.outcome.cause().is_none()).map(|run| &run.started),
             since: opening_run.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
             except: rolled_back.map(|run| run.at.as_second()..=run.ended.as_second()).collect(),
         }
@@ -133,5 +160,10 @@ pub(crate) fn describe(pods: &[UnhealthyPod]) -> Option<String> {
     };
     let names = name_list(pods.iter().map(|pod| format!("{} ({})", pod.pod, pod.reason)), MAX_LISTED_PODS);
     let verb = if pods.iter().any(|pod| pod.reason == EVICTED) { "failed" } else { "crashed" };
-    Some(format!("{subject} {verb} at the validated values: {names}"))
+    let values = if pods.iter().all(|pod| pod.needs_more_memory) {
+        "the raised memory limit, which is still too low"
+    } else {
+        "the validated values"
+    };
+    Some(format!("{subject} {verb} at {values}: {names}"))
 }

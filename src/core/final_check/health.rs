@@ -35,7 +35,12 @@ impl<'a> Eviction<'a> {
     }
 
     pub(crate) fn into_unhealthy(self) -> UnhealthyPod {
-        UnhealthyPod { pod: self.pod.name.clone(), container: self.cut.slot.container, reason: EVICTED }
+        UnhealthyPod {
+            pod: self.pod.name.clone(),
+            container: self.cut.slot.container,
+            reason: EVICTED,
+            needs_more_memory: false,
+        }
     }
 }
 
@@ -81,7 +86,7 @@ impl Live<'_> {
 
     fn problem_of_pods(&self, record: &Record, values: &ContainerResources, allow_unhealthy: bool) -> Option<Problem> {
         if !allow_unhealthy && let Some(run) = &record.run {
-            let unhealthy = self.unhealthy_at(record, values);
+            let unhealthy = recheck::objecting(&self.unhealthy_at(record, values));
             if !unhealthy.is_empty() {
                 return Some(Problem::Crashed { pods: unhealthy });
             }

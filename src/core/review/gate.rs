@@ -1,6 +1,7 @@
 //! What each command does with the state of the checkout and with a decision. `tests/gate.rs` has the whole table.
 
 use super::{Checkout, Decision, Objection, Review, Untested};
+use crate::core::evidence::recheck;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::name_list::name_list;
 
@@ -87,6 +88,7 @@ impl Gate {
         {
             warnings.push(review.decision.to_string());
         }
+        warnings.extend(recheck::describe(&review.outgrown));
         if !review.merged_early.is_empty() {
             let values = format_values(&review.merged_early);
             warnings.push(format!("the template already has {values}, which no canary has validated"));

@@ -78,6 +78,8 @@ pub(crate) struct Review {
     to_keep: ContainerResources,
     /// Those that the template has without a canary.
     merged_early: ContainerResources,
+    /// The pods that were OOM-killed at a raised limit, which may be merged all the same.
+    outgrown: Vec<UnhealthyPod>,
 }
 
 /// What the cluster says about the values of a review.
@@ -122,6 +124,7 @@ impl Review {
             rejections: Vec::new(),
             to_keep: ContainerResources::new(),
             merged_early: ContainerResources::new(),
+            outgrown: Vec::new(),
         }
     }
 
@@ -230,6 +233,7 @@ impl Review {
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
+            outgrown: Vec::new(),
             pin_violations: Vec::new(),
             other_changes,
             not_held: None,
@@ -255,6 +259,7 @@ impl Review {
         // New values may be what ends the crashes, and their canary will tell.
         let is_on_pods = self.unvalidated.is_none();
         unhealthy.retain(|pod| is_on_pods && self.to_keep.contains_key(&pod.container));
+        self.outgrown = unhealthy.extract_if(.., |pod| pod.needs_more_memory).collect();
         if let Some(objection) = admission {
             let is_on_pods = is_on_pods && self.values_to_admit() == self.target;
             self.decision = Decision::Refused(Objection::NotAdmitted { objection, is_on_pods });

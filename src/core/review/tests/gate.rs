@@ -37,7 +37,12 @@ fn only(head: &str, runs: &[&str]) -> Review {
 }
 
 fn crashed(review: Review) -> Review {
-    let pod = UnhealthyPod { pod: "web-0".into(), container: "app".into(), reason: "CrashLoopBackOff" };
+    let pod = UnhealthyPod {
+        pod: "web-0".into(),
+        container: "app".into(),
+        reason: "CrashLoopBackOff",
+        needs_more_memory: false,
+    };
     review.under(Conditions { unhealthy: vec![pod], ..Conditions::default() })
 }
 

@@ -3,7 +3,7 @@
 
 use super::recovery;
 use crate::core::adopt::AdoptionState;
-use crate::core::evidence::recheck::{describe, unhealthy_pods};
+use crate::core::evidence::recheck::{describe, objecting, unhealthy_pods};
 use crate::core::final_check::health::Eviction;
 use crate::core::model::pod::PodView;
 use crate::core::rollout::adopt::NewPods;
@@ -35,7 +35,7 @@ impl Rollout {
         let cuts = || self.standing(&RunOutcome::ValidatedWithoutPersistence, observation).cuts(observation.now);
         unhealthy.extend(Eviction::all(observation.pods.values(), cuts).into_iter().map(Eviction::into_unhealthy));
 
-        let Some(message) = describe(&unhealthy) else {
+        let Some(message) = describe(&objecting(&unhealthy)) else {
             return Progress::Continue;
         };
         if self.run.adoption.is_some() {
@@ -50,8 +50,10 @@ impl Rollout {
 
     /// Whether the pod was OOM-killed before the run raised its limit, and has not restarted since.
     fn crashed_only_at_baseline(&self, pod: &PodView) -> bool {
-        let is_failed_or_untracked =
-            self.pods.get(&pod.uid).is_none_or(|tracked| matches!(tracked.progress, PodProgress::Failed(..)));
+        let is_failed_or_untracked = self
+            .pods
+            .get(&pod.uid)
+            .is_none_or(|tracked| matches!(tracked.progress, PodProgress::Failed(..)) || tracked.observed.has_outgrown);
         !is_failed_or_untracked
             && self.run.pods.get(&pod.uid).is_some_and(|recorded| recovery::is_recovering(&self.run, recorded, pod))
     }

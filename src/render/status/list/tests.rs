@@ -46,7 +46,7 @@ fn every_record_has_a_row() {
 #[case::healthy(3, None, "Persisted 10% 3/3")]
 #[case::overwritten(0, Some(Problem::TemplateLacksValues), "Overwritten 10% 0/3")]
 #[case::partly_lost(2, Some(Problem::LacksValues { pods: Vec::new() }), "PartlyLost 10% 2/3")]
-#[case::crashed(3, Some(Problem::Crashed { pods: vec![UnhealthyPod { pod: "web-0".into(), container: "app".into(), reason: "OOMKilled" }] }), "OOMKilled 10% 3/3")]
+#[case::crashed(3, Some(Problem::Crashed { pods: vec![UnhealthyPod { pod: "web-0".into(), container: "app".into(), reason: "OOMKilled", needs_more_memory: false }] }), "OOMKilled 10% 3/3")]
 fn a_row_shows_the_present(#[case] with_values: usize, #[case] problem: Option<Problem>, #[case] expected: &str) {
     let ended = Entry::Ended { ending: RunOutcome::Persisted, not_restored: Vec::new(), preempted: Vec::new() };
     let final_check = Some(FinalCheck::Read { pods: 3, with_values, problems: Vec::from_iter(problem) });
