@@ -77,7 +77,8 @@ impl Status {
         // Reverted values do not stand, so nothing replaces the `adopt` that would take them up again.
         let omits_adopt = self.adoption_blocker.is_some() && matches!(self.standing.todo, Todo::Accept(_));
         let subcommands = self.subcommands.iter().filter(|subcommand| !omits_adopt || **subcommand != "adopt");
-        self.eviction.clone().into_iter().chain(subcommands.map(resolve)).collect()
+        let others = self.eviction.clone().into_iter().chain(subcommands.map(resolve));
+        self.remedy.clone().into_iter().chain(others.filter(|other| Some(other) != self.remedy.as_ref())).collect()
     }
 
     /// The values that `adopt` would write by itself, if that is suggested.

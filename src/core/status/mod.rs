@@ -4,6 +4,7 @@
 pub(crate) mod adoption;
 pub mod history;
 mod suggestions;
+pub mod trouble;
 pub(crate) mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +69,10 @@ pub struct Status {
     /// name.
     pub unhealthy: Vec<UnhealthyPod>,
     pub final_check: FinalCheck,
+    /// The worst first.
+    pub troubles: Vec<trouble::Trouble>,
+    /// The command that ends the OOM kills among them.
+    pub remedy: Option<Suggestion>,
     pub standing: Standing,
     /// The subcommands to suggest, before `adoption_blocker` is considered.
     pub subcommands: Vec<&'static str>,
@@ -107,6 +112,8 @@ pub struct PodStatus {
     pub drift: Vec<Drift>,
     /// Pod-level resources (`spec.resources`).
     pub pod_level: Resources,
+    /// `None` if the pod was deleted.
+    pub view: Option<PodView>,
 }
 
 /// One resource value of a pod from each source, in millicores or bytes.
@@ -228,15 +235,7 @@ pub fn status(
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
     let keys = displayed_keys(&target, &template, observation.pods);
     let sources = NewPodSources { template: &template, policy: &overrides };
-    let in_run = |uid: &PodUid| inspection.as_ref().and_then(|inspection| inspection.pods.get(uid).cloned());
-    let status_of = |pod: &PodView| pod_status(pod, in_run(&pod.uid), &keys, sources);
-    let mut pods = observation.pods.values().map(status_of).collect::<Vec<_>>();
-    // Deleted pods are listed only while their run is unfinished.
-    if let Some(inspection) = inspection.as_ref().filter(|inspection| inspection.result.is_none()) {
-        let deleted = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
-        pods.extend(deleted.map(|(uid, event)| gone_pod(uid, event, keys.len())));
-    }
-    pods.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
+    let pods = pod_statuses(observation, inspection.as_ref(), &keys, sources);
     // With an admission policy, new pods get its overrides instead of the template's values.
     let new_pod_values = if overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage)) {
         resources::template_differences(&target, &template)
@@ -249,7 +248,11 @@ pub fn status(
     let mut subcommands = subcommands.unwrap_or_else(|| vec!["history"]);
     subcommands
         .retain(|subcommand| *subcommand != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
+    let views = observation.pods.values().collect::<Vec<_>>();
+    let troubles = trouble::troubles(&views, &record, &standing.cuts(observation.now), observation.now);
     Status {
+        remedy: trouble::remedy(&troubles, &workload, &views, &record),
+        troubles,
         adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
         standing,
         subcommands,
@@ -271,6 +274,24 @@ pub fn status(
         pods,
         new_pod_values,
     }
+}
+
+fn pod_statuses(
+    observation: &Observation<'_>,
+    inspection: Option<&RunInspection>,
+    keys: &[(String, ResourceKey)],
+    sources: NewPodSources<'_>,
+) -> Vec<PodStatus> {
+    let in_run = |uid: &PodUid| inspection.and_then(|inspection| inspection.pods.get(uid).cloned());
+    let status_of = |pod: &PodView| pod_status(pod, in_run(&pod.uid), keys, sources);
+    let mut pods = observation.pods.values().map(status_of).collect::<Vec<_>>();
+    // Deleted pods are listed only while their run is unfinished.
+    if let Some(inspection) = inspection.filter(|inspection| inspection.result.is_none()) {
+        let deleted = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
+        pods.extend(deleted.map(|(uid, event)| gone_pod(uid, event, keys.len())));
+    }
+    pods.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
+    pods
 }
 
 /// The exit code of `status --exit-code` for one workload.
@@ -353,6 +374,7 @@ fn pod_status(
         in_run,
         drift: keys.iter().map(drift_of).collect(),
         pod_level: pod.pod_level,
+        view: Some(pod.clone()),
     }
 }
 
@@ -365,6 +387,7 @@ fn gone_pod(uid: &PodUid, event: &PodEvent, key_count: usize) -> PodStatus {
         in_run: Some(event.clone()),
         drift: vec![Drift::default(); key_count],
         pod_level: Resources::default(),
+        view: None,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::LeaseHolder;
+use crate::core::evidence::recheck::objecting;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Record, Run, Stage};
 use crate::core::model::managed_by::{Deployer, ManagedBy};
@@ -97,6 +98,8 @@ pub(crate) fn next_subcommands(
     let is_rolled_back = matches!(run.outcome(), Some(RunOutcome::RolledBack { .. }));
     let mut subcommands = match (run.outcome(), &standing.todo) {
         (None, _) => recorded_subcommands(reference, managed_by, run, holder),
+        // A rollback would lower the limit again.
+        _ if !check.crashed().is_empty() && objecting(check.crashed()).is_empty() => vec!["history"],
         _ if check.has_unhealthy_pods() => undo.into_iter().chain(["history"]).collect(),
         _ if check.evicting_run() == Some(run.started.run) => undo.into_iter().chain(["history"]).collect(),
         // It names the old value.

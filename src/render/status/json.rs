@@ -6,6 +6,8 @@ use super::workload::{StatusView, is_paused_for_adoption, last_finished};
 use crate::core::evidence::scope::CheckScope;
 use crate::core::journal::{Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
+use crate::core::model::pod::ContainerView;
+use crate::core::model::resize::applied_resources;
 use crate::core::preflight::argo::repair_command;
 use crate::core::status::{LeaseHolder, PodStatus, Status, state_name, state_since, step_of};
 use crate::render::format::document::Document;
@@ -24,6 +26,8 @@ pub(crate) fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         "persistence": persistence_json(status),
         "unhealthy": status.unhealthy,
         "finalCheck": status.final_check,
+        "findings": status.troubles,
+        "next": status.next_commands(),
         "lastFinished": last_finished(status).map(|run| json!({
             "run": run.started.run,
             "revision": run.started.revision,
@@ -120,8 +124,21 @@ fn pod_json(status: &Status, pod: &PodStatus) -> Value {
         "values": values.collect::<Vec<_>>(),
         "lostWhenReplaced": pod.is_lost_when_replaced(),
     });
+    if let Some(view) = &pod.view {
+        out["ready"] = json!(view.is_ready());
+        out["containers"] = view.containers.iter().map(|(name, container)| container_json(name, container)).collect();
+    }
     if !pod.pod_level.is_empty() {
         out["podResources"] = json!(pod.pod_level);
     }
     out
+}
+
+fn container_json(name: &str, container: &ContainerView) -> Value {
+    json!({
+        "name": name,
+        "restarts": container.restart_count,
+        "lastTermination": container.last_termination(),
+        "resources": applied_resources(container),
+    })
 }

@@ -1,0 +1,152 @@
+//! What is wrong with a workload's pods now, with or without a run, and the command that ends their OOM kills.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::core::evidence::oom::{kill_at_current_limit, with_memory_limit};
+use crate::core::journal::{Record, RunSummary};
+use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
+use crate::core::model::resize::applied_resources;
+use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::standing::timeline::Cut;
+use crate::core::suggestion::{Suggestion, command};
+use crate::core::time::elapsed;
+
+/// For how long an eviction counts, or an OOM kill from which the pod has recovered. It covers a daily peak.
+const RECENT: Duration = Duration::from_hours(24);
+
+/// The worst first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(tag = "finding")]
+pub enum TroubleKind {
+    /// `limit` is in bytes. Without one, the node or the pod has run out of memory.
+    OomKilled {
+        container: String,
+        limit: Option<u64>,
+    },
+    /// With the reason, such as `CrashLoopBackOff`.
+    NotRunning {
+        container: String,
+        reason: Box<str>,
+    },
+    Evicted,
+    NotReady,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Trouble {
+    #[serde(flatten)]
+    pub kind: TroubleKind,
+    /// Sorted.
+    pub pods: Vec<Box<str>>,
+    /// One of them is not ready now.
+    #[serde(skip)]
+    is_ongoing: bool,
+    /// The cut that has led to the limit of an OOM kill.
+    #[serde(skip)]
+    pub cut: Option<Cut>,
+}
+
+impl TroubleKind {
+    fn of(pod: &PodView, runs: &[RunSummary], now: Timestamp) -> Vec<Self> {
+        if let Some(eviction) = &pod.eviction {
+            return Vec::from_iter(eviction.at.is_none_or(|at| elapsed(at, now) <= RECENT).then_some(Self::Evicted));
+        }
+        if pod.terminating {
+            return Vec::new();
+        }
+
+        let mut kinds = Vec::new();
+        for (name, view) in &pod.containers {
+            let container = name.to_string();
+            let stop_reason = match &view.state {
+                ContainerState::Waiting { reason } if &**reason != "PodInitializing" => Some(reason),
+                ContainerState::Terminated(exit) if exit.exit_code != 0 => Some(&exit.reason),
+                ContainerState::Waiting { .. }
+                | ContainerState::Terminated(_)
+                | ContainerState::Running { .. }
+                | ContainerState::Unknown => None,
+            };
+            if kill_at_current_limit(runs, pod, name, now).is_some_and(|at| elapsed(at, now) <= RECENT) {
+                let limit = applied_resources(view).without_zero_limits().get(ResourceKey::LimitsMemory);
+                kinds.push(Self::OomKilled { container, limit });
+            } else if pod.is_live()
+                && let Some(reason) = stop_reason
+            {
+                kinds.push(Self::NotRunning { container, reason: reason.clone() });
+            }
+        }
+        if kinds.is_empty() && pod.is_live() && !pod.is_ready() {
+            kinds.push(Self::NotReady);
+        }
+        kinds
+    }
+
+    fn is_caused_by(&self, cut: &Cut) -> bool {
+        let at_cut = Self::OomKilled { container: cut.slot.container.clone(), limit: Some(cut.new) };
+        cut.slot.key == ResourceKey::LimitsMemory && *self == at_cut
+    }
+}
+
+/// The worst first: what keeps pods down now, then what they have recovered from.
+pub(super) fn troubles(pods: &[&PodView], record: &Record, cuts: &[Cut], now: Timestamp) -> Vec<Trouble> {
+    let runs = record.summaries(now);
+    let mut by_kind = BTreeMap::<TroubleKind, Vec<&PodView>>::new();
+    for pod in pods {
+        for kind in TroubleKind::of(pod, &runs, now) {
+            by_kind.entry(kind).or_default().push(pod);
+        }
+    }
+
+    let mut troubles = Vec::new();
+    for (kind, mut affected) in by_kind {
+        affected.sort_unstable_by_key(|pod| &pod.name);
+        troubles.push(Trouble {
+            pods: affected.iter().map(|pod| pod.name.clone()).collect(),
+            is_ongoing: affected.iter().any(|pod| pod.is_live() && !pod.is_ready()),
+            cut: cuts.iter().filter(|cut| kind.is_caused_by(cut)).max_by_key(|cut| cut.started).cloned(),
+            kind,
+        });
+    }
+    troubles.sort_by_key(|trouble| !trouble.is_ongoing);
+    troubles
+}
+
+/// The undo of the cut that has caused OOM kills, or else a rollout of twice the limit.
+pub(super) fn remedy(
+    troubles: &[Trouble],
+    workload: &WorkloadRef,
+    pods: &[&PodView],
+    record: &Record,
+) -> Option<Suggestion> {
+    let undoable_run = record.run.as_ref().filter(|run| can_roll_back(run)).map(|run| run.started.run);
+    let mut values = ContainerResources::new();
+    for Trouble { kind, cut, .. } in troubles {
+        let TroubleKind::OomKilled { container, limit: Some(limit) } = kind else { continue };
+        // A resize cannot take an added limit away.
+        let old_limit = cut.as_ref().and_then(|cut| cut.old);
+        let cutting_run = cut.as_ref().and_then(|cut| cut.by.run());
+        if old_limit.is_some() && cutting_run.is_some() && cutting_run == undoable_run {
+            return Some(command("rollback", workload));
+        }
+
+        let in_active_run =
+            record.active().and_then(|run| run.started.target.get(container)?.get(ResourceKey::LimitsMemory));
+        let can_be_resized = |pod: &&PodView| {
+            let view = pod.containers.get(container.as_str());
+            pod.is_live() && view.is_some_and(|view| view.role != ContainerRole::Init)
+        };
+        if in_active_run <= Some(*limit) && pods.iter().any(can_be_resized) {
+            let so_far =
+                values.get(container).and_then(|values| values.get(ResourceKey::LimitsMemory)).unwrap_or_default();
+            let wanted = old_limit.unwrap_or(limit.saturating_mul(2)).max(so_far);
+            values.insert(container.clone(), with_memory_limit(container, wanted, pods.iter().copied()));
+        }
+    }
+    (!values.is_empty()).then(|| command("rollout", workload).with_flags(&format_set_flags(&values)))
+}
