@@ -1,7 +1,9 @@
 //! Output of `status`, `history` and `denied`.
 
+mod drift;
 pub(crate) mod history;
 pub(crate) mod json;
 pub(crate) mod list;
+mod pods;
 pub(crate) mod withdrawn;
 pub(crate) mod workload;

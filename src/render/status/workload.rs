@@ -1,35 +1,32 @@
 //! The status of one workload as text: its lease and run, the suggested next commands, and tables of pods and drift.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
 
+use super::drift::{LOST_MARKER, drift_tables};
 use super::list::present_state;
+use super::pods;
 use crate::core::evidence::recheck;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::Problem;
 use crate::core::followup::FollowUp;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
 use crate::core::lease::format_holder;
-use crate::core::model::resize_errors::shorten_capacity_error;
-use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::preflight::argo::repair_command;
-use crate::core::run::event::PodState;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::standing::Todo;
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{
-    Drift, LeaseHolder, PodStatus, Status, admission_objection, owner_advice, state_name, state_since, step_of,
+    LeaseHolder, PodStatus, Status, admission_objection, owner_advice, state_name, state_since, step_of,
 };
 use crate::core::suggestion::{Suggestion, Verb, command, hint};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
-use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
+use crate::render::rollout::state_style::{BAD, StateCounts, WARNING};
 use crate::render::rollout::{checks, wording};
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text;
 
 /// The inputs for rendering a workload's status.
@@ -41,55 +38,22 @@ pub(crate) struct StatusView<'a> {
     pub flags: &'a ConnectionFlags,
 }
 
-/// Maximum pod rows without `-o wide`.
-const MAX_ROWS: usize = 40;
-/// Maximum pod names in a message.
-const MAX_NAMES: usize = 3;
 const MAX_DENIED_REVISIONS: usize = 5;
-
-const COLUMNS: &[Column] = &[
-    Column::new("NAME"),
-    Column::wide("NODE"),
-    Column::new("STEP"),
-    Column::new("STATE"),
-    Column::new("TEMPLATE"),
-    Column::non_empty("POLICY"),
-    Column::new("SPEC"),
-    Column::new("ALLOCATED"),
-    Column::new("ACTUAL"),
-    Column::new("AGE"),
-    Column::wide("MESSAGE"),
-];
-
-/// The pod columns without drift. Used unless exactly one request or limit is shown, or the output is wide.
-const SHORT_COLUMNS: &[Column] =
-    &[Column::new("NAME"), Column::new("STEP"), Column::new("STATE"), Column::new("AGE"), Column::new("MESSAGE")];
-
-/// The columns of the separate drift table that accompanies `SHORT_COLUMNS`.
-const VALUE_COLUMNS: &[Column] = &[
-    Column::new("CONTAINER"),
-    Column::new("VALUE"),
-    Column::new("TEMPLATE"),
-    Column::non_empty("POLICY"),
-    Column::new("SPEC"),
-    Column::new("ALLOCATED"),
-    Column::new("ACTUAL"),
-    Column::new("PODS"),
-];
-
-/// Marks a value that a replacement pod would not have.
-const LOST_MARKER: char = '*';
 
 /// The human-readable status, at most `line_width` wide.
 pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { line_width }).with_flags(view.flags);
+    pods::findings(view.status, &mut page);
     header(view, &mut page);
     match &view.status.record.run {
         Some(run) => run_fields(view, run, &mut page),
         None => page.field("run", "none"),
     }
+    next_step_fields(view, &mut page);
     page.gap();
-    pod_tables(view, wide, &mut page);
+    pods::table(view.status, wide, view.now, &mut page);
+    page.gap();
+    drift_tables(view, wide, &mut page);
     page.gap();
     footer(view, &mut page);
     page.into_text()
@@ -115,7 +79,9 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
         page.hints("repair", [repair_command(&status.workload, collision_count)]);
     }
-    page.field("locked by", &holder(&status.holder, view.now));
+    if status.holder != LeaseHolder::Vacant || status.record.active().is_some() {
+        page.field("locked by", &holder(&status.holder, view.now));
+    }
 }
 
 /// The lease holder, how long it has held the lease, and whether the lease has expired.
@@ -186,11 +152,10 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
             page.messages("warning", [problem]);
         }
     }
-    next_step_fields(view, run, page);
 }
 
 /// What to do with the values, and what stands in the way.
-fn next_step_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
+fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
     let status = view.status;
     if let Some(objection) = admission_objection(&status.record, &status.standing) {
         page.messages("warning", [format!("when their run started, these values could not be kept: {objection}")]);
@@ -198,12 +163,14 @@ fn next_step_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
         page.messages("note", [format!("cannot be adopted now: {refusal}")]);
     }
-    if run.outcome().is_some_and(RunOutcome::is_validated) {
+    if status.record.run.as_ref().and_then(Run::outcome).is_some_and(RunOutcome::is_validated) {
         page.messages("note", status.owner.as_deref().map(owner_advice));
     }
     let accepts = matches!(status.standing.todo, Todo::Accept(_));
     let label = |command: &Suggestion| {
-        if accepts && command.verb == Verb::Rollout {
+        if command.verb == Verb::Rollout && status.remedy.as_ref() == Some(command) {
+            "to raise it"
+        } else if accepts && command.verb == Verb::Rollout {
             "to accept the template's values"
         } else {
             wording::command_label(command)
@@ -270,175 +237,6 @@ fn describe_stop(stop: &StopReason) -> String {
         StopReason::SupersedeRequested { by } => format!("{} requested a takeover", text::sanitize(by)),
         StopReason::LostLease { holder, .. } => format!("{} took over", text::sanitize(holder)),
         StopReason::Refused { message } => format!("refused: {}", text::sanitize(message)),
-    }
-}
-
-fn pod_tables(view: &StatusView<'_>, wide: bool, page: &mut Page) {
-    let status = view.status;
-    if status.pods.is_empty() {
-        page.line("the workload has no pods");
-        return;
-    }
-    let (shown, hidden) = split_shown_and_hidden(&status.pods, wide);
-    let values_inline = wide || status.values.len() == 1;
-    if values_inline {
-        page.line(&match status.values.as_slice() {
-            [] => "every pod has the values of the template".to_owned(),
-            values => format!("values: {}", values.iter().map(value_name).collect::<Vec<_>>().join(", ")),
-        });
-        let mut table = Table::new(COLUMNS, wide);
-        for pod in &shown {
-            table.row(row(view, pod));
-        }
-        // Truncate NAME.
-        table.fit(page.line_width(), &[(0, TruncateAt::Middle)]);
-        page.table(&table);
-    } else {
-        let mut table = Table::new(SHORT_COLUMNS, wide);
-        for pod in &shown {
-            let [name, _, step, state, _, _, _, _, _, age, message] = row(view, pod);
-            table.row([name, step, state, age, message]);
-        }
-        // Truncate MESSAGE, then NAME.
-        table.fit(page.line_width(), &[(4, TruncateAt::End), (0, TruncateAt::Middle)]);
-        page.table(&table);
-    }
-    if !hidden.is_empty() {
-        page.line(&format!("{} {} more: {}; -o wide shows all", text::ELLIPSIS, hidden.len(), hidden_summary(&hidden)));
-    }
-    if !values_inline {
-        page.gap();
-        values_table(status, page);
-    }
-    page.gap();
-    page.fields("pod-level", &pod_level_lines(status));
-    if !wide {
-        messages(status, page);
-    }
-}
-
-/// The distinct pod-level resources, with their pod counts.
-fn pod_level_lines(status: &Status) -> Vec<String> {
-    let mut counts = BTreeMap::<Resources, usize>::new();
-    for pod in status.pods.iter().filter(|pod| !pod.pod_level.is_empty()) {
-        *counts.entry(pod.pod_level).or_default() += 1;
-    }
-    let line = |(resources, pods): (Resources, usize)| {
-        let values = resources.present().map(|(key, value)| format!("{key} {}", key.display(value)));
-        format!("{}: {}", text::plural(pods, "pod"), values.collect::<Vec<_>>().join(", "))
-    };
-    counts.into_iter().map(line).collect()
-}
-
-fn value_name((container, key): &(String, ResourceKey)) -> String {
-    format!("{} {key}", text::sanitize(container))
-}
-
-/// If not all pods fit, failing, waiting and in-flight ones come first.
-fn split_shown_and_hidden(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
-    if wide || pods.len() <= MAX_ROWS {
-        return (pods.iter().collect(), Vec::new());
-    }
-    let priority = |pod: &&PodStatus| {
-        pod.in_run
-            .as_ref()
-            .map_or(DisplayPriority::Queued, |event| StateStyle::of(event.state, event.restoring).priority)
-    };
-    let mut shown = pods.iter().collect::<Vec<_>>();
-    shown.sort_by_key(priority);
-    let hidden = shown.split_off(MAX_ROWS);
-    (shown, hidden)
-}
-
-fn hidden_summary(pods: &[&PodStatus]) -> String {
-    let counts = pods.iter().filter_map(|pod| pod.state()).collect::<StateCounts>();
-    let outside = pods.iter().filter(|pod| pod.in_run.is_none()).count();
-    let mut parts = vec![counts.summary()];
-    if outside > 0 {
-        parts.push(format!("{outside} not in the run"));
-    }
-    parts.retain(|part| !part.is_empty());
-    parts.join(", ")
-}
-
-fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
-    let run = view.status.record.run.as_ref();
-    let shares = run.map(|run| run.started.policy.steps.shares()).unwrap_or_default();
-    let step = pod.in_run.as_ref().and_then(|event| shares.get(event.step)).map(ToString::to_string);
-    let state = pod.in_run.as_ref().map(|event| StateStyle::of(event.state, event.restoring).label);
-    let message = pod.in_run.as_ref().map(|event| &event.message).filter(|message| !message.is_empty());
-    let values = view.status.values.iter().zip(&pod.drift).map(|((_, key), drift)| drift_cells(*key, drift));
-    let values = values.collect::<Vec<_>>();
-    let column = |index: usize| values.iter().map(|cells| &*cells[index]).collect::<Vec<_>>().join(",");
-    let [template, policy, spec, allocated, actual] = std::array::from_fn(column);
-    [
-        pod.name.to_string(),
-        pod.node.as_deref().unwrap_or_default().to_owned(),
-        step.unwrap_or_else(|| "-".to_owned()),
-        view.status.crash_reason(pod).or(state).unwrap_or("-").to_owned(),
-        template,
-        policy,
-        spec,
-        allocated,
-        actual,
-        pod.created_at.map_or_else(|| "-".to_owned(), |at| text::age_at(at, view.now)),
-        message.map_or_else(|| "-".to_owned(), |message| shorten_capacity_error(message)),
-    ]
-}
-
-/// The TEMPLATE, POLICY, SPEC, ALLOCATED and ACTUAL cells of one value.
-fn drift_cells(key: ResourceKey, drift: &Drift) -> [String; 5] {
-    let cell = |value: Option<u64>| value.map_or_else(|| "-".to_owned(), |value| key.display(value));
-    let mut spec = cell(drift.spec);
-    if drift.is_lost_when_replaced() {
-        spec.push(LOST_MARKER);
-    }
-    [cell(drift.template), cell(drift.policy), spec, cell(drift.allocated), cell(drift.actual)]
-}
-
-/// For each request or limit, one row per group of pods with the same `Drift`.
-fn values_table(status: &Status, page: &mut Page) {
-    let mut table = Table::new(VALUE_COLUMNS, false);
-    for (index, (container, key)) in status.values.iter().enumerate() {
-        let mut counts = BTreeMap::<Drift, usize>::new();
-        for pod in status.pods.iter().filter(|pod| pod.state() != Some(PodState::Gone)) {
-            *counts.entry(pod.drift[index]).or_default() += 1;
-        }
-        for (drift, pods) in counts {
-            let [template, policy, spec, allocated, actual] = drift_cells(*key, &drift);
-            table.row([
-                container.clone(),
-                key.to_string(),
-                template,
-                policy,
-                spec,
-                allocated,
-                actual,
-                pods.to_string(),
-            ]);
-        }
-    }
-    // Truncate CONTAINER.
-    table.fit(page.line_width(), &[(0, TruncateAt::End)]);
-    if table.is_empty() {
-        page.line("every pod has the values of the template");
-    } else {
-        page.table(&table);
-    }
-}
-
-/// Each distinct kubelet or API server message, with its pods.
-fn messages(status: &Status, page: &mut Page) {
-    let mut groups = BTreeMap::<(&'static str, &str), Vec<&str>>::new();
-    for pod in &status.pods {
-        if let Some(event) = pod.in_run.as_ref().filter(|event| !event.message.is_empty()) {
-            let label = StateStyle::of(event.state, event.restoring).label;
-            groups.entry((label, &event.message)).or_default().push(&pod.name);
-        }
-    }
-    for ((label, message), pods) in groups {
-        let names = text::list(pods.iter().copied(), MAX_NAMES);
-        page.field(label, &format!("{names}: {}", wording::pod_message(message)));
     }
 }
 
