@@ -137,6 +137,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         update_scope: UpdateScope::All,
         managed_by: None,
         deployer: None,
+        is_applied_server_side: false,
         annotations: TeamAnnotations::default(),
     }
 }

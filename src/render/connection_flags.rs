@@ -6,8 +6,10 @@
 //! commands in them are recognized by their text.
 
 use super::term::text::{sanitize, shell_quote};
-use crate::core::suggestion::{Hint, Program};
+use crate::core::suggestion::{Hint, Program, Suggestion, Verb};
 
+/// The label of [`ConnectionFlags::without_git`].
+pub(crate) const WITHOUT_GIT: &str = "without git";
 const CONTEXT: &str = "--context";
 
 /// The only boolean flag. Its value must follow an equals sign.
@@ -46,15 +48,31 @@ pub struct ConnectionFlags {
     others: Vec<(&'static str, String)>,
     /// That of `-n`, for the suggestions that name none.
     namespace: Option<String>,
+    /// The command runs outside a git work tree, where a suggested `commit` would fail.
+    lacks_repository: bool,
 }
 
 impl ConnectionFlags {
     pub(crate) const fn new(context: Option<String>, others: Vec<(&'static str, String)>) -> Self {
-        Self { context, others, namespace: None }
+        Self { context, others, namespace: None, lacks_repository: false }
     }
 
     pub(crate) fn in_namespace(self, namespace: Option<String>) -> Self {
         Self { namespace, ..self }
+    }
+
+    pub(crate) fn lacking_repository(self, lacks_repository: bool) -> Self {
+        Self { lacks_repository, ..self }
+    }
+
+    /// The `export` that gives the values of a suggested `commit`, if that cannot run here.
+    pub(crate) fn without_git(&self, commit: &Suggestion) -> Option<Suggestion> {
+        if !self.lacks_repository || commit.verb != Verb::Commit || !commit.has_operands() {
+            return None;
+        }
+        let mut export = commit.clone();
+        export.verb = Verb::Export;
+        Some(export)
     }
 
     /// The same flags with another context.

@@ -56,6 +56,7 @@ pub(crate) fn workload() -> WorkloadView {
         update_scope: UpdateScope::All,
         managed_by: None,
         deployer: None,
+        is_applied_server_side: false,
         annotations: crate::core::model::team_settings::TeamAnnotations::default(),
     }
 }

@@ -157,3 +157,8 @@ impl Git {
 pub(super) fn split_nul(listed: &str) -> impl Iterator<Item = &str> {
     listed.split('\0').filter(|name| !name.is_empty())
 }
+
+/// Whether the current directory is in a git work tree. It starts no program, because every command asks.
+pub(crate) fn is_in_work_tree() -> bool {
+    std::env::current_dir().is_ok_and(|current| current.ancestors().any(|directory| directory.join(".git").exists()))
+}

@@ -321,6 +321,11 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         update_scope: update_scope(object),
         managed_by: deployer.as_ref().map(|deployer| deployer.tool),
         deployer: deployer.map(Box::new),
+        is_applied_server_side: meta
+            .managed_fields
+            .iter()
+            .flatten()
+            .any(|entry| entry.operation.as_deref() == Some("Apply")),
         add_on: AddOn::of(&meta_json),
         annotations: team_annotations(Holder::Workload, meta).or(&template_annotations),
     }

@@ -20,7 +20,7 @@ const FORMATS: &[(&str, &[&str])] = &[
     ("evict", STREAMING),
     ("respond", STREAMING),
     ("demo", STREAMING),
-    ("adopt", &["table", "json"]),
+    ("adopt", STREAMING),
     ("plan", FOR_REVIEW),
     ("recommend", FOR_REVIEW),
     ("status", &["table", "wide", "json", "yaml", "name", JSONPATH]),

@@ -15,6 +15,7 @@ use crate::commands::completion::candidates;
 use crate::core::url::without_credentials;
 use crate::render::connection_flags::{ConnectionFlags, INSECURE_SKIP_TLS_VERIFY};
 use crate::render::term::mode::{ColorFlag, ProgressFlag};
+use crate::repository::git::is_in_work_tree;
 
 /// Resets the help heading, which clap otherwise carries over, so that common flags appear under "Options".
 pub(crate) const DEFAULT_HEADING: Resettable<Str> = Resettable::Reset;
@@ -159,7 +160,9 @@ impl KubeFlags {
         let mut flags = single_valued.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect::<Vec<_>>();
         flags.extend(groups.into_iter().map(|group| ("--as-group", group)));
         flags.extend(extras.into_iter().map(|(key, value)| ("--as-user-extra", format!("{key}={value}"))));
-        ConnectionFlags::new(options.context, flags).in_namespace(self.namespace.clone())
+        ConnectionFlags::new(options.context, flags)
+            .in_namespace(self.namespace.clone())
+            .lacking_repository(!is_in_work_tree())
     }
 }
 

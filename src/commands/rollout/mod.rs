@@ -302,7 +302,7 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
     let (policy, _) = report.effective_checks(spec);
     let context = session.connection.context.as_deref().unwrap_or("none");
     let (workload, plan) = (&spec.recommendation.workload, &report.plan);
-    let steps = plan.steps.iter().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
+    let steps = plan.nonempty_steps().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
     let changes = plan_view::changes(spec.recommendation.containers(), plan);
     let persistence = match policy.persist {
         Persist::None => None,

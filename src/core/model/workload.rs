@@ -71,6 +71,8 @@ pub struct WorkloadView {
     pub managed_by: Option<ManagedBy>,
     /// That tool's object for it.
     pub deployer: Option<Box<Deployer>>,
+    /// A field manager has used server-side apply on it.
+    pub is_applied_server_side: bool,
     pub add_on: Option<AddOn>,
     /// kapr's annotations of the workload and its pod template.
     pub annotations: TeamAnnotations,

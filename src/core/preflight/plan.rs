@@ -222,10 +222,19 @@ impl Plan {
             .count()
     }
 
+    /// The steps that add a pod.
+    pub(crate) fn nonempty_steps(&self) -> impl Iterator<Item = &PlannedStep> {
+        let mut covered = 0;
+        self.steps.iter().filter(move |step| {
+            let adds_pods = step.pods > covered;
+            covered = covered.max(step.pods);
+            adds_pods
+        })
+    }
+
     /// The minimum duration of the run. A step that adds no pod takes no time.
     pub(crate) fn min_duration(&self, policy: &Policy) -> Duration {
-        let pods_before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
-        let nonempty_steps = self.steps.iter().zip(pods_before).filter(|(step, before)| step.pods > *before).count();
+        let nonempty_steps = self.nonempty_steps().count();
         policy.min_duration(u32::try_from(nonempty_steps).unwrap_or(u32::MAX))
     }
 

@@ -36,6 +36,8 @@ pub(super) struct AdoptionProgress {
     pub has_outdated_pods: bool,
     /// The pods are replaced, or may be, because the hold ended early.
     pub has_lost_pods: bool,
+    /// The startup check has replaced a pod.
+    pub has_replaced_pod: bool,
     /// The run has a pending admission policy, which applies again if the adoption fails.
     pub has_pending_policy: bool,
     /// The template has its old values again.
@@ -83,7 +85,7 @@ impl Rollout {
             AdoptionOutcome::NothingToUndo => {}
             AdoptionOutcome::Done => {
                 if self.adopting.written.is_empty() {
-                    self.report_adoption_caveats(out);
+                    self.report_adoption_caveats(observation, out);
                     self.detect_replaced_pods(observation, out);
                 }
                 self.track_written_values();
@@ -105,7 +107,7 @@ impl Rollout {
     }
 
     /// Reports how an adoption differs from a normal template change.
-    fn report_adoption_caveats(&self, out: &mut PendingOutput) {
+    fn report_adoption_caveats(&self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption else { return };
         let adds_keys = adoption.desired.iter().any(|(name, desired)| {
             adoption
@@ -113,21 +115,26 @@ impl Rollout {
                 .get(name)
                 .is_some_and(|previous| !desired.values().added_to(&previous.values()).is_empty())
         });
+        if adoption.desired == adoption.previous {
+            return;
+        }
+
         let is_direct = adoption.manifest_deadline.is_none();
-        let caveats = [
-            (
-                self.workload.kind.has_replica_sets(),
-                "no revision was created, so `rollout undo` would return to the previous release, not to the old values",
-            ),
-            (is_direct, "a server-side apply that changes these values needs --force-conflicts"),
-            (
-                is_direct && adds_keys,
+        let mut report = |level, message: &str| out.events.push(Event::Notice { level, message: message.to_owned() });
+        if self.workload.kind.has_replica_sets() {
+            let message = "no revision was created, so `rollout undo` would return to the previous release, not to the old values";
+            report(Level::Caveat, message);
+        }
+        if is_direct {
+            let concerns_owner = observation.workload.view().is_some_and(|view| view.is_applied_server_side);
+            let level = if concerns_owner { Level::Info } else { Level::Caveat };
+            report(level, "a server-side apply that changes these values needs --force-conflicts");
+        }
+        if is_direct && adds_keys {
+            report(
+                Level::Caveat,
                 "the template has new resource fields, which applying the old manifest does not remove",
-            ),
-        ];
-        for (_, message) in caveats.into_iter().filter(|(applies, _)| *applies && adoption.desired != adoption.previous)
-        {
-            out.events.push(Event::Notice { level: Level::Caveat, message: message.to_owned() });
+            );
         }
     }
 
@@ -141,6 +148,7 @@ impl Rollout {
     /// Ends the run after its replacement pod has started. An adoption that has kept policies suspended for the check is
     /// carried out once more, which only removes them.
     pub(super) fn confirm_adoption(&mut self, out: &mut PendingOutput) {
+        self.adopting.has_replaced_pod = true;
         if matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if !adoption.policies.is_empty()) {
             self.adopting.adopted_at = None;
         } else {

@@ -75,6 +75,7 @@ impl FakeCluster {
             update_scope: UpdateScope::All,
             managed_by: None,
             deployer: None,
+            is_applied_server_side: false,
             annotations: crate::core::model::team_settings::TeamAnnotations::default(),
         };
         let mut cluster = Self {

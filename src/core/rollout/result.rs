@@ -54,18 +54,12 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let (old_values, template_values) = restored_and_template_values(rollout, conclusion, &pods, observation);
     let restored_policy = rollout.removed_policy.as_ref().filter(|policy| policy.state == RestoreState::Restored);
     let policy_sets_values = restored_policy.is_some_and(|policy| policy.request.mode == Persist::Pods);
-    // Empty if an admission policy overrides the template's values on new pods.
-    let new_pod_values = match conclusion {
-        Conclusion::Ended(_) if policy_sets_values => ContainerResources::new(),
-        Conclusion::Ended(RunOutcome::RolledBack { .. }) => template_values,
-        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence)
-            if rollout.run.started.policy.persist == Persist::Pods =>
-        {
-            ContainerResources::new()
-        }
-        Conclusion::Ended(_) | Conclusion::Stopped(_) => {
-            template_differences(&rollout.run.started.target, &current_template(rollout, observation))
-        }
+    // An admission policy overrides the template's values on new pods.
+    let is_overridden = policy_sets_values && matches!(conclusion, Conclusion::Ended(_));
+    let new_pod_values = if is_overridden {
+        ContainerResources::new()
+    } else {
+        new_pod_values(rollout, conclusion, template_values, observation)
     };
     let check_scope = CheckScope::of_run(&rollout.run);
     let (owner, mut next) =
@@ -100,8 +94,30 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         oom_kills: rollout.run.started.oom_kills().cloned().collect(),
         final_check: None,
         contradiction: None,
+        is_in_template: observation.workload.view().is_some_and(|view| view.new_pods_have(&rollout.run.started.target)),
+        has_kept_pods: rollout.has_kept_pods(),
         is_rolling_back: ControlAction::Resume.restores(&rollout.run),
         holds_workload: matches!(conclusion, Conclusion::Stopped(_)) && rollout.run.may_hold_workload(),
+    }
+}
+
+/// `template_values` are those that differ from the restored ones.
+fn new_pod_values(
+    rollout: &Rollout,
+    conclusion: &Conclusion,
+    template_values: ContainerResources,
+    observation: &Observation<'_>,
+) -> ContainerResources {
+    match conclusion {
+        Conclusion::Ended(RunOutcome::RolledBack { .. }) => template_values,
+        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence)
+            if rollout.run.started.policy.persist == Persist::Pods =>
+        {
+            ContainerResources::new()
+        }
+        Conclusion::Ended(_) | Conclusion::Stopped(_) => {
+            template_differences(&rollout.run.started.target, &current_template(rollout, observation))
+        }
     }
 }
 

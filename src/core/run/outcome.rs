@@ -161,6 +161,12 @@ pub struct RunResult {
     /// The process stopped during an adoption, so the workload may still be held.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub holds_workload: bool,
+    /// New pods get every value of the target.
+    #[serde(skip)]
+    pub is_in_template: bool,
+    /// This process has adopted the values, and that has restarted or replaced no pod.
+    #[serde(skip)]
+    pub has_kept_pods: bool,
     /// The process stopped during a rollback.
     #[serde(skip)]
     pub is_rolling_back: bool,

@@ -354,6 +354,8 @@ mod tests {
             restored_persistence: ContainerResources::new(),
             final_check: None,
             contradiction: None,
+            is_in_template: false,
+            has_kept_pods: false,
             oom_kills: Vec::new(),
             holds_workload: false,
             is_rolling_back: false,

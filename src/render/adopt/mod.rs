@@ -6,6 +6,7 @@ use std::io;
 
 use jiff::Timestamp;
 
+use self::summary::Adopted;
 pub(crate) use self::summary::{Row, SharedNotes};
 use super::connection_flags::ConnectionFlags;
 use super::rollout::caveats::Detail;
@@ -31,6 +32,7 @@ pub(crate) struct AdoptReporter {
     has_reported_hold: bool,
     deployer: Option<Box<Deployer>>,
     is_single: bool,
+    is_wide: bool,
     shared: SharedNotes,
 }
 
@@ -50,6 +52,7 @@ impl AdoptReporter {
             has_reported_hold: false,
             deployer,
             is_single: false,
+            is_wide: streams.is_wide,
             shared,
         }
     }
@@ -90,12 +93,23 @@ impl AdoptReporter {
         let mut lines = wording::cause(result).into_iter().chain(wording::final_notes(result)).collect::<Vec<_>>();
         // The checks are those of the run's own pods, and would contradict a failure on newer ones.
         let has_failed_on_new_pods = result.outcome == Outcome::Partial(Goal::Validated);
-        if result.outcome.is_success() {
+        if result.outcome.is_success() && self.is_wide {
             self.shared.lock().checks.push((result.checks, result.check_scope.clone(), self.is_single));
-        } else if !has_failed_on_new_pods {
+        } else if !result.outcome.is_success() && !has_failed_on_new_pods {
             lines.extend(checks::of_result(result, self.is_single, Detail::Brief(self.columns)));
         }
-        self.shared.lock().caveats.extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
+        if self.is_wide || !result.outcome.is_success() {
+            self.shared
+                .lock()
+                .caveats
+                .extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
+        }
+        let adopted = Adopted {
+            workload: result.workload.clone(),
+            flags: self.flags.clone(),
+            has_kept_pods: result.has_kept_pods,
+        };
+        self.shared.lock().adopted.insert(self.workload.clone(), adopted);
         for line in lines {
             self.log(&line);
         }
@@ -121,7 +135,11 @@ impl Reporter for AdoptReporter {
         match event {
             Event::Started(started) => self.is_single = started.eligible == 1,
             Event::Notice { level: Level::Warning, message } => self.log(&format!("Warning: {message}")),
-            Event::Notice { level: Level::Caveat, message } => self.shared.lock().caveats.extend([message.clone()]),
+            Event::Notice { level: Level::Caveat, message } => {
+                if self.is_wide {
+                    self.shared.lock().caveats.insert(message.clone());
+                }
+            }
             Event::Notice { message, .. } => self.log(message),
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {
                 self.report_hold(wording::time_left(on, at));

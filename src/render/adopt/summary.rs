@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
-use crate::core::outcome::Outcome;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::outcome::{Goal, Outcome};
 use crate::core::suggestion::Suggestion;
-use crate::render::connection_flags::ConnectionFlags;
+use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::state_style::{BAD, GOOD};
 use crate::render::rollout::wording::command_label;
@@ -25,6 +26,12 @@ pub(crate) struct Row {
     pub outcome: Outcome,
 }
 
+pub(super) struct Adopted {
+    pub workload: WorkloadRef,
+    pub flags: ConnectionFlags,
+    pub has_kept_pods: bool,
+}
+
 /// What the reporters of all workloads have collected.
 #[derive(Clone, Default)]
 pub(crate) struct SharedNotes(Arc<Mutex<Notes>>);
@@ -36,6 +43,8 @@ pub(super) struct Notes {
     /// By label, for the outcomes that need one.
     pub reasons: BTreeMap<String, String>,
     pub caveats: BTreeSet<String>,
+    /// By label. The outcome of its row says whether the adoption has held.
+    pub adopted: BTreeMap<String, Adopted>,
     pub checks: Vec<(Checks, CheckScope, bool)>,
     commits: Vec<(Suggestion, ConnectionFlags)>,
 }
@@ -78,16 +87,37 @@ impl SharedNotes {
         for line in caveats.chain(notes.commits.first().map(|_| COMMIT_ADVICE.to_owned())) {
             let _ = writeln!(summary, "{}", text::wrap_hanging(&text::sanitize(&line), columns));
         }
-        let _ = writeln!(summary, "{}", totals(&rows));
+        let persisted = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted));
+        let adopted = persisted.filter_map(|row| notes.adopted.get(&row.label)).collect::<Vec<_>>();
+        let _ = writeln!(summary, "{}", text::wrap_hanging(&totals(&rows, &adopted), columns));
         for (commit, flags) in &notes.commits {
             let _ = writeln!(summary, "{}  {}", command_label(commit), flags.show(commit.clone()));
+            if let Some(export) = flags.without_git(commit) {
+                let _ = writeln!(summary, "{WITHOUT_GIT:<12}  {}", flags.show(export));
+            }
+        }
+        if let [first, others @ ..] = &adopted[..] {
+            let label = if others.is_empty() { "to undo it" } else { "to undo one" };
+            let _ = writeln!(
+                summary,
+                "{label:<12}  {}",
+                first.flags.show(Suggestion::kapr("rollback").on(&first.workload))
+            );
         }
         summary
     }
 }
 
-fn totals(rows: &[&Row]) -> String {
+fn totals(rows: &[&Row], adopted: &[&Adopted]) -> String {
     let workloads = text::plural(rows.len(), "workload");
     let done = rows.iter().filter(|row| row.outcome.is_success()).count();
-    if done == rows.len() { format!("{GOOD} {workloads} done") } else { format!("{BAD} {done} of {workloads} done") }
+    if done < rows.len() {
+        format!("{BAD} {done} of {workloads} done")
+    } else if adopted.is_empty() {
+        format!("{GOOD} {workloads} done")
+    } else if adopted.iter().all(|one| one.has_kept_pods) {
+        format!("{GOOD} {workloads} done: new pods get the values, and no pod was restarted")
+    } else {
+        format!("{GOOD} {workloads} done: new pods get the values")
+    }
 }

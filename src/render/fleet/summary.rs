@@ -19,7 +19,7 @@ use crate::core::run::outcome::StopReason;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::core::suggestion::{Suggestion, Verb, command, follow_up};
 use crate::render::Reporter;
-use crate::render::connection_flags::ConnectionFlags;
+use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::checks::{self, fleet_warnings, grouped_by_text};
 use crate::render::rollout::state_style;
@@ -266,10 +266,14 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             && totals.items.iter().all(is_covered);
         let files = totals.files.as_ref().filter(|_| is_whole);
         for (item, suggestion) in merged {
+            let export = flags.without_git(&suggestion);
             add(
                 label,
                 &with_flags(if let Some(files) = files { suggestion.selecting(files) } else { suggestion }, item),
             );
+            if let Some(export) = export {
+                add(WITHOUT_GIT, &with_flags(export, item));
+            }
         }
     }
     if let Some(item) = first_with(is_explained_by_history) {

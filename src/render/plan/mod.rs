@@ -90,8 +90,9 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     page.field("workload", &text::sanitize(&workload.to_string()));
     page.field("revision", revision.short());
     page.fields("change", &changes(spec.recommendation.containers(), plan));
-    let steps = plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
-    page.field("steps", &steps.collect::<Vec<_>>().join(", "));
+    let steps = plan.nonempty_steps().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
+    let steps = steps.collect::<Vec<_>>().join(", ");
+    page.field("steps", if steps.is_empty() { "none" } else { &steps });
     page.messages("", preflight.pace_note());
     if spec.policy.pause == Pause::Manual {
         page.field("pause", MANUAL_PAUSE);

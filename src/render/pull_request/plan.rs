@@ -193,7 +193,7 @@ impl Text {
             return;
         }
         let (policy, _) = report.effective_checks(spec);
-        let steps = report.plan.steps.iter().map(|step| format!("{} ({})", step.share, plural(step.pods, "pod")));
+        let steps = report.plan.nonempty_steps().map(|step| format!("{} ({})", step.share, plural(step.pods, "pod")));
         let mut names = vec!["readiness"];
         names.extend(policy.analysis.evaluators.iter().map(|evaluator| evaluator.name.as_str()));
         names.extend(policy.verify_startup.map(|_| "startup"));

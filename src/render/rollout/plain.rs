@@ -68,7 +68,7 @@ impl Plain {
             wording::run_and_revision(started),
             started.operator,
             text::plural(started.eligible, "eligible pod"),
-            started.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+            self.view.shown_steps().map(|row| row.share.to_string()).collect::<Vec<_>>().join(","),
         );
         if started.resumed && !started.is_rollback {
             message.push_str("; resumed");
@@ -145,7 +145,12 @@ impl Plain {
         let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
             let progress =
                 row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_count(row)));
-            format!("step {}/{} ({}{progress}): ", step + 1, self.view.steps.len(), row.share)
+            format!(
+                "step {}/{} ({}{progress}): ",
+                self.view.step_number(step),
+                self.view.shown_steps().count(),
+                row.share
+            )
         });
         message.push_str(&self.view.counts_summary());
         if let Some(waiting) = &self.view.waiting {
@@ -162,24 +167,34 @@ impl Plain {
     }
 
     fn write_event(&mut self, at: Timestamp, event: &Event) {
-        let step_count = self.view.steps.len();
+        let step_count = self.view.shown_steps().count();
         match event {
             Event::Started(started) => self.write_started(at, started),
+            Event::StepAtTarget { step, .. } | Event::StepPassed { step, .. }
+                if self.view.steps.get(*step).is_some_and(|row| !row.is_shown) => {}
             Event::StepStarted { step, share, wanted: desired, eligible, pods } => {
                 let new = match pods.len() {
                     0 => "no new pod".to_owned(),
                     _ => format!("new: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES)),
                 };
-                let line = format!("{}/{step_count} ({share}): {desired} of {eligible} pods; {new}", step + 1);
+                let line = format!(
+                    "{}/{step_count} ({share}): {desired} of {eligible} pods; {new}",
+                    self.view.step_number(*step)
+                );
                 self.write_line(at, "step", &line);
             }
             Event::StepAtTarget { step, pods } => {
                 let pods = text::plural(*pods, "pod");
-                self.write_line(at, "step", &format!("{}/{step_count}: {pods} at target and ready", step + 1));
+                self.write_line(
+                    at,
+                    "step",
+                    &format!("{}/{step_count}: {pods} at target and ready", self.view.step_number(*step)),
+                );
             }
             Event::AnalysisStarted { step, evaluators } => {
                 let list = text::sanitize(&evaluators.join(", ")).into_owned();
-                let line = format!("step {}/{step_count}: {list}, once the pods have settled", step + 1);
+                let line =
+                    format!("step {}/{step_count}: {list}, once the pods have settled", self.view.step_number(*step));
                 self.write_line(at, "analysis", &line);
             }
             Event::Measured { measurement, .. } => {
@@ -189,7 +204,11 @@ impl Plain {
             }
             Event::StepPassed { step, share, pods } => {
                 let pods = text::plural(*pods, "pod");
-                self.write_line(at, "step", &format!("{}/{step_count} ({share}) passed with {pods}", step + 1));
+                self.write_line(
+                    at,
+                    "step",
+                    &format!("{}/{step_count} ({share}) passed with {pods}", self.view.step_number(*step)),
+                );
             }
             Event::RollbackStarted { cause, pods } => {
                 let cause = cause.to_string();

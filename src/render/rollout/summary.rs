@@ -12,12 +12,14 @@ use super::caveats::Detail;
 use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
 use crate::core::model::resources::restrict_to_keys;
+use crate::core::outcome::Outcome;
 use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event, PodState, Started};
-use crate::core::run::outcome::{Conclusion, PodResult, RunResult, StopReason};
+use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
+use crate::core::suggestion::Suggestion;
 use crate::render::Reporter;
 use crate::render::analysis::measurement;
-use crate::render::connection_flags::ConnectionFlags;
+use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::term::sink::Sink;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
@@ -39,6 +41,8 @@ const POD_LIMIT: usize = 12;
 /// The list grows up to this limit to show more pods with problems.
 const PROBLEM_POD_LIMIT: usize = 20;
 const LABEL_WIDTH: usize = 16;
+/// A success that would take more rows omits the workload, which its commands name too.
+const BRIEF_ROWS: usize = 8;
 
 impl Summary {
     pub(crate) fn new(sink: Sink, colored: bool, flags: ConnectionFlags, detail: Detail) -> Self {
@@ -46,46 +50,94 @@ impl Summary {
     }
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
-        let mut lines = vec![self.outcome_line(result)];
-        let notes = wording::cause(result).into_iter().chain(denial_note(result)).chain(new_pods_note(result));
-        let notes = notes.chain(wording::final_notes(result));
-        let notes = notes.chain(checks::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
-        let notes = notes.map(|message| self.flags.add_to(&message));
-        lines.extend(notes.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
-        lines.push(Line::new());
-        if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
-            lines.push(field("pods", pod_counts(result)));
-        }
-        lines.extend(pod_lines(result));
-        let is_single = self.started.as_ref().is_some_and(|(_, started)| started.eligible == 1);
-        let detail = if let Detail::Brief(columns) = self.detail {
-            Detail::Brief(columns.saturating_sub(LABEL_WIDTH))
-        } else {
-            self.detail
+        let lines = match self.detail {
+            Detail::Brief(columns) if result.outcome.is_success() && result.conclusion.is_validated() => {
+                self.brief_lines(result, columns)
+            }
+            Detail::Brief(_) | Detail::Full => self.full_lines(at, result),
         };
-        // Only the first line has the label.
-        let labels = std::iter::once("checks").chain(std::iter::repeat(""));
-        lines.extend(labels.zip(checks::of_result(result, is_single, detail)).map(|(name, line)| field(name, line)));
-        let labels = std::iter::once("measured").chain(std::iter::repeat(""));
-        let measured = self.measured.values().filter(|_| is_held(result));
-        lines.extend(labels.zip(measured).map(|(name, values)| field(name, values.clone())));
-        lines.extend(preempted_line(result).map(|message| field("preempted", message)));
-        let context = self.started.as_ref().and_then(|(_, started)| started.context.as_deref());
-        let context = context.map_or(String::new(), |context| format!(", context {context}"));
-        let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
-        lines.push(field("workload", text::sanitize(&location).into_owned()));
-        // A success has one next step, and the follow-up check. `status` has the others, and the run.
-        let is_brief = self.detail != Detail::Full && result.outcome.is_success() && result.conclusion.is_validated();
-        lines.extend((!is_brief).then(|| field("run", self.run_summary(at, result))));
-        let shown =
-            result.next.iter().enumerate().filter(|(index, next)| !is_brief || *index == 0 || next.is_follow_up());
-        for (_, command) in shown {
-            lines.push(field(wording::command_label(command), self.flags.show(command.clone())));
-        }
         lines.iter().fold(String::new(), |mut out, line| {
             let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
             out
         })
+    }
+
+    /// A success has one next step, and the follow-up check. `status` has the others, and the run.
+    fn brief_lines(&self, result: &RunResult, columns: usize) -> Vec<Line> {
+        let mut lines = self.headline_and_notes(result);
+        lines.extend(pod_lines(result, self.detail));
+
+        let mut checks = self.checks(result);
+        if text::width(&checks.join("; ")) + LABEL_WIDTH <= columns && !checks.is_empty() {
+            checks = vec![checks.join("; ")];
+        }
+        lines.extend(fields("checks", checks));
+        lines.extend(fields("preempted", preempted_line(result)));
+
+        let next = result.next.iter().enumerate().filter(|(index, next)| *index == 0 || next.is_follow_up());
+        let next = self.command_lines(next.map(|(_, command)| command));
+        let rows: usize = lines.iter().chain(&next).map(|line| line.width().div_ceil(columns.max(1))).sum();
+        if rows < BRIEF_ROWS {
+            lines.push(self.workload_line(result));
+        }
+        lines.extend(next);
+        lines
+    }
+
+    fn full_lines(&self, at: Timestamp, result: &RunResult) -> Vec<Line> {
+        let mut lines = self.headline_and_notes(result);
+        lines.extend(checks::startup_warning(result).map(|warning| self.note(&format!("Warning: {warning}."))));
+        lines.push(Line::new());
+
+        if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
+            lines.push(field("pods", pod_counts(result)));
+        }
+        lines.extend(pod_lines(result, self.detail));
+        lines.extend(fields("checks", self.checks(result)));
+        if is_held(result) {
+            lines.extend(fields("measured", self.measured.values().cloned()));
+        }
+        lines.extend(fields("preempted", preempted_line(result)));
+
+        lines.push(self.workload_line(result));
+        lines.push(field("run", self.run_summary(at, result)));
+        lines.extend(self.command_lines(result.next.iter()));
+        lines
+    }
+
+    fn headline_and_notes(&self, result: &RunResult) -> Vec<Line> {
+        let notes = wording::cause(result).into_iter().chain(denial_note(result)).chain(new_pods_note(result));
+        let notes = notes.chain(wording::final_notes(result)).map(|message| self.note(&message));
+        std::iter::once(self.outcome_line(result)).chain(notes).collect()
+    }
+
+    fn note(&self, message: &str) -> Line {
+        Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, self.flags.add_to(message))
+    }
+
+    fn checks(&self, result: &RunResult) -> Vec<String> {
+        let is_single = self.started.as_ref().is_some_and(|(_, started)| started.eligible == 1);
+        let detail = match self.detail {
+            Detail::Brief(columns) => Detail::Brief(columns.saturating_sub(LABEL_WIDTH)),
+            Detail::Full => Detail::Full,
+        };
+        checks::of_result(result, is_single, detail)
+    }
+
+    fn workload_line(&self, result: &RunResult) -> Line {
+        let context = self.started.as_ref().and_then(|(_, started)| started.context.as_deref());
+        let context = context.map_or(String::new(), |context| format!(", context {context}"));
+        let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
+        field("workload", text::sanitize(&location).into_owned())
+    }
+
+    fn command_lines<'a>(&self, commands: impl Iterator<Item = &'a Suggestion>) -> Vec<Line> {
+        let mut lines = Vec::new();
+        for command in commands {
+            lines.push(field(wording::command_label(command), self.flags.show(command.clone())));
+            lines.extend(self.flags.without_git(command).map(|export| field(WITHOUT_GIT, self.flags.show(export))));
+        }
+        lines
     }
 
     fn outcome_line(&self, result: &RunResult) -> Line {
@@ -109,6 +161,12 @@ fn field(name: &'static str, value: String) -> Line {
     Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
 }
 
+/// Only the first line has the label.
+fn fields(name: &'static str, values: impl IntoIterator<Item = String>) -> impl Iterator<Item = Line> {
+    let labels = std::iter::once(name).chain(std::iter::repeat(""));
+    labels.zip(values).map(|(label, value)| field(label, value))
+}
+
 const fn is_held(result: &RunResult) -> bool {
     matches!(result.conclusion, Conclusion::Stopped(StopReason::Inconclusive { .. }))
 }
@@ -123,6 +181,10 @@ fn new_pods_note(result: &RunResult) -> Option<String> {
     if !result.restored_persistence.is_empty() {
         let restored = wording::values_in_prose(&result.restored_persistence);
         return Some(format!("The next template change applies {restored}, as before this run."));
+    }
+    let is_on_pods_only = result.conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
+    if is_on_pods_only && result.outcome.is_success() && result.is_in_template {
+        return Some("New pods get the same from the template.".to_owned());
     }
     let still = if result.conclusion.is_validated() { " still" } else { "" };
     (!result.new_pod_values.is_empty() && !wording::warns_about_template(result))
@@ -144,12 +206,24 @@ fn pod_counts(result: &RunResult) -> String {
     }
 }
 
+fn differs_from_outcome(pod: &PodResult, result: &RunResult) -> bool {
+    match pod.state {
+        PodState::Ready => !result.conclusion.is_validated(),
+        PodState::Restored => result.conclusion.cause().is_none(),
+        PodState::Unhealthy => result.outcome != Outcome::Outgrown,
+        _ => true,
+    }
+}
+
 /// The pods with their old and new values. Pods with problems come first, with their full message.
-fn pod_lines(result: &RunResult) -> Vec<Line> {
+fn pod_lines(result: &RunResult, detail: Detail) -> Vec<Line> {
     // A result does not say whether a pod is being restored.
     let restoring = false;
     let priority = |pod: &PodResult| StateStyle::of(pod.state, restoring).priority;
     let mut pods = result.pods.iter().filter(|pod| priority(pod) != DisplayPriority::Gone).collect::<Vec<_>>();
+    if detail != Detail::Full {
+        pods.retain(|pod| differs_from_outcome(pod, result));
+    }
     pods.sort_by_key(|pod| priority(pod));
     let problems = pods.iter().filter(|pod| priority(pod) != DisplayPriority::Ok).count();
     let shown = problems.clamp(POD_LIMIT, PROBLEM_POD_LIMIT).min(pods.len());

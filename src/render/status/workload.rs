@@ -22,7 +22,7 @@ use crate::core::status::{
     LeaseHolder, PodStatus, Status, admission_objection, owner_advice, state_name, state_since, step_of,
 };
 use crate::core::suggestion::{Suggestion, Verb, command, hint};
-use crate::render::connection_flags::ConnectionFlags;
+use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::followup;
 use crate::render::rollout::state_style::{BAD, StateCounts, WARNING};
 use crate::render::rollout::{checks, wording};
@@ -176,7 +176,13 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
             wording::command_label(command)
         }
     };
-    page.hints("next", status.next_commands().into_iter().map(|command| hint![label(&command), ": ", command]));
+    let mut hints = Vec::new();
+    for command in status.next_commands() {
+        let export = view.flags.without_git(&command);
+        hints.push(hint![label(&command), ": ", command]);
+        hints.extend(export.map(|export| hint![WITHOUT_GIT, ": ", export]));
+    }
+    page.hints("next", hints);
 }
 
 /// Whether the workload is still paused for an adoption.

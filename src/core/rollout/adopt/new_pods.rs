@@ -146,6 +146,12 @@ impl Rollout {
         Some(format!("they failed on pods that were created since the run: {failure}"))
     }
 
+    pub(in crate::core::rollout) fn has_kept_pods(&self) -> bool {
+        let adopting = &self.adopting;
+        let has_restarted_pods = self.adoption_pods().any(|(_, pod)| pod.needs_restart);
+        adopting.adopted_at.is_some() && !adopting.has_lost_pods && !adopting.has_replaced_pod && !has_restarted_pods
+    }
+
     /// The pods that this adoption has selected.
     fn adoption_pods(&self) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
         let recorded = self.run.pods.iter().filter(|(_, recorded)| recorded.is_from_adoption);
