@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use clap::Args;
 
 use super::args::formats;
+use super::args::pod::NamedPods;
 use super::args::workload::{WorkloadArg, parse};
 use super::session::{Session, print, print_wrapped, write_stderr};
 use super::status::history::{WorkloadRecord, read_workload_record};
@@ -112,8 +113,10 @@ fn listed_revisions(record: &Record, liftable: &Liftable<'_>) -> Vec<Revision> {
 pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "allow")?;
     // If all the words name the workload, no revision was specified.
-    if let Ok(reference) = parse(&args.words, &session.connection.namespace) {
-        return list_denied(session, &reference).await;
+    match parse(&args.words, &session.connection.namespace) {
+        Ok(reference) => return list_denied(session, &reference).await,
+        Err(refusal) if refusal.error.is::<NamedPods>() => return Err(refusal),
+        Err(_) => {}
     }
     let (words, symptoms) = split_symptoms(&args.words)?;
     let Some((prefix, workload_words)) = words.split_last() else {

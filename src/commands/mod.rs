@@ -40,6 +40,7 @@ use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
 use self::args::fleet::FleetArgs;
 use self::args::global::{KubeFlags, OutputFlags};
+use self::args::pod::NamedPods;
 use self::args::rollout::{DryRun, RolloutArgs};
 use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
 use self::environment::{Environment, Stream};
@@ -107,11 +108,10 @@ pub enum Command {
 }
 
 impl Cli {
-    /// The connection flags to add to suggested commands in output that is not tied to one cluster, such as an error.
-    /// With several contexts, the context is a placeholder.
-    fn connection_flags(&self) -> ConnectionFlags {
+    /// Those of `--contexts` or `--waves`.
+    fn contexts(&self) -> Vec<String> {
         let contexts_of = |fleet: &FleetArgs| fleet.contexts().into_iter().flatten().collect();
-        let contexts: Vec<String> = match &self.command {
+        match &self.command {
             Command::Rollout(args) => contexts_of(&args.fleet),
             Command::Plan(args) => contexts_of(&args.fleet),
             Command::Resume(args) => contexts_of(&args.common.fleet),
@@ -120,12 +120,19 @@ impl Cli {
             Command::Adopt(args) => args.contexts_arg.contexts.clone(),
             Command::Status(args) => args.contexts_arg.contexts.clone(),
             Command::History(args) => args.contexts_arg.contexts.clone(),
-            // These run an embedded cluster, to which the connection flags do not apply.
-            Command::Demo(_) | Command::Sandbox(_) => return ConnectionFlags::default(),
             _ => Vec::new(),
-        };
+        }
+    }
+
+    /// The connection flags to add to suggested commands in output that is not tied to one cluster, such as an error.
+    /// With several contexts, the context is a placeholder.
+    fn connection_flags(&self) -> ConnectionFlags {
+        // These run an embedded cluster, to which the connection flags do not apply.
+        if matches!(self.command, Command::Demo(_) | Command::Sandbox(_)) {
+            return ConnectionFlags::default();
+        }
         let flags = self.kube.connection_flags();
-        match &contexts[..] {
+        match &self.contexts()[..] {
             [] => flags,
             [only] => flags.with_context(Some(only.as_str())),
             _ => flags.for_any_context(),
@@ -192,13 +199,13 @@ pub async fn run(words: Vec<OsString>, environment: Arc<dyn Environment>) -> u8 
 }
 
 async fn parse_and_run(words: Vec<OsString>) -> u8 {
-    let cli = match parse(words) {
+    let cli = match parse(&words) {
         Ok(cli) => cli,
         Err(error) => return print_usage(&help::suggestions::with_tip(error)),
     };
     let flags = cli.connection_flags();
     let streams_events = cli.streams_events();
-    let exit = Box::pin(dispatch(cli)).await.unwrap_or_else(|error| {
+    let exit = Box::pin(dispatch_with_pod_hints(cli, &words)).await.unwrap_or_else(|error| {
         session::write_stderr_verbatim(&error.render(session::stderr_columns(), &flags));
         if streams_events {
             let _ = session::print(&error.event(environment::current().now()));
@@ -218,6 +225,21 @@ fn print_usage(error: &clap::Error) -> u8 {
     };
     let _ = if environment.is_terminal(stream) { error.print() } else { write!(out, "{}", error.render()) };
     u8::try_from(error.exit_code()).unwrap_or(Exit::Usage.code())
+}
+
+/// If the command refuses a pod, looks up its workload in the command's first cluster.
+async fn dispatch_with_pod_hints(cli: Cli, words: &[OsString]) -> CommandResult {
+    let context = cli.contexts().into_iter().next().or_else(|| cli.kube.context.clone());
+    let kube = KubeFlags { context, ..cli.kube.clone() };
+    let output = cli.output.clone();
+
+    let mut result = Box::pin(dispatch(cli)).await;
+    if let Err(refusal) = &mut result
+        && let Some(pods) = refusal.error.downcast_ref::<NamedPods>()
+    {
+        refusal.hints.extend(Box::pin(pods.hints(words, &kube, &output)).await);
+    }
+    result
 }
 
 async fn dispatch(cli: Cli) -> CommandResult {

@@ -73,7 +73,7 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
             .hint("write it to a file with `> report.html`, or read it here with `-o markdown`"));
     }
     let read = async {
-        match args.workload.resolve(&session.connection.namespace)? {
+        match args.workload.resolve_to_show(session).await? {
             Some(reference) => workload_report(args, session, &reference).await,
             None => multi_workload_report(args, session).await,
         }

@@ -12,6 +12,7 @@ pub(crate) mod node_autoscalers;
 pub(crate) mod nodes;
 pub(crate) mod operators;
 pub(crate) mod other_pods;
+pub(crate) mod owners;
 pub(crate) mod pdbs;
 pub(crate) mod pod_config;
 pub(crate) mod preemptions;

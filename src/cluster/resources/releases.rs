@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::api::{ListParams, ObjectMeta};
+use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
+use super::owners::{controller, controlling_workload};
 use super::revisions::{StoredTemplate, in_order};
 use super::workloads::PAGE_SIZE;
 use crate::cluster::ClusterError;
@@ -46,8 +47,10 @@ async fn by_workload<K: Resource + Clone + Debug + DeserializeOwned>(
         let page =
             api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {plural}"), &error))?;
         for object in &page.items {
-            if let Some(owner) = controller(object.meta()) {
-                stored.entry(owner).or_default().push(template_of(object));
+            if let Some(owner) = controller(object.meta())
+                && let Some(workload) = controlling_workload(object.meta())
+            {
+                stored.entry((workload, owner.uid.clone())).or_default().push(template_of(object));
             }
         }
         params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
@@ -60,12 +63,4 @@ async fn by_workload<K: Resource + Clone + Debug + DeserializeOwned>(
         Some(Releases { workload, uid, revisions: in_order(templates.into_iter())? })
     });
     Ok(releases.collect())
-}
-
-/// The workload that controls the object, and its UID.
-fn controller(meta: &ObjectMeta) -> Option<(WorkloadRef, String)> {
-    let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
-    let (group, _) = owner.api_version.split_once('/')?;
-    let kind = WorkloadKind::from_kind(&owner.kind).filter(|kind| kind.group() == group)?;
-    Some((WorkloadRef { kind, namespace: meta.namespace.clone()?, name: owner.name.clone() }, owner.uid.clone()))
 }

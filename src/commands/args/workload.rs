@@ -2,11 +2,12 @@
 
 use clap::Args;
 
+use super::pod::{NamedPods, refuse_pods, workload_of};
 use crate::commands::help::suggestions::UNDO;
+use crate::commands::session::Session;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::operator::managed_type_error;
-use crate::core::suggestion::{Suggestion, hint};
 use crate::error::CommandError;
 
 /// The workload on the command line.
@@ -35,6 +36,18 @@ impl OptionalWorkloadArg {
     pub(crate) fn resolve(&self, namespace: &str) -> Result<Option<WorkloadRef>, CommandError> {
         if self.workload.is_empty() { Ok(None) } else { parse(&self.workload, namespace).map(Some) }
     }
+
+    /// Like [`Self::resolve`], but a pod stands for its workload.
+    pub(crate) async fn resolve_to_show(&self, session: &Session) -> Result<Option<WorkloadRef>, CommandError> {
+        let namespace = &session.connection.namespace;
+        let resolved = self.resolve(namespace);
+        if let Err(refusal) = &resolved
+            && let Some(pods) = refusal.error.downcast_ref::<NamedPods>()
+        {
+            return Box::pin(workload_of(session, namespace, &pods.first)).await.map(Some);
+        }
+        resolved
+    }
 }
 
 /// The workload as `-o name` prints it: `deployment.apps/web`. All other text has `deployment/web`.
@@ -53,6 +66,8 @@ pub(crate) fn parse_in_file(words: &[String], namespace: &str) -> Result<Vec<Wor
 }
 
 fn parse_each(words: &[String], namespace: &str, also: Option<WorkloadKind>) -> Result<Vec<WorkloadRef>, CommandError> {
+    refuse_pods(words, namespace)?;
+
     let (kind, names) = match words {
         [kind, names @ ..] if !names.is_empty() && !kind.contains('/') => (Some(kind), names),
         _ => (None, words),
@@ -91,12 +106,8 @@ pub(crate) fn parse_with(
         [kind, name] if !name.contains('/') => (kind.as_str(), name.as_str()),
         _ => return Err(unnamed()),
     };
-    if matches!(kind, "pod" | "pods" | "po") {
-        return Err(CommandError::usage(format!("{name:?} is a pod: specify the workload that owns it")).hint(hint![
-            "to find it: ",
-            Suggestion::kubectl("describe").operand("pod").operand(name).in_namespace(namespace),
-            " | grep 'Controlled By'"
-        ]));
+    if !kind.contains('/') {
+        refuse_pods(words, namespace)?;
     }
     let Some(kind) = also.filter(|also| also.is_spelled(kind)).or_else(|| WorkloadKind::parse(kind)) else {
         let known = "deployment, statefulset, daemonset, replicaset, job and rollout";
@@ -106,12 +117,17 @@ pub(crate) fn parse_with(
     if name.is_empty() || name.contains('/') {
         return Err(unnamed());
     }
+    require_valid_name(name)?;
+    Ok(WorkloadRef { kind, namespace: namespace.to_owned(), name: name.to_owned() })
+}
+
+pub(super) fn require_valid_name(name: &str) -> Result<(), CommandError> {
     if !is_valid_name(name, 253) {
         return Err(CommandError::usage(format!(
             "{name:?} is not a valid name: lower-case letters, digits, '-' and '.' only, at most 253 characters"
         )));
     }
-    Ok(WorkloadRef { kind, namespace: namespace.to_owned(), name: name.to_owned() })
+    Ok(())
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub struct HistoryArgs {
 
 pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "history")?;
-    let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
+    let Some(reference) = args.workload.resolve_to_show(session).await? else {
         if args.run.is_some() {
             return Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"));
         }

@@ -73,7 +73,7 @@ pub struct StatusArgs {
 pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "status")?;
     followup::validate(args.verify, &args.prometheus)?;
-    let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
+    let Some(reference) = args.workload.resolve_to_show(session).await? else {
         return if args.watch {
             watch::watch_records(session, args.all_namespaces).await
         } else {

@@ -33,6 +33,7 @@ mod operator_owned;
 mod permissions;
 mod persist;
 mod plans;
+mod pod_arguments;
 mod pod_level;
 mod preflight;
 mod process;
