@@ -12,7 +12,7 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMe
 use serde_json::{Value, json};
 
 use super::client::connection::Connection;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::adopt::chart_keys::{InstalledRelease, RenderedObject};
 
 /// The largest decompressed release that is read.
 const MAX_RELEASE_BYTES: u64 = 64 << 20;
@@ -47,19 +47,33 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
     Some(json!({"chart": release.get_mut("chart")?.take(), "config": release["config"]}))
 }
 
-/// A workload as a deployed Helm release has rendered it. It may contain secrets: never show or store it.
-pub(crate) async fn helm_manifest(
+/// A deployed Helm release with what it has rendered. It may contain secrets: never show or store it.
+pub(crate) async fn installed_release(
     connection: &Connection,
-    (namespace, name): (&str, &str),
-    workload: &WorkloadRef,
-) -> Option<Value> {
+    namespace: &str,
+    name: &str,
+) -> Option<InstalledRelease> {
     let release = deployed_release(connection, namespace, name).await?;
-    let documents = release["manifest"].as_str()?.split("\n---").filter(|text| text.contains(workload.kind.name()));
-    documents.filter_map(|text| serde_saphyr::from_str::<Value>(text).ok()).find(|object| {
-        object["kind"] == workload.kind.name()
-            && object["metadata"]["name"] == workload.name.as_str()
-            && object["metadata"]["namespace"].as_str().unwrap_or(namespace) == workload.namespace
+    let files = release["chart"]["templates"].as_array().into_iter().flatten();
+    let templates = files.filter_map(|file| {
+        let text = STANDARD.decode(file["data"].as_str()?).ok()?;
+        Some((file["name"].as_str()?.to_owned(), String::from_utf8_lossy(&text).into_owned()))
+    });
+
+    Some(InstalledRelease {
+        namespace: namespace.to_owned(),
+        default_values: release["chart"]["values"].clone(),
+        user_values: release["config"].clone(),
+        templates: templates.collect(),
+        objects: release["manifest"].as_str()?.split("\n---").filter_map(rendered_object).collect(),
     })
+}
+
+/// Helm starts each document with `# Source: CHART/PATH`.
+fn rendered_object(document: &str) -> Option<RenderedObject> {
+    let comment = document.lines().find_map(|line| line.strip_prefix("# Source: "));
+    let (_chart, path) = comment.and_then(|source| source.split_once('/')).unwrap_or_default();
+    Some(RenderedObject { source: path.to_owned(), manifest: serde_saphyr::from_str(document).ok()? })
 }
 
 async fn deployed_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {

@@ -1,6 +1,7 @@
 //! The messages and hints of preflight errors, and the RBAC manifest that follows a permission error.
 
 mod branch;
+mod helm;
 mod values;
 
 use std::fmt;
@@ -8,6 +9,7 @@ use std::fmt;
 use crate::core::evidence::recheck;
 use crate::core::journal::Denial;
 use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::ResourceSource;
 use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
 use crate::core::model::revision::Revision;
@@ -273,7 +275,10 @@ fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
             vec![hint!["to resize the pods and then adopt: ", rollout_and_adopt(workload, values)]]
         }
         E::ManagedByTool { owner: Some(owner), .. } => vec![owner_advice(owner).into()],
-        E::ManagedByTool { workload, deployer, owner: None } => {
+        E::ManagedByTool { workload, deployer, values, chart_keys, .. } if deployer.tool == ManagedBy::Helm => {
+            helm::hints(workload, deployer, values, chart_keys)
+        }
+        E::ManagedByTool { workload, deployer, .. } => {
             let (commit, adopt) = (command("commit", workload), command("adopt", workload));
             vec![
                 hint!["put the validated values into ", deployer.tool.source(), " first: ", commit],

@@ -7,6 +7,7 @@
 mod adoptable;
 pub(crate) mod argo;
 mod canonical;
+pub(crate) mod chart_keys;
 mod defaulting;
 pub(crate) mod helm;
 pub mod options;

@@ -1,5 +1,7 @@
 //! Preflight rules of an adoption: when it is refused, and what to warn about.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 
 use super::snapshot::WorkloadSnapshot;
@@ -43,7 +45,13 @@ pub(crate) fn check_workload(
     let owner = owner.map(ToString::to_string);
     let deployer = template.and_then(|template| template.deployer).filter(|_| until.is_none());
     let error = if let Some(deployer) = deployer {
-        AdoptionError::ManagedByTool { workload, deployer: Box::new(deployer), owner }
+        AdoptionError::ManagedByTool {
+            workload,
+            deployer: Box::new(deployer),
+            owner,
+            values: target.clone(),
+            chart_keys: BTreeMap::new(),
+        }
     } else if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
         AdoptionError::ManifestSetsHoldField { workload, field }
     } else if let AdoptionPlan::Refused(reason) = plan_adoption(snapshot, target, until) {

@@ -1,5 +1,7 @@
 //! Preflight errors: why a command may not start. Nothing has been changed. `render` has their messages and hints.
 
+use std::collections::BTreeMap;
+
 use super::MissingPermissions;
 use super::capacity::Shortage;
 use super::capacity::preemption::Preemption;
@@ -11,7 +13,7 @@ use crate::core::journal::Denial;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::ResourceSource;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
@@ -121,7 +123,14 @@ pub enum AdoptionError {
         is_managed: bool,
     },
     /// The next sync or upgrade would revert an adoption.
-    ManagedByTool { workload: WorkloadRef, deployer: Box<Deployer>, owner: Option<String> },
+    ManagedByTool {
+        workload: WorkloadRef,
+        deployer: Box<Deployer>,
+        owner: Option<String>,
+        values: ContainerResources,
+        /// The keys of those values in a plain Helm release, where it shows them.
+        chart_keys: BTreeMap<Slot, String>,
+    },
     /// Applying the manifest would overwrite `field`, which keeps pods from being replaced.
     ManifestSetsHoldField { workload: WorkloadRef, field: &'static str },
     /// `reason` continues a sentence that starts with the workload. It is also the warning of a run whose adoption is

@@ -3,17 +3,18 @@
 use jiff::Timestamp;
 
 use crate::cluster::ClusterError;
-use crate::cluster::gitops::helm_manifest;
+use crate::cluster::gitops::installed_release;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::adopt::Adoptable;
 use crate::core::adopt::helm;
 use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight as adoption;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
-use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::standing::Standing;
 use crate::core::startup::StartupMode;
@@ -132,11 +133,13 @@ impl PreflightRunner<'_> {
         let Some(snapshot) = self.cluster.snapshot(reference).await?.filter(helm::may_end_hold) else {
             return Ok(None);
         };
-        let manifest = match helm::release(&snapshot) {
-            Some(release) => helm_manifest(self.connection, release, reference).await,
+        let release = match helm::release(&snapshot) {
+            Some((namespace, name)) => installed_release(self.connection, namespace, name).await,
             None => None,
         };
-        helm::check_chart(&snapshot, reference, manifest.as_ref()).map_err(PreflightFailure::Refused)
+        let rendered = release.as_ref().and_then(|release| release.find(reference));
+        helm::check_chart(&snapshot, reference, rendered.map(|object| &object.manifest))
+            .map_err(PreflightFailure::Refused)
     }
 
     /// Why the template cannot get these values without replacing pods. `hold_until` is set if another tool applies
@@ -147,8 +150,19 @@ impl PreflightRunner<'_> {
         target: &ContainerResources,
         hold_until: Option<Timestamp>,
     ) -> Result<Option<PreflightError>, ClusterError> {
-        let snapshot = self.cluster.snapshot(reference).await?;
-        Ok(snapshot.and_then(|snapshot| adoption::check_workload(&snapshot, reference, target, hold_until)))
+        let Some(snapshot) = self.cluster.snapshot(reference).await? else { return Ok(None) };
+        let mut refusal = adoption::check_workload(&snapshot, reference, target, hold_until);
+
+        // Only the hint of this refusal needs the release's Secret.
+        if let Some(PreflightError::Adoption(error)) = &mut refusal
+            && let AdoptionError::ManagedByTool { deployer, chart_keys, owner: None, .. } = &mut **error
+            && deployer.tool == ManagedBy::Helm
+            && let Some((namespace, name)) = helm::release(&snapshot)
+            && let Some(release) = Box::pin(installed_release(self.connection, namespace, name)).await
+        {
+            *chart_keys = release.keys(reference, target);
+        }
+        Ok(refusal)
     }
 
     pub(crate) async fn require_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
