@@ -20,12 +20,15 @@ use crate::core::analysis::source::PrometheusSource;
 use crate::core::exit::Exit;
 use crate::core::followup::{CheckedCut, FollowUp, Purpose};
 use crate::core::model::team_settings::parse_percent;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::PreflightError;
 use crate::core::recommend::{
     Candidate, MIN_HISTORY, Margins, NoteKind, Options, SkipReason, Totals, WorkloadRecommendation,
 };
 use crate::core::run::policy::parse_duration;
+use crate::core::suggestion::{Suggestion, hint};
 use crate::engine::preflight::PreflightFailure;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::{Export, yaml};
 use crate::render::recommend::{self, RecommendView};
 use crate::render::term::text::shell_quote;
@@ -155,7 +158,8 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let mut notices = Vec::new();
     let only = candidates.first().filter(|_| has_charts).and_then(|only| Some(&only.workload()?.reference));
     let query = preflight.usage(&source, &targets, only, args.history, &mut notices, &progress::update);
-    let usage = progress::during(mode, "querying usage history", Some(0), query).await?;
+    let usage = progress::during(mode, "querying usage history", Some(0), query).await;
+    let usage = usage.map_err(|error| with_other_sources(error, only, &session.connection.namespace))?;
     let regressed = regressions(session, &source, candidates, &mut notices).await?;
     inform(&notices);
 
@@ -200,6 +204,23 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         prometheus_flags: args.prometheus.repeated().unwrap_or_default(),
         has_prometheus_flags: source.is_configured() && !source.is_from_environment,
     })
+}
+
+/// Without a Prometheus, names the recommenders whose values kapr reads. `only` is the workload, if there is just one.
+fn with_other_sources(error: PreflightError, only: Option<&WorkloadRef>, namespace: &str) -> CommandError {
+    if !matches!(error, PreflightError::PrometheusNotConfigured { .. }) {
+        return error.into();
+    }
+
+    let plan = match only {
+        Some(workload) => Suggestion::kapr("plan").on(workload),
+        None => Suggestion::kapr("plan").in_namespace(namespace),
+    };
+    let from_vpa = plan.clone().with_flags(" --from vpa/NAME");
+    let from_krr = plan.with_flags(" -f krr.json");
+    CommandError::from(error)
+        .hint(hint!["or take the values of a VPA, which needs no Prometheus: ", from_vpa])
+        .hint(hint!["or those of a KRR report (`krr simple -f json > krr.json`): ", from_krr])
 }
 
 /// For each candidate, the lowered values whose symptoms need attention.

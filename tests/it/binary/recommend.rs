@@ -247,3 +247,13 @@ async fn the_rest_of_the_namespace_is_covered_but_stays_out_of_the_file() {
     shop.run("recommend cj/gone").assert_error(7, &["not found"]);
     shop.run("recommend deploy/web -A").assert_error(2, &["cannot be used with"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_prometheus_the_vpa_and_krr_are_named() {
+    let directory = TestDir::new();
+    let _cluster = Cluster::start(&directory).await;
+
+    let output = directory.run(&["recommend", "deploy/web", "-n", "shop"]);
+    let plan = "kubectl kapr plan deployment/web -n shop";
+    output.assert_error(7, &[&format!("{plan} --from vpa/NAME"), &format!("{plan} -f krr.json")]);
+}
