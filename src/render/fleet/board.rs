@@ -8,6 +8,7 @@ use crate::core::run::event::Event as RunEvent;
 use crate::core::run::wait_reason::WaitingOn;
 use crate::core::time::elapsed;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::shown_steps::ShownSteps;
 use crate::render::rollout::{state_style, wording};
 use crate::render::term::live::LiveView;
 use crate::render::term::style::{Line, TextStyle};
@@ -29,7 +30,7 @@ struct Row {
     started_at: Option<Timestamp>,
     /// The current step, starting at 1.
     step: usize,
-    step_count: usize,
+    steps: ShownSteps,
     /// Pods selected by the steps so far.
     selected_pods: usize,
     eligible_pods: usize,
@@ -47,13 +48,14 @@ const MAX_NAME_WIDTH: usize = 48;
 
 impl Row {
     fn apply(&mut self, at: Timestamp, event: &RunEvent) {
+        self.steps.apply(event);
         match event {
             RunEvent::Started(started) => {
                 self.started_at.get_or_insert(at);
-                (self.step_count, self.eligible_pods) = (started.steps.len(), started.eligible);
+                self.eligible_pods = started.eligible;
             }
             RunEvent::StepStarted { step, wanted, eligible, .. } => {
-                (self.step, self.selected_pods, self.eligible_pods) = (step + 1, *wanted, *eligible);
+                (self.step, self.selected_pods, self.eligible_pods) = (self.steps.number(*step), *wanted, *eligible);
                 self.set_status("");
             }
             RunEvent::StepAtTarget { .. } => self.set_status("pausing"),
@@ -90,7 +92,7 @@ impl Row {
             (state_style::IN_FLIGHT, TextStyle::InFlight)
         };
         let age = self.started_at.map_or(String::new(), |at| text::age_at(at, now));
-        let step = format!("step {}/{}", self.step, self.step_count);
+        let step = format!("step {}/{}", self.step, self.steps.count());
         // The time comes first, because a long line is cut at its end.
         let wait = self.wait.as_ref().map(|on| {
             let left = wording::time_left(on, now).map_or_else(String::new, |left| format!("{left}: "));

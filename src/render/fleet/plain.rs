@@ -11,6 +11,7 @@ use crate::core::run::event::{Event as RunEvent, Level};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::shown_steps::ShownSteps;
 use crate::render::rollout::wording;
 use crate::render::term::sink::Sink;
 use crate::render::term::text::{self, log_line};
@@ -19,15 +20,15 @@ pub(crate) struct Plain {
     sink: Sink,
     flags: ConnectionFlags,
     members: Vec<FleetMember>,
-    /// The number of steps in each workload's run.
-    step_counts: Vec<usize>,
+    /// The steps of each workload's run.
+    steps: Vec<ShownSteps>,
     /// The members that are waiting for their API server.
     disconnected: BTreeSet<usize>,
 }
 
 impl Plain {
     pub(crate) fn new(sink: Sink, flags: ConnectionFlags) -> Self {
-        Self { sink, flags, members: Vec::new(), step_counts: Vec::new(), disconnected: BTreeSet::new() }
+        Self { sink, flags, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
     }
 
     fn log_member(&mut self, at: Timestamp, member: usize, label: &str, message: &str) {
@@ -53,9 +54,10 @@ impl Plain {
 
     /// The label and message for a run event, if it matters in a log shared by hundreds of workloads.
     fn run_event_line(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, String)> {
+        let steps = &mut self.steps[member];
+        steps.apply(event);
         match event {
             RunEvent::Started(started) => {
-                self.step_counts[member] = started.steps.len();
                 let resumed = if started.resumed { ", resumed" } else { "" };
                 let changes = self.members[member].changes.join("; ");
                 let pods = text::plural(started.eligible, "pod");
@@ -63,7 +65,8 @@ impl Plain {
             }
             RunEvent::StepPassed { step, share, pods } => {
                 let pods = text::plural(*pods, "pod");
-                Some(("step", format!("{}/{} ({share}) passed with {pods}", step + 1, self.step_counts[member])))
+                let line = format!("{}/{} ({share}) passed with {pods}", steps.number(*step), steps.count());
+                steps.contains(*step).then_some(("step", line))
             }
             RunEvent::RollbackStarted { cause, .. } => {
                 Some(("rollback", text::sanitize(&cause.to_string()).into_owned()))
@@ -100,7 +103,7 @@ impl Reporter<FleetEvent> for Plain {
         match event {
             FleetEvent::Started(started @ FleetStarted { members, max_failed, .. }) => {
                 self.members.clone_from(members);
-                self.step_counts = vec![0; members.len()];
+                self.steps = vec![ShownSteps::default(); members.len()];
                 let workloads = text::plural(members.len(), "workload");
                 let line = format!("{workloads}, {}; failure budget {max_failed}", super::concurrency_text(started));
                 for line in std::iter::once(line).chain(analysis_lines(members)) {

@@ -97,7 +97,7 @@ impl RunViewModel {
     /// `✔ 10% 2/2 · ◌ 25% 1/3 · 50% · 100%`. Finished steps are elided to keep the current one visible.
     fn step_bar(&self, width: usize) -> Line {
         let steps = self.shown_steps().map(|row| self.step_label(row)).collect::<Vec<_>>();
-        let current = self.current_step().map_or(0, |(step, _)| self.step_number(step).saturating_sub(1));
+        let current = self.current_step().map_or(0, |(step, _)| self.shown.number(step).saturating_sub(1));
         let separator = " · ";
         let total_width =
             |steps: &[Line]| steps.iter().map(|step| step.width() + text::width(separator)).sum::<usize>();

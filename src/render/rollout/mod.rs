@@ -7,6 +7,7 @@ pub(crate) mod checks;
 pub(crate) mod layout;
 pub(crate) mod plain;
 pub(crate) mod progress_bar;
+pub(crate) mod shown_steps;
 pub(crate) mod state_style;
 pub(crate) mod summary;
 pub(crate) mod view_model;

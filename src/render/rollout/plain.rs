@@ -145,12 +145,7 @@ impl Plain {
         let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
             let progress =
                 row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_count(row)));
-            format!(
-                "step {}/{} ({}{progress}): ",
-                self.view.step_number(step),
-                self.view.shown_steps().count(),
-                row.share
-            )
+            format!("step {}/{} ({}{progress}): ", self.view.shown.number(step), self.view.shown.count(), row.share)
         });
         message.push_str(&self.view.counts_summary());
         if let Some(waiting) = &self.view.waiting {
@@ -167,11 +162,10 @@ impl Plain {
     }
 
     fn write_event(&mut self, at: Timestamp, event: &Event) {
-        let step_count = self.view.shown_steps().count();
+        let step_count = self.view.shown.count();
         match event {
             Event::Started(started) => self.write_started(at, started),
-            Event::StepAtTarget { step, .. } | Event::StepPassed { step, .. }
-                if self.view.steps.get(*step).is_some_and(|row| !row.is_shown) => {}
+            Event::StepAtTarget { step, .. } | Event::StepPassed { step, .. } if !self.view.shown.contains(*step) => {}
             Event::StepStarted { step, share, wanted: desired, eligible, pods } => {
                 let new = match pods.len() {
                     0 => "no new pod".to_owned(),
@@ -179,7 +173,7 @@ impl Plain {
                 };
                 let line = format!(
                     "{}/{step_count} ({share}): {desired} of {eligible} pods; {new}",
-                    self.view.step_number(*step)
+                    self.view.shown.number(*step)
                 );
                 self.write_line(at, "step", &line);
             }
@@ -188,13 +182,13 @@ impl Plain {
                 self.write_line(
                     at,
                     "step",
-                    &format!("{}/{step_count}: {pods} at target and ready", self.view.step_number(*step)),
+                    &format!("{}/{step_count}: {pods} at target and ready", self.view.shown.number(*step)),
                 );
             }
             Event::AnalysisStarted { step, evaluators } => {
                 let list = text::sanitize(&evaluators.join(", ")).into_owned();
                 let line =
-                    format!("step {}/{step_count}: {list}, once the pods have settled", self.view.step_number(*step));
+                    format!("step {}/{step_count}: {list}, once the pods have settled", self.view.shown.number(*step));
                 self.write_line(at, "analysis", &line);
             }
             Event::Measured { measurement, .. } => {
@@ -207,7 +201,7 @@ impl Plain {
                 self.write_line(
                     at,
                     "step",
-                    &format!("{}/{step_count} ({share}) passed with {pods}", self.view.step_number(*step)),
+                    &format!("{}/{step_count} ({share}) passed with {pods}", self.view.shown.number(*step)),
                 );
             }
             Event::RollbackStarted { cause, pods } => {

@@ -27,7 +27,7 @@ impl RunViewModel {
         if self.rollback.is_none()
             && let Some((step, _)) = self.current_step()
         {
-            line.add(TextStyle::Plain, format!(" · step {}/{}", step + 1, self.steps.len()));
+            line.add(TextStyle::Plain, format!(" · step {}/{}", self.shown.number(step), self.shown.count()));
         }
         if let Some(left) = self.estimated_time_left(now) {
             line.add(TextStyle::Plain, format!(" · {} left", format_estimate(left)));

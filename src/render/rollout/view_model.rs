@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::shown_steps::ShownSteps;
 use super::state_style::{DisplayPriority, StateCounts, StateStyle};
 use super::wording;
 use crate::core::analysis::measurement::Measurement;
@@ -25,6 +26,7 @@ pub(crate) struct RunViewModel {
     pub(crate) flags: ConnectionFlags,
     pub(crate) header: Option<RunHeader>,
     pub(crate) steps: Vec<StepRow>,
+    pub(crate) shown: ShownSteps,
     /// The minimum duration of a step.
     pub(crate) min_step_duration: SignedDuration,
     /// Eligible pods that no step has selected yet.
@@ -78,8 +80,6 @@ pub(crate) enum StepPhase {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StepRow {
     pub share: Share,
-    /// Not for a step that adds no pod.
-    pub is_shown: bool,
     pub phase: StepPhase,
     /// Pods that must be at target when the step ends, once known.
     pub desired: Option<usize>,
@@ -159,6 +159,7 @@ impl RunViewModel {
             Event::Notice { level, message } => self.add_notice(*level, self.flags.add_to(&text::sanitize(message))),
             Event::Result(_) => (self.waiting, self.is_finished) = (None, true),
         }
+        self.shown.apply(event);
     }
 
     fn start(&mut self, at: Timestamp, started: &Started) {
@@ -167,10 +168,7 @@ impl RunViewModel {
         *self = Self { notices, ..Self::new(self.watching, self.flags.clone()) };
         self.not_started = started.eligible;
         self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
-        let not_started_row = |(step, share): (usize, &Share)| StepRow {
-            is_shown: started.steps[..step]
-                .iter()
-                .all(|earlier| earlier.of(started.eligible) < share.of(started.eligible)),
+        let not_started_row = |share: &Share| StepRow {
             share: *share,
             phase: StepPhase::NotStarted,
             desired: None,
@@ -178,7 +176,7 @@ impl RunViewModel {
             began: None,
             took: None,
         };
-        self.steps = started.steps.iter().enumerate().map(not_started_row).collect();
+        self.steps = started.steps.iter().map(not_started_row).collect();
         for (row, resumed) in self.steps.iter_mut().zip(&started.resumed_steps) {
             row.phase = match resumed {
                 ResumedStep { passed: true, .. } => StepPhase::Passed,
@@ -211,7 +209,6 @@ impl RunViewModel {
             if i == step {
                 (row.phase, row.desired) = (StepPhase::InProgress, Some(desired));
                 row.began.get_or_insert(at);
-                row.is_shown = true;
             } else if row.phase != StepPhase::Passed {
                 // A resumed run emits no events for the steps that passed earlier.
                 (row.phase, row.desired) = (StepPhase::Passed, None);
@@ -220,12 +217,7 @@ impl RunViewModel {
     }
 
     pub(crate) fn shown_steps(&self) -> impl Iterator<Item = &StepRow> {
-        self.steps.iter().filter(|row| row.is_shown)
-    }
-
-    /// The one-based number of a step among those that are shown.
-    pub(crate) fn step_number(&self, step: usize) -> usize {
-        self.steps.iter().take(step + 1).filter(|row| row.is_shown).count()
+        self.steps.iter().enumerate().filter(|(step, _)| self.shown.contains(*step)).map(|(_, row)| row)
     }
 
     fn end_step(&mut self, step: usize, phase: StepPhase, pods: usize) {
