@@ -6,7 +6,7 @@
 //! commands in them are recognized by their text.
 
 use super::term::text::{sanitize, shell_quote};
-use crate::core::suggestion::{Hint, Program, Suggestion, Verb};
+use crate::core::suggestion::{Hint, Program, Suggestion};
 
 /// The label of [`ConnectionFlags::without_git`].
 pub(crate) const WITHOUT_GIT: &str = "without git";
@@ -65,14 +65,9 @@ impl ConnectionFlags {
         Self { lacks_repository, ..self }
     }
 
-    /// The `export` that gives the values of a suggested `commit`, if that cannot run here.
+    /// The alternative to a suggested `commit`, if that cannot run here.
     pub(crate) fn without_git(&self, commit: &Suggestion) -> Option<Suggestion> {
-        if !self.lacks_repository || commit.verb != Verb::Commit || !commit.has_operands() {
-            return None;
-        }
-        let mut export = commit.clone();
-        export.verb = Verb::Export;
-        Some(export)
+        if self.lacks_repository { commit.without_git() } else { None }
     }
 
     /// The same flags with another context.
@@ -188,7 +183,8 @@ mod tests {
     fn flags_are_quoted_translated_and_added_once() {
         let flags = flags(None, &[("--kubeconfig", "a b"), ("--as", "eve"), (INSECURE_SKIP_TLS_VERIFY, "true")]);
         let want = "kubectl kapr --kubeconfig 'a b' --as eve --insecure-skip-tls-verify=true adopt -- \
-                    helm upgrade --kubeconfig 'a b' --kube-as-user eve --kube-insecure-skip-tls-verify=true shop CHART";
+                    helm upgrade --kubeconfig 'a b' --kube-as-user eve --kube-insecure-skip-tls-verify=true shop CHART \
+                    --reuse-values -f FILE";
         assert_eq!(flags.show(Suggestion::kapr("adopt").deploying_with(Some(&deployer(ManagedBy::Helm)))), want);
         assert_eq!(flags.add_to(want), want);
     }

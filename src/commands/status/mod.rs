@@ -32,6 +32,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::standing::{Standing, Todo};
 use crate::core::status::{LeaseHolder, Status, next_subcommands, scheduled_check_exit};
+use crate::core::suggestion::{Suggestion, hint};
 use crate::engine::final_check::read_cached;
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -44,8 +45,9 @@ use crate::store::{KubeStore, RecordOwner, Store, StoreError};
 
 /// Show the status of a workload's run and the resources of its pods
 ///
-/// Lists each pod's state in the run and its template, spec, allocated and actual resources. Without a workload, lists
-/// every record in the namespace, with the pods that have its values now. Changes no pod.
+/// Leads with the worst finding, and lists each pod's readiness, restarts, last termination, requests and limits.
+/// pod/NAME shows the workload of that pod. Without a workload, lists every record in the namespace, with the pods that
+/// have its values now. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::STATUS)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -285,6 +287,7 @@ pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
 fn table_or_notice(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {
     if rows.is_empty() {
         write_stderr(&format!("{}\n", none_recorded(session, all_namespaces)));
+        session.suggest(hint!["to see the pods of a workload: ", Suggestion::kapr("status").operand("TYPE/NAME")]);
         return String::new();
     }
     table(session, rows, all_namespaces)

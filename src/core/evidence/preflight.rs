@@ -31,7 +31,7 @@ pub struct SafetyChecks {
     pub restarting: BTreeSet<Box<str>>,
     /// Set if the run only raises values, including a memory limit.
     pub rescue: Option<Rescue>,
-    /// Pods that are not ready with the recommended values, if those are the last run's.
+    /// Pods that are not ready with the recommended values, or have outgrown them, if those are the last run's.
     pub unready: Option<Problem>,
     /// The record has the requested persistence, but the cluster lacks its admission policy.
     pub lacks_policy: bool,

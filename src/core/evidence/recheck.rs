@@ -39,7 +39,7 @@ pub(crate) fn unhealthy_pods<'a>(
 ) -> Vec<UnhealthyPod> {
     let targets = values.iter().map(|(name, target)| (name, target, Period::of(runs, name))).collect::<Vec<_>>();
     let recheck = |pod: &PodView| {
-        targets.iter().find_map(|(name, target, period)| {
+        let findings = targets.iter().filter_map(|(name, target, period)| {
             let container = pod.containers.get(name.as_str())?;
             let has_values = target.changes_from(&container.desired).is_empty();
             let rescue = period.opening_run.filter(|run| run.rescues(name));
@@ -53,7 +53,9 @@ pub(crate) fn unhealthy_pods<'a>(
                 reason,
                 needs_more_memory,
             })
-        })
+        });
+        // A raise that is too small must not hide the crash of another container.
+        findings.min_by_key(|finding| finding.needs_more_memory)
     };
     let mut unhealthy = pods.filter(|pod| pod.is_live()).filter_map(recheck).collect::<Vec<_>>();
     unhealthy.sort_by(|a, b| a.pod.cmp(&b.pod));

@@ -111,6 +111,12 @@ impl FinalCheck {
         self.problems().iter().find(|problem| matches!(problem, Problem::Unready { .. }))
     }
 
+    /// Why repeating the last run is no success, although it would change nothing.
+    pub(crate) fn lasting_failure(&self, record: &Record) -> Option<&Problem> {
+        let is_outgrown = record.run.as_ref().is_some_and(|run| run.started.is_outgrown());
+        if is_outgrown && !self.crashed().is_empty() { self.problems().first() } else { self.unready() }
+    }
+
     /// The run whose memory request has got pods evicted.
     pub(crate) fn evicting_run(&self) -> Option<u32> {
         self.problems()

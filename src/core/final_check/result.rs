@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{FinalCheck, NamedPod, Problem};
 use crate::core::evidence::CheckResult;
 use crate::core::evidence::oom::describe_kills;
+use crate::core::journal::OomKill;
 use crate::core::model::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
 use crate::core::outcome::{Goal, Outcome};
@@ -115,7 +116,9 @@ impl RunResult {
 
     /// The OOM kills and the findings that the rest of the result does not have, one sentence each without its period.
     pub(crate) fn final_notes(&self) -> Vec<String> {
-        let mut notes = describe_kills(&self.oom_kills);
+        // `adopt` has warned of them before its prompt.
+        let is_known = |kill: &&OomKill| kill.is_at_new_limit && self.outcome.is_success();
+        let mut notes = describe_kills(self.oom_kills.iter().filter(|kill| !is_known(kill)));
         if self.oom_kills.iter().any(|kill| kill.may_keep_pod_limit) {
             notes.push(POD_LIMIT_ADVICE.to_owned());
         }

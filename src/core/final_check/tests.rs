@@ -4,8 +4,8 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::control::tests::record;
-use crate::core::journal::{Entry, RecordedPod};
-use crate::core::model::pod::{PodUid, ResizeCondition};
+use crate::core::journal::{Entry, Pace, RecordedPod, Rescue};
+use crate::core::model::pod::{ContainerTermination, PodUid, ResizeCondition};
 use crate::core::testing::{self, containers, parse_resources};
 
 const NEW: &str = "requests.cpu=250m";
@@ -182,4 +182,24 @@ fn only_new_pods_can_end_a_problem_after_a_deploy(
     let live = Live::of(&after, pod.iter(), Timestamp::UNIX_EPOCH);
     assert!(live.after_deploy(&record, &after.template, false).is_some());
     assert_eq!(live.may_recover(&before, &record, &after.template, false), want);
+}
+
+#[rstest]
+#[case(&["app"], 0)]
+#[case(&["app", "log"], 1)]
+fn a_raise_that_is_too_small_hides_no_kill_of_another_container(#[case] killed: &[&str], #[case] objections: usize) {
+    let now = Timestamp::UNIX_EPOCH;
+    let mut runs = ended(RunOutcome::ValidatedWithoutPersistence).summaries(now);
+    runs[0].started.template = containers(&[("app", "limits.memory=64Mi")]);
+    runs[0].started.rescue =
+        Some(Rescue { containers: ["app".into()].into(), pace: Pace::Default, since: now, kills: [].into() });
+
+    let values = [("app", "limits.memory=80Mi"), ("log", "limits.memory=32Mi")];
+    let mut pod = testing::pod(&values);
+    for name in killed {
+        let exit = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None };
+        pod.containers.get_mut(name).unwrap().previous_termination = Some(exit);
+    }
+    let unhealthy = recheck::unhealthy_pods(&runs, &containers(&values), [&pod].into_iter(), now);
+    assert_eq!((unhealthy.len(), recheck::objecting(&unhealthy).len()), (1, objections));
 }

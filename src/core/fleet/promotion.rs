@@ -45,6 +45,7 @@ impl WaveGate<'_> {
                     outcome,
                     Outcome::Done(Goal::Validated | Goal::Persisted)
                         | Outcome::Partial(Goal::Validated | Goal::Persisted)
+                        | Outcome::Outgrown
                 );
                 (!is_validated).then(|| format!("its values did not pass in context {context} ({})", outcome.label()))
             })
@@ -90,6 +91,7 @@ mod tests {
     #[case(Outcome::Planned, true)]
     #[case(Outcome::Unchecked(Goal::Validated), true)]
     #[case(Outcome::Unconfirmed, true)]
+    #[case(Outcome::Outgrown, false)]
     #[case(Outcome::Unhealthy, true)]
     #[case(Outcome::Unknown, true)]
     #[case(Outcome::StoppedWhilePersisting(StopReason::TimedOut), true)]

@@ -124,11 +124,11 @@ mod tests {
         Restarts::from([("app".into(), n)])
     }
 
-    /// The container had restarted twice before the run, unless `actual` is 0.
     fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
         unhealthy_containers(view, before, expected).next()
     }
 
+    /// The container had restarted twice before the run, unless `actual` is 0.
     #[rstest]
     #[case(0, 0, None)]
     #[case(2, 0, None)]

@@ -28,9 +28,13 @@ impl Rescue {
         let mut befores = replicas.iter().map(|pod| pod.desired_of(target.keys())).collect::<BTreeSet<_>>();
         // A rollback returns to the baselines of a superseded run, which may be higher.
         befores.extend(record.active().into_iter().flat_map(Run::distinct_baselines));
+        // A run that only persists the values of a rescue is one too.
+        let repeated = record.validated().filter(|run| run.revision == spec.revision());
+        let rescued_before = repeated.and_then(|run| run.rescue.as_ref()).map(|rescue| rescue.containers.clone());
         let raises = raised(target, &befores);
         let limits = raises.settings().filter(|raise| raise.slot.key == ResourceKey::LimitsMemory);
-        let containers = limits.map(|raise| raise.slot.container).collect::<BTreeSet<_>>();
+        let containers =
+            limits.map(|raise| raise.slot.container).chain(rescued_before.unwrap_or_default()).collect::<BTreeSet<_>>();
         if containers.is_empty() || !lowered(target, &befores).is_empty() {
             return None;
         }
@@ -74,8 +78,10 @@ impl PreflightReport {
             Pace::Urgent => {
                 Some("a pod was OOM-killed at the old limit, so one step resizes all, without a pause or an analysis")
             }
-            Pace::Default => Some("after an OOM kill, one step resizes all remaining pods"),
-            Pace::Explicit => None,
+            Pace::Default if self.plan.has_control_group() => {
+                Some("if a pod is OOM-killed, one step resizes all remaining pods")
+            }
+            Pace::Default | Pace::Explicit => None,
         }
     }
 }

@@ -61,6 +61,7 @@ pub(crate) fn inspect_run(
         run: &rollout.run,
         workload: observation.workload,
         now: observation.connected_now,
+        wall_now: observation.now,
         server_minor,
     };
     let uids = rollout.run.pods.keys().chain(observation.pods.keys()).collect::<BTreeSet<_>>();

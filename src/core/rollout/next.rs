@@ -105,7 +105,7 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
         "adopt" if has_pods_beyond_steps => command("rollout", workload)
             .with_flags(&format_set_flags(&run.started.target))
             .with_flags(" --persist=adopt"),
-        subcommand => command(subcommand, workload),
+        subcommand => command(subcommand, workload).managed_by(managed_by),
     }
 }
 

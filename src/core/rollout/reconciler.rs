@@ -374,6 +374,7 @@ impl Rollout {
             run: &self.run,
             workload: observation.workload,
             now: observation.connected_now,
+            wall_now: observation.now,
             server_minor: self.server_minor,
         };
         let mut excluded = BTreeMap::<ExclusionReason, Vec<PodUid>>::new();

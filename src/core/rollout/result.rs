@@ -28,7 +28,7 @@ use crate::core::run::policy::OnDeferred;
 use crate::core::standing::lowered;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
-use crate::core::suggestion::follow_up;
+use crate::core::suggestion::{Verb, follow_up};
 
 /// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
 /// which may lack the last entries of `rollout`.
@@ -65,8 +65,10 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let (owner, mut next) =
         (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation));
     next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb.to_string(), &command.flags));
-    if validated {
-        next.splice(..0, further_raise(rollout, observation));
+    if validated && let Some(raise) = further_raise(rollout, observation) {
+        // It would lower the limit again.
+        next.retain(|command| command.verb != Verb::Rollback);
+        next.insert(0, raise);
     }
     if validated && !lowered(&rollout.run.started.target, &rollout.run.distinct_baselines()).is_empty() {
         let server = rollout.run.started.policy.analysis.prometheus.as_url_flag();
@@ -91,7 +93,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
         restored_persistence: restored_policy.map(|policy| policy.request.target.clone()).unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
-        oom_kills: rollout.run.started.oom_kills().cloned().collect(),
+        oom_kills: rollout.kills_to_report(),
         final_check: None,
         contradiction: None,
         is_in_template: observation.workload.view().is_some_and(|view| view.new_pods_have(&rollout.run.started.target)),

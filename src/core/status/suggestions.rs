@@ -72,7 +72,8 @@ pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, deployer: Opt
     if subcommand == MERGE_BRANCH {
         return merge_branch(&workload.namespace);
     }
-    command(subcommand, workload).deploying_with(deployer.filter(|_| subcommand == "adopt"))
+    let command = command(subcommand, workload).managed_by(deployer.map(|deployer| deployer.tool));
+    command.deploying_with(deployer.filter(|_| subcommand == "adopt"))
 }
 
 /// Admission's recorded objection to the values that are left to keep. The last of their runs has asked about all.

@@ -36,12 +36,22 @@ pub struct Suggestion {
     pub flags: String,
     /// The deploy command that follows `--`.
     deploys_with: Option<Box<Self>>,
+    /// Its workloads are of a plain Helm release.
+    is_for_helm: bool,
 }
 
 impl Suggestion {
     pub fn of(program: Program, verb: &str) -> Self {
         let verb = verb.into();
-        Self { program, verb, operands: Vec::new(), namespace: None, flags: String::new(), deploys_with: None }
+        Self {
+            program,
+            verb,
+            operands: Vec::new(),
+            namespace: None,
+            flags: String::new(),
+            deploys_with: None,
+            is_for_helm: false,
+        }
     }
 
     pub fn kapr(verb: &str) -> Self {
@@ -86,7 +96,7 @@ impl Suggestion {
     pub fn deploying_with(self, deployer: Option<&Deployer>) -> Self {
         let command = deployer.map(|deployer| match deployer.tool {
             ManagedBy::ArgoCd | ManagedBy::Flux => Self::of(Program::Git, "push"),
-            ManagedBy::Helm => deploy_command(deployer),
+            ManagedBy::Helm => deploy_command(deployer).with_flags(" --reuse-values -f FILE"),
         });
         command.into_iter().fold(self, Self::running)
     }
@@ -95,6 +105,17 @@ impl Suggestion {
     #[must_use]
     pub fn running(self, command: Self) -> Self {
         Self { deploys_with: Some(Box::new(command)), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn managed_by(self, tool: Option<ManagedBy>) -> Self {
+        Self { is_for_helm: tool == Some(ManagedBy::Helm), ..self }
+    }
+
+    /// What stands in for a `commit` without a repository. For a Helm release, `adopt` prints the whole upgrade.
+    pub(crate) fn without_git(&self) -> Option<Self> {
+        let verb = if self.is_for_helm { Verb::Adopt } else { Verb::Export };
+        (self.verb == Verb::Commit && self.has_operands()).then(|| Self { verb, ..self.clone() })
     }
 
     pub(crate) const fn deploys(&self) -> bool {

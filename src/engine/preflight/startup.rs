@@ -61,7 +61,11 @@ impl PreflightRunner<'_> {
         }
         Ok(SafetyChecks {
             branch_refusal,
-            unready: check.unready().filter(|_| is_last_run && !spec.policy.allow_unhealthy).cloned(),
+            unready: if is_last_run && !spec.policy.allow_unhealthy {
+                check.lasting_failure(record).cloned()
+            } else {
+                None
+            },
             accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand(),
             is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),
             lacks_policy: self.lacks_policy(record, spec).await?,

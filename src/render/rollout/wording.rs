@@ -386,6 +386,9 @@ pub(crate) fn signal_name(signal: i32) -> String {
     }
 }
 
+/// The label of a run whose pods keep a raised memory limit at which they were OOM-killed.
+pub(crate) const OUTGROWN: &str = "Kept (OOMKilled)";
+
 /// The short label of a state. JSON and `-o wide` use the full one.
 pub(crate) fn short_state(state: &'static str) -> &'static str {
     match state {
@@ -395,13 +398,18 @@ pub(crate) fn short_state(state: &'static str) -> &'static str {
     }
 }
 
+pub(crate) fn state_label(entry: &HistoryEntry) -> &'static str {
+    let run = &entry.summary;
+    if run.outcome.is_validated() && run.started.is_outgrown() { OUTGROWN } else { short_state(entry.state) }
+}
+
 /// The state that `status` shows. A rollback also says if it was requested or has denied the values.
 pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
     match &entry.summary.outcome {
         _ if entry.ended.is_none() => short_state(entry.state),
         RunOutcome::RolledBack { cause: Cause::Requested { .. } } => "RolledBack (by hand)",
         RunOutcome::RolledBack { cause } if cause.denies_revision() => "RolledBack (denied)",
-        _ => short_state(entry.state),
+        _ => state_label(entry),
     }
 }
 

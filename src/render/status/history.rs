@@ -76,7 +76,7 @@ fn render_rows<'a>(
             workload,
             started.run.to_string(),
             started.revision.to_string(),
-            if wide { entry.state } else { wording::short_state(entry.state) }.to_owned(),
+            if wide { entry.state } else { wording::state_label(entry) }.to_owned(),
             change::cell(&started.target, baselines),
             entry.pods().to_string(),
             if wide { text::time(*at) } else { format!("{} ago", text::age_at(*at, now)) },

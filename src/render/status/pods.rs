@@ -44,7 +44,6 @@ pub(super) fn findings(status: &Status, page: &mut Page) {
     for line in lines {
         page.line(&text::sanitize(&line));
     }
-    page.gap();
 }
 
 fn describe(Trouble { kind, pods, cut, .. }: &Trouble) -> String {
@@ -172,7 +171,8 @@ fn add_rows(table: &mut Table, likeness: &Likeness<'_>, pods: &[&PodView], now: 
     let name = if let [only] = pods { only.name.to_string() } else { text::plural(pods.len(), "pod") };
     let node = pods[0].node.as_deref().unwrap_or("-");
     let is_single = likeness.containers.len() == 1;
-    let blank = String::new;
+    // An empty cell would show `<none>`.
+    let blank = || " ".to_owned();
     if !is_single {
         table.row([name.clone(), likeness.ready.clone(), blank(), blank(), blank(), blank(), node.to_owned()]);
     }
@@ -183,7 +183,7 @@ fn add_rows(table: &mut Table, likeness: &Likeness<'_>, pods: &[&PodView], now: 
         let most = views().map(|view| view.restart_count).max().unwrap_or_default();
         let restarts = if fewest == most { most.to_string() } else { format!("{fewest}-{most}") };
         let exited_at = views().filter_map(|view| view.last_termination()?.finished_at).max();
-        let age = exited_at.map_or_else(blank, |at| format!(" {}", text::age_at(at, now)));
+        let age = exited_at.map_or_else(String::new, |at| format!(" {} ago", text::age_at(at, now)));
         let last_exit = format!("{}{age}", cells.last_exit.unwrap_or("-"));
 
         let (cpu, memory) = (cells.cpu.clone(), cells.memory.clone());

@@ -24,6 +24,7 @@ use crate::core::status::{
 use crate::core::suggestion::{Suggestion, Verb, command, hint};
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::followup;
+use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::state_style::{BAD, StateCounts, WARNING};
 use crate::render::rollout::{checks, wording};
 use crate::render::term::page::Page;
@@ -44,17 +45,27 @@ const MAX_DENIED_REVISIONS: usize = 5;
 pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { line_width }).with_flags(view.flags);
     pods::findings(view.status, &mut page);
+    if let Some(remedy) = &view.status.remedy {
+        page.line(if remedy.verb == Verb::Rollback { "To undo the cut:" } else { "To raise the limit:" });
+        page.line(&format!("  {}", view.flags.show(remedy.clone())));
+    }
+    page.gap();
+    // The findings must stay on the screen.
+    let is_brief = !wide && !view.status.troubles.is_empty() && view.status.record.active().is_none();
     header(view, &mut page);
     match &view.status.record.run {
-        Some(run) => run_fields(view, run, &mut page),
+        Some(run) => run_fields(view, run, is_brief, &mut page),
         None => page.field("run", "none"),
     }
     next_step_fields(view, &mut page);
     page.gap();
     pods::table(view.status, wide, view.now, &mut page);
     page.gap();
-    drift_tables(view, wide, &mut page);
-    page.gap();
+    let is_terse = is_brief && view.status.remedy.is_some();
+    if !is_terse {
+        drift_tables(view, wide, &mut page);
+        lost_values(view.status, &mut page);
+    }
     footer(view, &mut page);
     page.into_text()
 }
@@ -104,7 +115,7 @@ fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
     }
 }
 
-fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
+fn run_fields(view: &StatusView<'_>, run: &Run, is_brief: bool, page: &mut Page) {
     let status = view.status;
     let started = &run.started;
     let (by, age) = (text::sanitize(&run.by), text::age_at(run.at, view.now));
@@ -119,7 +130,12 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     };
     page.fields(label, &wording::changes(&started.target, &run.distinct_baselines(), "→"));
     page.field("state", &state(view, run));
-    page.fields("checks", &checks::lines(status.checks(run), &CheckScope::of_run(run)));
+    let (results, scope) = (status.checks(run), CheckScope::of_run(run));
+    if is_brief && run.is_validated() {
+        page.field("checks", &checks::of_run(results, &scope, false, Detail::Brief(page.line_width())).join("; "));
+    } else {
+        page.fields("checks", &checks::lines(results, &scope));
+    }
     if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
         if status.holder.may_be_alive()
             && let Some(countdown) = wording::countdown(waiting, view.now)
@@ -146,6 +162,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         // The state line has the crashes.
         let is_note = |problem: &&Problem| {
             !matches!(problem, Problem::Crashed { .. } | Problem::LacksValues { .. } | Problem::TemplateLacksValues)
+                && !(status.remedy.is_some() && matches!(problem, Problem::Unready { .. }))
                 && result.contradiction.as_ref() != Some(problem)
         };
         for problem in status.final_check.problems().iter().filter(is_note) {
@@ -168,16 +185,14 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
     }
     let accepts = matches!(status.standing.todo, Todo::Accept(_));
     let label = |command: &Suggestion| {
-        if command.verb == Verb::Rollout && status.remedy.as_ref() == Some(command) {
-            "to raise it"
-        } else if accepts && command.verb == Verb::Rollout {
+        if accepts && command.verb == Verb::Rollout {
             "to accept the template's values"
         } else {
             wording::command_label(command)
         }
     };
     let mut hints = Vec::new();
-    for command in status.next_commands() {
+    for command in status.next_commands().into_iter().filter(|command| Some(command) != status.remedy.as_ref()) {
         let export = view.flags.without_git(&command);
         hints.push(hint![label(&command), ": ", command]);
         hints.extend(export.map(|export| hint![WITHOUT_GIT, ": ", export]));
@@ -202,6 +217,11 @@ fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
     let since = text::age_at(state_since(run, &view.status.holder), view.now);
     let label = wording::short_state(state_name(run, &view.status.holder));
     let result = view.status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref());
+    // The findings name the pods.
+    if run.is_validated() && run.is_ended() && view.status.remedy.is_some() && !view.status.unhealthy.is_empty() {
+        let label = if run.started.is_outgrown() { wording::OUTGROWN } else { label };
+        return format!("{label}, {since} ago");
+    }
     if let Some(crashes) = recheck::describe(&view.status.unhealthy).filter(|_| run.is_ended()) {
         return format!("{label}, {since} ago: {BAD} {}", text::sanitize(&crashes));
     }
@@ -246,13 +266,17 @@ fn describe_stop(stop: &StopReason) -> String {
     }
 }
 
-fn footer(view: &StatusView<'_>, page: &mut Page) {
-    let status = view.status;
+fn lost_values(status: &Status, page: &mut Page) {
+    page.gap();
     let lost = status.pods.iter().filter(|pod| pod.is_lost_when_replaced()).count();
     if lost > 0 {
         let (pods, differ) = (text::plural(lost, "pod"), if lost == 1 { "differs" } else { "differ" });
         page.line(&format!("{LOST_MARKER} lost when the pod is replaced: {pods} {differ} from the template"));
     }
+}
+
+fn footer(view: &StatusView<'_>, page: &mut Page) {
+    let status = view.status;
     if !status.new_pod_values.is_empty() {
         let new_pod_values = wording::values(&status.new_pod_values);
         let is_pending = status.record.compacted.persistence.as_ref().is_some_and(Persistence::is_pending);
@@ -264,7 +288,9 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
         page.line(&format!("{prefix} get {new_pod_values}"));
     }
     if let Some(last) = last_finished(status) {
-        let (label, run) = (wording::short_state(outcome_name(&last.outcome)), last.started.run);
+        let is_outgrown = last.is_validated() && last.started.is_outgrown();
+        let label = if is_outgrown { wording::OUTGROWN } else { wording::short_state(outcome_name(&last.outcome)) };
+        let run = last.started.run;
         let age = text::age_at(last.ended, view.now);
         page.line(&format!("previous run: {run}, revision {}, {label} {age} ago", last.started.revision));
     }

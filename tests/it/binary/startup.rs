@@ -41,9 +41,11 @@ async fn unsafe_modes_are_refused_before_any_write() {
 async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    for line in
-        [format!("plan {LOWER_LIMIT}"), format!("plan {LOWER_LIMIT} --parallel=2"), format!("rollout {LOWER_LIMIT} -y")]
-    {
+    for line in [
+        format!("plan {LOWER_LIMIT}"),
+        format!("plan {LOWER_LIMIT} --parallel=2"),
+        format!("rollout {LOWER_LIMIT} -y -o wide"),
+    ] {
         assert_contains(&kapr(&workdir, &line).stdout, &["startup was not tested", "--verify-startup"]);
     }
     let checks = ["resize applied: passed", "readiness: passed", "metrics: not checked", "startup: not checked"];

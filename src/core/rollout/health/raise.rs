@@ -32,7 +32,7 @@ fn crashed_containers(run: &Run, cause: &Cause, observation: &Observation<'_>) -
         let Some(view) = observation.pods.get(uid) else { continue };
         let expected = expected_restarts(run, recorded, view);
         let unhealthy = unhealthy_containers(view, &recorded.restarts, &expected);
-        crashed.extend(unhealthy.filter(|one| !has_outgrown(run, recorded, one)).map(|one| one.container));
+        crashed.extend(unhealthy.filter(|one| !has_outgrown(run, recorded, view, one)).map(|one| one.container));
     }
     let is_crash = if let Cause::Unhealthy { container, .. } = cause {
         // Readiness flapping has this cause too.

@@ -1,6 +1,9 @@
 //! OOM kills during a rescue. They are recorded and reported, but fail no pod: a rollback would only lower the limit.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::Timestamp;
 
 use super::recovery;
 use crate::core::analysis::expected::AnalysisGroup;
@@ -15,6 +18,7 @@ use crate::core::rollout::pods::state::TrackedRunPod;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::run::cause::Cause;
 use crate::core::run::observation::Observation;
+use crate::core::time::elapsed;
 
 fn memory_limit(values: &ContainerResources, container: &str) -> Option<u64> {
     values.get(container)?.without_zero_limits().get(ResourceKey::LimitsMemory)
@@ -26,9 +30,23 @@ fn is_rescued(run: &Run, recorded: &RecordedPod, container: &str) -> bool {
     run.started.rescues(container) && old.is_some() && old <= memory_limit(&run.started.target, container)
 }
 
-/// Whether the finding only shows that the raise is too small.
-pub(crate) fn has_outgrown(run: &Run, recorded: &RecordedPod, unhealthy: &Unhealthy) -> bool {
-    unhealthy.oom_killed && is_rescued(run, recorded, &unhealthy.container)
+/// Whether the finding only shows that the raise is too small. In a series of OOM kills, the runtime may report one as
+/// an error with the same exit code.
+pub(crate) fn has_outgrown(run: &Run, recorded: &RecordedPod, view: &PodView, unhealthy: &Unhealthy) -> bool {
+    const SIGKILL_EXIT_CODE: i32 = 137;
+
+    let name = unhealthy.container.as_str();
+    let exit = view.containers.get(name).and_then(ContainerView::last_termination);
+    let is_repeated =
+        run.started.is_outgrown_by(&view.uid, name) && exit.is_some_and(|exit| exit.exit_code == SIGKILL_EXIT_CODE);
+    (unhealthy.oom_killed || is_repeated) && is_rescued(run, recorded, name)
+}
+
+/// Whether a rescued container was OOM-killed less than `age` ago. Status rounds times down, so this errs toward no.
+pub(crate) fn was_killed_within(run: &Run, view: &PodView, age: Duration, now: Timestamp) -> bool {
+    let rescued =
+        view.containers.iter().filter(|(name, container)| run.started.rescues(name) && was_last_oom_killed(container));
+    rescued.filter_map(|(_, container)| container.last_termination()?.finished_at).any(|at| elapsed(at, now) < age)
 }
 
 /// Whether a container was last OOM-killed, and its status still has a lower limit than the run's.
@@ -92,7 +110,9 @@ impl Rollout {
         if kills.is_empty() {
             return BTreeSet::new();
         }
-        for message in describe_kills(&kills) {
+        // Later ones would crowd the screen. The pods' states and the result have them.
+        let has_warned = self.run.started.is_outgrown();
+        for message in describe_kills(kills.iter().filter(|kill| !has_warned || !kill.is_at_new_limit)) {
             out.warn(message);
         }
 
@@ -103,6 +123,14 @@ impl Rollout {
             out.info("all remaining pods are resized now, without a pause or an analysis".to_owned());
         }
         uids
+    }
+
+    /// A kill at the old limit is no news after one at the new limit, or once the run has been reopened.
+    pub(crate) fn kills_to_report(&self) -> Vec<OomKill> {
+        let started = &self.run.started;
+        let is_news =
+            |kill: &OomKill| self.run.first_ended.is_none() && !started.is_outgrown_by(&kill.uid, &kill.container);
+        started.oom_kills().filter(|kill| kill.is_at_new_limit || is_news(kill)).cloned().collect()
     }
 
     /// A kill at the new limit explains whatever harm the metrics would show.

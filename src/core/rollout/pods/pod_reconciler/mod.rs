@@ -28,6 +28,7 @@ pub(crate) struct PodReconciler<'a> {
     pub run: &'a Run,
     pub workload: &'a ObservedWorkload,
     pub now: ConnectedInstant,
+    pub wall_now: jiff::Timestamp,
     pub server_minor: u32,
 }
 
@@ -92,7 +93,10 @@ impl PodReconciler<'_> {
         let may_lag = matches!(
             pod.progress,
             PodProgress::Resizing(_) | PodProgress::AtTarget { awaiting_ready_since: Some(_), .. }
-        ) && pod.accepted_at.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
+        ) && pod.accepted_at.is_some_and(|at| {
+            let age = self.now.since(at);
+            age < recovery::STATUS_LAG && !rescue::was_killed_within(self.run, view, age, self.wall_now)
+        });
         let has_old_limit = matches!(pod.progress, PodProgress::Resizing(_)) && rescue::awaits_rescue(self.run, view);
         is_resize_unstarted(&pod.progress)
             || has_old_limit

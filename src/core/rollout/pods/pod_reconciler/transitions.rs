@@ -99,7 +99,7 @@ impl PodReconciler<'_> {
 
         let expected = expected_restarts(self.run, recorded, view);
         let (kills, failures) = pod_health::unhealthy_containers(view, &recorded.restarts, &expected)
-            .partition::<Vec<_>, _>(|unhealthy| rescue::has_outgrown(self.run, recorded, unhealthy));
+            .partition::<Vec<_>, _>(|unhealthy| rescue::has_outgrown(self.run, recorded, view, unhealthy));
         if !kills.is_empty() {
             pod.observed.has_outgrown = true;
             pod.losses.at_target = 0;
