@@ -33,6 +33,7 @@ mod json_reference;
 #[cfg(test)]
 mod months;
 #[cfg(test)]
+mod on_call;
 mod one_way;
 #[cfg(test)]
 mod persistence;
