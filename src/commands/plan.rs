@@ -19,7 +19,7 @@ use super::ui::progress;
 use crate::core::exit::Exit;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::usage::{UsageHistory, UsageQuery};
+use crate::core::usage::UsageHistory;
 use crate::engine::preflight::{PreflightDepth, PreflightFailure};
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::validate_address;
@@ -158,9 +158,7 @@ pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult>
         });
         let (indices, specs): (Vec<_>, Vec<_>) = group.into_iter().map(|(index, _, spec, _)| (index, spec)).unzip();
         let preflight = session.preflight();
-        let shows_p95 = session.output.output == OutputFormat::Markdown;
-        let more_queries = if shows_p95 { &[UsageQuery::CpuPercentile, UsageQuery::MemoryPercentile][..] } else { &[] };
-        let read = preflight.usage_histories(&specs, span, more_queries, &mut notices, &progress::update);
+        let read = preflight.usage_histories(&specs, span, &mut notices, &progress::update);
         let mut result = progress::during(session.mode(), "querying usage history", Some(0), read).await;
         for (in_group, in_targets) in indices.into_iter().enumerate() {
             histories[in_targets] =

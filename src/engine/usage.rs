@@ -17,7 +17,6 @@ use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
-use crate::core::usage::UsageQuery;
 use crate::core::usage::{Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus};
 
@@ -41,7 +40,6 @@ impl PreflightRunner<'_> {
         &self,
         specs: &[&RunSpec],
         span: Duration,
-        more_queries: &[UsageQuery],
         notices: &mut Vec<String>,
         progress: QueryProgress<'_>,
     ) -> Result<Vec<Vec<UsageHistory>>, PreflightError> {
@@ -50,8 +48,10 @@ impl PreflightRunner<'_> {
         for chunk in specs.chunks(CONCURRENT_READS) {
             targets.extend(join_all(chunk.iter().map(|spec| self.history_target(&spec.recommendation.workload))).await);
         }
-        for target in &mut targets {
-            target.queries.extend_from_slice(more_queries);
+        if self.is_read_only {
+            for (target, spec) in targets.iter_mut().zip(specs) {
+                target.add_risk_queries(spec.recommendation.containers());
+            }
         }
         let only = if let [spec] = specs { Some(&spec.recommendation.workload) } else { None };
         let usage = self.usage(source, &targets, only, span, notices, progress).await?;

@@ -198,7 +198,7 @@ impl FleetMember {
         if self.warning.is_some() {
             return self.warning.clone();
         }
-        let worst = self.history.iter().max_by_key(|history| history.risk())?;
+        let worst = self.history.iter().max_by_key(|history| (history.risk(), history.risks().len()))?;
         let (_, message) = worst.findings().into_iter().find(|(is_warning, _)| *is_warning)?;
         Some(format!("container {}: {message}", worst.container))
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::demand::with_memory_volumes;
-use super::findings::{pattern_notes, take_busy_nodes};
+use super::findings::{busier_pod_notes, risk_note, take_busy_nodes};
 use super::past_runs::{self, Hold};
 use super::proposal::Proposal;
 use super::result::Overcommit;
@@ -48,7 +48,8 @@ impl Candidate {
                 if self.is_daemon_set() {
                     container.risks.extend(take_busy_nodes(container, &mut patterns, &self.pods));
                 }
-                draft.notes.extend(pattern_notes(container, patterns));
+                draft.notes.extend(own.history(&container.name, &container.changes()).risks().iter().map(risk_note));
+                draft.notes.extend(busier_pod_notes(container, patterns));
             }
             draft.notes.extend(NoteKind::Warning.notes(usage.warning.clone()));
         }

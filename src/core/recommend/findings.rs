@@ -8,7 +8,8 @@ use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKN
 use super::{Note, NoteKind};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::core::usage::{DailyThrottling, Growth, HotPod, Patterns, is_fully_covered, short_duration};
+use crate::core::usage::risks::{Risk, RiskKind, display_usage, is_notably_above};
+use crate::core::usage::{DailyThrottling, HotPod, Patterns, is_fully_covered, short_duration};
 
 /// A memory peak at or above this percentage of the limit is a risk.
 const NEAR_LIMIT_PERCENT: u64 = 90;
@@ -21,15 +22,6 @@ const MIN_NOTED_CACHE: u64 = 128 * MIB;
 
 fn mebibytes(bytes: u64) -> String {
     ResourceKey::RequestsMemory.display(bytes.next_multiple_of(MIB))
-}
-
-/// Smaller differences in usage are not worth a note.
-const fn min_noted_difference(key: ResourceKey) -> u64 {
-    if key.is_cpu() { 20 } else { 32 * MIB }
-}
-
-fn display_usage(key: ResourceKey, usage: u64) -> String {
-    if key.is_cpu() { key.display(usage) } else { mebibytes(usage) }
 }
 
 /// Takes the busier pods of a DaemonSet that stay above their request out of `patterns`, and returns them as risks.
@@ -50,32 +42,23 @@ pub(super) fn take_busy_nodes(
     risks
 }
 
-/// Notes on the `patterns` of a container's CPU and memory usage.
-pub(super) fn pattern_notes(container: &ContainerRecommendation, patterns: [Patterns; 2]) -> Vec<Note> {
+/// Too little memory ends a pod, so an overview folds only the common risks of CPU.
+pub(super) fn risk_note(risk: &Risk) -> Note {
+    let kind = match risk.kind {
+        RiskKind::RecurringPeak if risk.key.is_cpu() => NoteKind::RecurringPeak,
+        RiskKind::Growth if risk.key.is_cpu() => NoteKind::Growth,
+        RiskKind::AboveLimit | RiskKind::AboveRequest | RiskKind::RecurringPeak | RiskKind::Growth => NoteKind::Risk,
+    };
+    kind.note(risk.to_string())
+}
+
+/// Notes on a pod that decides the CPU or memory request of all.
+pub(super) fn busier_pod_notes(container: &ContainerRecommendation, patterns: [Patterns; 2]) -> Vec<Note> {
     let (name, mut notes) = (&container.name, Vec::new());
-    for (key, Patterns { recurring_peak, growth, hot_pod }) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
+    for (key, Patterns { hot_pod, .. }) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
         let show = |value| display_usage(key, value);
-        let differs = |high: u64, low: u64| high.saturating_sub(low) >= min_noted_difference(key);
-        let resource = if key.is_cpu() { "CPU" } else { "memory" };
-        // Too little memory ends a pod.
-        let kind = |for_cpu| if key.is_cpu() { for_cpu } else { NoteKind::Warning };
-        if let Some((peak, request)) = recurring_peak.zip(container.changes().get(key))
-            && peak > request.saturating_mul(2)
-            && differs(peak, request)
-        {
-            let (peak, risk) = (show(peak), if key.is_cpu() { "slowed down" } else { "evicted" });
-            notes.push(kind(NoteKind::RecurringPeak).note(format!(
-                "container {name} has a recurring {resource} peak of {peak}, over twice the new request: on a full node it may be {risk}"
-            )));
-        }
-        if let Some(Growth { from, to, within }) = growth.filter(|growth| differs(growth.to, growth.from)) {
-            let (from, to, within) = (show(from), show(to), short_duration(within));
-            notes.push(kind(NoteKind::Growth).note(format!(
-                "the {resource} usage of container {name} grows steadily, from {from} to {to} in {within}: the values do not cover further growth"
-            )));
-        }
         if let Some(HotPod { name: pod, usage, typical }) = hot_pod
-            && differs(usage, typical)
+            && is_notably_above(key, usage, typical)
             && usage * 2 >= typical * 3
         {
             let (usage, typical) = (show(usage), show(typical));

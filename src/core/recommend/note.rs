@@ -10,6 +10,8 @@ pub struct Note {
 pub enum NoteKind {
     /// A danger, a mistake in the settings, or a check that was not made. It is never folded.
     Warning,
+    /// A risk of the new values that is never folded.
+    Risk,
     RecurringPeak,
     Growth,
     BusierPod,
@@ -29,6 +31,10 @@ pub enum NoteKind {
 }
 
 impl NoteKind {
+    pub(crate) const fn is_risk(self) -> bool {
+        matches!(self, Self::Risk | Self::RecurringPeak | Self::Growth)
+    }
+
     pub(crate) fn note(self, text: impl Into<String>) -> Note {
         Note { kind: self, text: text.into() }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::risks::UsageShape;
 use crate::core::model::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
 
@@ -72,11 +73,15 @@ pub struct UsageHistory {
     pub above_request: Option<u64>,
     /// Number of those samples above the new CPU limit.
     pub above_limit: Option<u64>,
-    /// Both are only read for the text of a pull request.
+    /// These four are not read for a run.
     #[serde(skip)]
     pub cpu_p95: Option<u64>,
     #[serde(skip)]
     pub memory_p95: Option<u64>,
+    #[serde(skip)]
+    pub cpu_shape: UsageShape,
+    #[serde(skip)]
+    pub memory_shape: UsageShape,
     pub cpu: Option<Peak>,
     /// The CPU chart.
     pub cpu_line: PeakSeries,
@@ -118,6 +123,15 @@ impl UsageHistory {
 
     /// Findings for the user, worst first. `true` marks a warning.
     pub fn findings(&self) -> Vec<(bool, String)> {
+        let risks = self.risks().into_iter().map(|risk| (true, risk.description)).collect();
+        let others = self.other_findings();
+        let mut findings = if self.risk() == UsageRisk::Unknown { [others, risks] } else { [risks, others] }.concat();
+        findings.sort_by_key(|(is_warning, _)| !is_warning);
+        findings
+    }
+
+    /// The findings that are no [risks](Self::risks) of the values: doubts about the data, and what it has shown.
+    pub(crate) fn other_findings(&self) -> Vec<(bool, String)> {
         let span = short_duration(self.span);
         let mut data_warnings = self.incomplete.iter().map(|reason| (true, reason.clone())).collect::<Vec<_>>();
         if self.covered.is_zero() && self.memory.is_none() {
@@ -132,10 +146,13 @@ impl UsageHistory {
             };
             data_warnings.push((true, format!("the data covers {covered} of the last {span}")));
         }
-        let memory = vec![self.memory_finding()];
-        let groups = if self.risk() == UsageRisk::Memory { [memory, data_warnings] } else { [data_warnings, memory] };
-        let mut out = groups.concat();
-        out.extend(self.cpu_finding(ResourceKey::LimitsCpu, self.above_limit));
+        let mut out = data_warnings;
+        if self.risk() != UsageRisk::Memory {
+            out.push(self.memory_finding());
+        }
+        if self.above_limit <= Some(0) {
+            out.extend(self.cpu_finding(ResourceKey::LimitsCpu, self.above_limit));
+        }
         out.extend(self.cpu_finding(ResourceKey::RequestsCpu, self.above_request));
         out.push(self.restarts_finding());
         out.extend(self.warning.clone().map(|warning| (true, warning)));
@@ -143,7 +160,6 @@ impl UsageHistory {
         if !is_fully_covered(self.covered, self.span) && !self.has_low_coverage() {
             out.push((true, format!("no data for {} of {span}", short_duration(missing))));
         }
-        out.sort_by_key(|(is_warning, _)| !is_warning);
         out
     }
 
@@ -159,7 +175,7 @@ impl UsageHistory {
         (self.oom_kills.is_some_and(|kills| kills > 0), format!("{restarts}, {kills}"))
     }
 
-    fn memory_finding(&self) -> (bool, String) {
+    pub(super) fn memory_finding(&self) -> (bool, String) {
         let Some(peak) = &self.memory else { return (true, "its memory was not measured".to_owned()) };
         let when = peak.at.map_or(String::new(), |at| format!(" at {at:.0}"));
         let reached =
@@ -173,7 +189,7 @@ impl UsageHistory {
         }
     }
 
-    fn cpu_finding(&self, key: ResourceKey, above: Option<u64>) -> Option<(bool, String)> {
+    pub(super) fn cpu_finding(&self, key: ResourceKey, above: Option<u64>) -> Option<(bool, String)> {
         let wanted = key.display(self.new_value(key)?);
         let kind = if key.is_limit() { "limit" } else { "request" };
         let (Some(samples), Some(above)) = (self.samples, above) else {
@@ -204,17 +220,19 @@ pub(crate) fn short_duration(span: Duration) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use rstest::rstest;
 
     use super::*;
     use crate::core::testing::parse_resources;
 
     /// A quiet week for a container whose new limits are 128Mi and 250m.
-    fn week() -> UsageHistory {
+    pub(crate) fn week() -> UsageHistory {
         UsageHistory {
             cpu_p95: None,
             memory_p95: None,
+            cpu_shape: UsageShape::default(),
+            memory_shape: UsageShape::default(),
             container: "app".to_owned(),
             span: Duration::from_hours(168),
             covered: Duration::from_hours(168),

@@ -9,6 +9,7 @@ use super::levels::{Level, Pods};
 use super::peaks::{IntervalPeaks, memory_points};
 use super::query_kind::{LATENCY_OFFSET_SECONDS, MILLICORES_PER_CORE};
 use super::recent::Recent;
+use super::risks::UsageShape;
 use super::timeline::{self, Timelines};
 use super::{
     Batch, DailyThrottling, Incident, LastWeek, MIN_HISTORY, Patterns, Period, Signal, UsageHistory, UsageQuery,
@@ -395,7 +396,12 @@ impl WorkloadUsage {
             (!usage.cpu_histogram.is_empty()).then_some(count)
         };
         let above = |key| samples_at_least(target.without_zero_limits().get(key)?.saturating_add(1));
+        let shape = |steady, Patterns { recurring_peak, growth, .. }| UsageShape { steady, recurring_peak, growth };
+        let [cpu_patterns, memory_patterns] = self.patterns(container);
+        let working_set = summary.memory_steady.map(|highest| summary.memory_last_week.level(highest));
         UsageHistory {
+            cpu_shape: shape(summary.cpu_p95.map(|highest| summary.cpu_last_week.level(highest)), cpu_patterns),
+            memory_shape: shape(summary.uncached_steady.or(working_set), memory_patterns),
             container: container.to_owned(),
             span: self.period.span,
             covered: summary.covered,

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::UsageQuery;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::pod::{ContainerState, PodPhase, PodView};
-use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 
 #[derive(Clone, Debug)]
@@ -49,6 +49,21 @@ impl UsageTarget {
     pub fn for_history(workload: &WorkloadRef) -> Self {
         let queries = vec![UsageQuery::Memory, UsageQuery::CpuSamples, UsageQuery::Restarts, UsageQuery::OomReason];
         Self::new(&workload.namespace, PodNames::of(workload), queries)
+    }
+
+    /// Adds what the risks of these values need, so that a plan finds the same ones as `recommend`.
+    pub(crate) fn add_risk_queries(&mut self, values: &ContainerResources) {
+        self.queries_if_measured.extend([
+            UsageQuery::MemoryByPod,
+            UsageQuery::MemoryPercentile,
+            UsageQuery::CpuPercentile,
+            UsageQuery::CpuCounter,
+            UsageQuery::CpuIntervalPeaks,
+        ]);
+        for request in values.settings().filter(|setting| setting.slot.key == ResourceKey::RequestsMemory) {
+            self.cache_thresholds
+                .insert(request.slot.container, MemoryThreshold { steady: request.amount, peak: u64::MAX });
+        }
     }
 
     /// Sets the workload's pods, of which the running ones count.

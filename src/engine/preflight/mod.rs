@@ -212,7 +212,7 @@ impl PreflightRunner<'_> {
         }
         let needs_history = depth == PreflightDepth::Run && preflight.starts_new_run(spec);
         if let Some(span) = spec.policy.require_history.filter(|_| needs_history) {
-            let histories = self.usage_histories(&[spec], span, &[], &mut preflight.notices, &|_, _| {}).await;
+            let histories = self.usage_histories(&[spec], span, &mut preflight.notices, &|_, _| {}).await;
             preflight.usage_history = histories.map_err(PreflightFailure::Refused)?.concat();
         }
         let may_start =

@@ -128,14 +128,14 @@ fn notes(view: &RecommendView, has_details: bool) -> Vec<String> {
 /// `None` for notes that are never folded.
 const fn summary(kind: NoteKind) -> Option<&'static str> {
     Some(match kind {
-        NoteKind::Warning => return None,
+        NoteKind::Warning | NoteKind::Risk => return None,
         NoteKind::RecurringPeak => "a recurring CPU peak is over twice the new request",
         NoteKind::Growth => "CPU usage grows steadily",
         NoteKind::BusierPod => "one busy pod decides a request for all",
         NoteKind::SlowStart => "on a busy node, a container may start slowly",
         NoteKind::PageCache => "page cache affects a memory value",
         NoteKind::HeapKeepsLimit => "a heap setting keeps the memory limit",
-        NoteKind::FailedCut => "a failed cut is not repeated; `denied` lists them",
+        NoteKind::FailedCut => "a cut that failed or was overruled is not repeated; `denied` lists them",
         NoteKind::Unused => "idle or scaled to zero, so perhaps a standby",
         NoteKind::Injected => "an injector sets the values of a container",
         NoteKind::PodLevelRequest => "a container shares the pod-level request",

@@ -42,7 +42,10 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
         }
         skipped.add(name, &workload.skipped);
         notes.add(name, findings::manual_steps(workload));
-        notes.add(name, view.note_texts(workload));
+        for note in view.notes(workload) {
+            let section = if note.kind.is_risk() { &mut risks } else { &mut notes };
+            section.add(name, [note.text]);
+        }
     }
     if let Some(caveat) = findings::chart_caveat(view) {
         targets.row(&["all", &prose(&caveat)]);
