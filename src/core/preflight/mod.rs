@@ -3,6 +3,7 @@
 
 mod analysis;
 pub(crate) mod argo;
+mod autoscaling;
 pub mod capacity;
 pub mod consent;
 pub(crate) mod eligibility;

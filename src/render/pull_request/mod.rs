@@ -31,6 +31,8 @@ pub(crate) struct Section {
     rows: Vec<String>,
     items: Vec<Item>,
     is_folded: bool,
+    /// Paragraphs after its lines.
+    afterword: String,
 }
 
 struct Item {
@@ -57,11 +59,16 @@ impl Section {
     }
 
     pub(crate) const fn table(title: &'static str, columns: &'static [&'static str]) -> Self {
-        Self { title, columns, rows: Vec::new(), items: Vec::new(), is_folded: false }
+        Self { title, columns, rows: Vec::new(), items: Vec::new(), is_folded: false, afterword: String::new() }
     }
 
     pub(crate) const fn values() -> Self {
         Self::table("Values", &["Workload", "Value", "Old", "New", "p95", "Peak", "Reason"])
+    }
+
+    /// Like [`Self::values`], without the reasons.
+    const fn amounts() -> Self {
+        Self::table("Values", &["Workload", "Value", "Old", "New", "p95", "Peak"])
     }
 
     pub(crate) fn folded(title: &'static str) -> Self {
@@ -71,12 +78,15 @@ impl Section {
     /// `subject` is Markdown, and the messages are not. Equal messages share an item, so that they crowd out no other.
     pub(crate) fn add(&mut self, subject: &str, messages: impl IntoIterator<Item = impl ToString>) {
         for message in messages {
-            let message = message.to_string();
-            if let Some(item) = self.items.iter_mut().find(|item| item.message == message) {
-                item.subjects.insert(subject.to_owned());
-            } else {
-                self.items.push(Item { message, subjects: [subject.to_owned()].into() });
-            }
+            self.add_markdown(subject, prose(&message.to_string()));
+        }
+    }
+
+    fn add_markdown(&mut self, subject: &str, message: String) {
+        if let Some(item) = self.items.iter_mut().find(|item| item.message == message) {
+            item.subjects.insert(subject.to_owned());
+        } else {
+            self.items.push(Item { message, subjects: [subject.to_owned()].into() });
         }
     }
 
@@ -92,7 +102,7 @@ impl Section {
             amount.map_or_else(|| "-".to_owned(), |one| key.display(one.div_ceil(step).saturating_mul(step)))
         };
         let value = row.container.map_or_else(|| key.to_string(), |name| format!("{} {key}", code(name)));
-        self.row(&[
+        let cells = [
             row.workload,
             &value,
             &amount(row.old),
@@ -100,11 +110,12 @@ impl Section {
             &usage(row.p95),
             &usage(row.peak),
             &prose(row.reason),
-        ]);
+        ];
+        self.row(&cells[..self.columns.len()]);
     }
 
     fn lines(&self) -> Vec<String> {
-        let line = |item: &Item| format!("- {}: {}\n", name_list(&item.subjects, MAX_SUBJECTS), prose(&item.message));
+        let line = |item: &Item| format!("- {}: {}\n", name_list(&item.subjects, MAX_SUBJECTS), item.message);
         self.rows.iter().cloned().chain(self.items.iter().map(line)).collect()
     }
 
@@ -136,6 +147,7 @@ impl Section {
             }
             out.push_str(line);
         }
+        out.push_str(&self.afterword);
         if *is_folded {
             out.push_str("\n</details>\n");
         }

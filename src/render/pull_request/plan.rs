@@ -7,8 +7,9 @@ use crate::core::model::resources::{ContainerResources, Slot, format_values};
 use crate::core::name_list::name_list;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::report::{Prices, RequestsChange};
-use crate::core::review::{Decision, MAX_FIELDS, Review};
+use crate::core::review::{Decision, MAX_FIELDS, Review, Unvalidated};
 use crate::core::run::policy::Pause;
+use crate::core::standing::lowered;
 use crate::core::usage::UsageHistory;
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
 use crate::render::review::{BranchReview, BranchRun, ChangedObject};
@@ -24,15 +25,24 @@ pub(crate) struct PlannedRun<'a> {
     pub report: PreflightReport,
 }
 
+const ADVICE: &str =
+    "\nTo undo them, run `kubectl kapr rollback TYPE/NAME`; after a merge, also `commit` and `adopt`.\n";
+const BRANCH_ADVICE: &str = "\nTo keep more, edit a value or add the annotation `kapr.dev/min`: a pin works on this branch. \
+    A merge without `kubectl kapr adopt` waits for no canary, and replaces the pods.\n";
+
 struct Text {
     workloads: usize,
     change: RequestsChange,
+    /// By HPAs. `None` if that is unknown for any workload.
+    added_pods: Option<u64>,
     /// They head the risks, so that no limit leaves them out.
     refusals: Section,
     risks: Section,
     values: Section,
     decisions: Section,
     outcomes: Section,
+    runs: Section,
+    reasons: Section,
     checks: Section,
     notes: Section,
 }
@@ -49,9 +59,18 @@ pub(crate) fn markdown(
         change: RequestsChange::default(),
         refusals: Section::list("Refused"),
         risks: Section::list("Risks"),
-        values: Section::values(),
-        decisions: Section::table("Decisions", &["Object", "Decision", "Restarts, even under `adopt`"]),
-        outcomes: Section::table("Canary", &["Workload", "Run", "Values", "Outcome", "Checks"]),
+        added_pods: Some(0),
+        values: Section {
+            afterword: [ADVICE, if branches.is_empty() { "" } else { BRANCH_ADVICE }].concat(),
+            ..Section::amounts()
+        },
+        decisions: Section::list("Decisions"),
+        outcomes: Section::list("Canary"),
+        runs: Section {
+            is_folded: true,
+            ..Section::table("Runs", &["Workload", "Run", "Values", "Outcome", "Checks"])
+        },
+        reasons: Section::folded("Reasons"),
         checks: Section {
             is_folded: true,
             ..Section::table("Planned checks", &["Workload", "Steps", "Checks", "Duration"])
@@ -75,12 +94,27 @@ pub(crate) fn markdown(
         text.add_findings(name, plan);
         text.add_checks(name, plan);
     }
-    let Text { workloads, change, refusals, risks, values, decisions, outcomes, checks, notes } = text;
-    let mut headline = total(workloads, &change, prices);
-    if !branches.is_empty() && workloads > 0 {
-        headline += "\nA merge without `kubectl kapr adopt` waits for no canary, and replaces the pods.\n";
-    }
-    document(headline, &[refusals, risks, values, outcomes, decisions, checks, notes])
+    let Text {
+        workloads,
+        change,
+        added_pods,
+        refusals,
+        risks,
+        values,
+        decisions,
+        outcomes,
+        runs,
+        reasons,
+        checks,
+        notes,
+    } = text;
+    let autoscaling = match added_pods {
+        Some(0) => String::new(),
+        Some(pods) => format!("That includes the pods that an HPA will add: about {pods}.\n"),
+        None => "An HPA may add pods, so this may free less.\n".to_owned(),
+    };
+    let headline = total(workloads, &change, prices) + &autoscaling;
+    document(headline, &[refusals, risks, values, outcomes, decisions, runs, reasons, checks, notes])
 }
 
 fn name(object: &str, context: Option<&str>) -> String {
@@ -96,8 +130,12 @@ impl Text {
             let is_own = |plan: &&PlannedRun<'_>| {
                 plan.context == context && ChangedObject::from(&plan.spec.recommendation.workload) == *object
             };
-            let usage = plans.iter().find(is_own).map_or(&[][..], |plan| &plan.report.usage_history);
+            let plan = plans.iter().find(is_own);
+            let usage = plan.map_or(&[][..], |plan| &plan.report.usage_history);
             self.add_decision(name, review);
+            if review.before != review.after && !matches!(review.decision, Decision::Refused(_)) {
+                self.add_to_total(review.requests, plan);
+            }
             self.add_changes(name, review, usage, branch.reasons.get(&object.to_string()).map_or(&[], Vec::as_slice));
         }
         for unchecked in &branch.not_checked {
@@ -113,10 +151,37 @@ impl Text {
         }
     }
 
+    /// A refused run counts for nothing.
+    fn add_to_total(&mut self, mut requests: RequestsChange, plan: Option<&PlannedRun<'_>>) {
+        if let Some(PlannedRun { spec, report, .. }) = plan {
+            if !report.errors(spec).is_empty() {
+                return;
+            }
+            let added = report.pods_added_by_hpa();
+            self.added_pods = self.added_pods.zip(added).map(|(so_far, added)| so_far + added);
+            let replicas = report.workload.replicas.max(1);
+            let with_added = |sum: u64, _| sum.saturating_add((sum / replicas).saturating_mul(added.unwrap_or(0)));
+            requests.after = requests.after.combine(requests.after, with_added);
+        }
+        self.workloads += 1;
+        self.change = self.change.plus(requests);
+    }
+
+    fn add_value(&mut self, row: &ValueRow<'_>) {
+        self.values.value(row);
+        let container = row.container.map_or_else(String::new, |name| format!("{name} "));
+        self.reasons.add(row.workload, [format!("{container}{}: {}", row.key, row.reason)]);
+    }
+
     fn add_decision(&mut self, name: &str, review: &Review) {
-        self.decisions.row(&[name, review.decision.name(), if review.restarts() { "**yes**" } else { "no" }]);
-        if let Decision::Refused(objection) = &review.decision {
-            self.refusals.add(name, [objection]);
+        match &review.decision {
+            Decision::NeedsCanary(Unvalidated::New(_)) | Decision::Validated => {}
+            Decision::Refused(objection) => self.refusals.add(name, [objection]),
+            Decision::CannotBeTested(_) => self.decisions.add(name, ["no canary can test this change"]),
+            unusual => self.decisions.add(name, [unusual]),
+        }
+        if review.restarts() && review.other_changes.is_empty() {
+            self.risks.add(name, ["the merge restarts its pods, even under `adopt`"]);
         }
         self.risks.add(name, review.caveats());
         if review.restarts() && !review.other_changes.is_empty() {
@@ -143,20 +208,19 @@ impl Text {
                 Some(change.split_once(&format!("→ {}: ", slot.key.display(new?)))?.1)
             });
             let reason = reason.unwrap_or("set on the branch");
-            self.values.value(&ValueRow { old: before.amount(slot), new, reason, ..row(name, slot, after, usage) });
+            self.add_value(&ValueRow { old: before.amount(slot), new, reason, ..row(name, slot, after, usage) });
         }
-        self.workloads += usize::from(!slots.is_empty());
-        self.change = self.change.plus(review.requests);
     }
 
     /// For values that come from no branch, and so are compared with the pods.
-    fn add_target(&mut self, name: &str, PlannedRun { spec, report, .. }: &PlannedRun<'_>) {
+    fn add_target(&mut self, name: &str, plan: &PlannedRun<'_>) {
+        let PlannedRun { spec, report, .. } = plan;
         let reason = &format!("from {}", spec.origin);
         for setting in spec.recommendation.containers().settings() {
             let new = Some(setting.amount);
             let mut current = current_values(&report.plan, &setting.slot.container, setting.slot.key).into_iter();
             if let Some(old) = current.rfind(|old| *old != new) {
-                self.values.value(&ValueRow {
+                self.add_value(&ValueRow {
                     old,
                     new,
                     reason,
@@ -164,10 +228,14 @@ impl Text {
                 });
             }
         }
-        self.workloads += usize::from(report.plan.has_changes());
+
+        let mut requests = RequestsChange::default();
         for pod in report.plan.pods.iter().filter(|pod| pod.to_resize().is_some()) {
-            self.change.before = self.change.before.combine(pod.effective.before.requests, u64::saturating_add);
-            self.change.after = self.change.after.combine(pod.effective.after.requests, u64::saturating_add);
+            requests.before = requests.before.combine(pod.effective.before.requests, u64::saturating_add);
+            requests.after = requests.after.combine(pod.effective.after.requests, u64::saturating_add);
+        }
+        if report.plan.has_changes() {
+            self.add_to_total(requests, Some(plan));
         }
     }
 
@@ -176,13 +244,19 @@ impl Text {
         let errors =
             report.errors(spec).into_iter().filter(|error| report.safety.branch_refusal.as_ref() != Some(error));
         self.refusals.add(name, errors);
+        self.risks.add(name, report.usage_history.iter().flat_map(UsageHistory::risks));
+        if report.usage_history.is_empty()
+            && !lowered(spec.recommendation.containers(), [&report.workload.template]).is_empty()
+        {
+            self.risks.add(name, ["the lower values were not compared with the usage; `--history` does that"]);
+        }
         self.risks.add(name, report.too_large_warning(spec));
         self.risks.add(name, report.shortages());
         self.risks.add(name, pod_messages(&report.plan));
         self.risks.add(name, report.side_effect_warnings(spec));
         self.notes.add(name, report.rollback_warning());
         for history in &report.usage_history {
-            let warnings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
+            let warnings = history.other_findings().into_iter().filter(|(is_warning, _)| *is_warning);
             self.risks.add(name, warnings.map(|(_, message)| format!("container {}: {message}", history.container)));
         }
         self.notes.add(name, &report.input_warnings);
@@ -217,6 +291,7 @@ impl Text {
                 format!("**rollback incomplete:** {}", prose(&cause.to_string()))
             }
             Some(cause) => format!("**rolled back:** {}", prose(&cause.to_string())),
+            None if summary.is_validated() && summary.started.is_outgrown() => "**kept, but OOM-killed**".to_owned(),
             None if summary.is_validated() => "validated".to_owned(),
             None => "**stopped before it was validated**".to_owned(),
         };
@@ -231,7 +306,16 @@ impl Text {
             vec!["-".to_owned()]
         };
         let values = code(&format_values(&summary.started.target));
-        self.outcomes.row(&[name, &summary.started.run.to_string(), &values, &outcome, &prose(&results.join("; "))]);
+        let results = prose(&results.join("; "));
+        self.outcomes.add_markdown(
+            name,
+            if summary.is_validated() {
+                format!("{outcome}; {results}")
+            } else {
+                format!("run {} was {outcome}", summary.started.run)
+            },
+        );
+        self.runs.row(&[name, &summary.started.run.to_string(), &values, &outcome, &results]);
     }
 }
 

@@ -37,16 +37,19 @@ async fn the_text_follows_the_branch_and_its_canary() {
     let row = "| `deployment/web` | requests.cpu | 100m | 50m | 20m | 20m |";
     assert_has(
         &team.kapr(plan, 0),
-        &["300m → 150m (**-150m**). Cost of requests each month: 3.00 less", row, "NeedsCanary", "at least"],
+        &["300m → 150m (**-150m**). Cost of requests each month: 3.00 less", row, "To undo them", "at least"],
     );
     edit(&team, "cpu: 50m", "cpu: 60m");
     team.kapr(&rollout(), 0);
     assert_has(
         &team.kapr(plan, 0),
-        &["| 100m | 60m |", "| Validated | no |", "| validated | readiness: passed; not checked"],
+        &["| 100m | 60m |", "`deployment/web`: validated; readiness", "| validated | readiness: passed; not checked"],
     );
     team.kapr("rollback deployment/web -n shop --yes", 0);
-    assert_has(&team.kapr(&format!("{plan} --require-canary"), 7), &["### Refused", "| 100m | 60m |"]);
+    assert_has(
+        &team.kapr(&format!("{plan} --require-canary"), 7),
+        &["0 workloads to change", "### Refused", "| 100m | 60m |"],
+    );
     team.kapr(TAKE_OUT, 0);
     assert_has(&team.kapr(plan, 0), &["0 workloads to change", "**rolled back:**"]);
 }
@@ -68,8 +71,25 @@ async fn the_reason_of_a_recommendation_reaches_the_plan() {
     team.home.put("shop.yaml", String::from_utf8(values.stdout).unwrap());
     team.tree.git(&["switch", "--quiet", "--create", "resize"]);
     team.kapr("commit -f ../shop.yaml --yes", 0);
-    assert_has(&team.kapr(plan, 0), &[row, "with read-only access", "Planned checks"]);
+    assert_has(&team.kapr(plan, 0), &["`requests.cpu`: p95 usage 20m + ", "with read-only access", "Planned checks"]);
     assert_has(&team.kapr("plan -f ../shop.yaml -o markdown", 0), &["| 100m | 25m | - | - |"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_starved_request_is_the_first_risk_and_the_total_has_the_pods_of_its_hpa() {
+    let team = with_branch().await;
+    let hpa = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web, namespace: shop}, spec: {\
+        maxReplicas: 10, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}, \
+        metrics: [{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 100}}}]}}";
+    let history = with_history(&team).await;
+    team.cluster.sandbox.apply_yaml(hpa).await.unwrap();
+    edit(&team, "cpu: 50m", "cpu: 10m");
+
+    let risk = "its CPU usage is 20m (p95), above the new request of 10m";
+    let first_risk = format!("### Risks\n\n- `deployment/web`: container app: {risk}");
+    assert_has(&team.kapr(&format!("{PLAN} {history}"), 0), &["300m → 60m", "will add: about 3", &first_risk]);
+    assert_has(&team.kapr(&format!("plan -n shop --from git {history}"), 0), &[risk]);
+    assert_has(&team.kapr(PLAN, 0), &["An HPA may add pods", "not compared with the usage"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

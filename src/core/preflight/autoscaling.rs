@@ -1,0 +1,45 @@
+//! The pods that an HPA will add because a run lowers the request that it measures.
+
+use super::PreflightReport;
+use crate::core::model::hpa::{Hpa, TargetShift};
+use crate::core::model::ineligible::PodWarning;
+use crate::core::model::resources::ResourceKey;
+use crate::core::model::workload::ConflictingController;
+
+impl PreflightReport {
+    /// `None` if neither the HPA's status nor the usage history has the load.
+    pub(crate) fn pods_added_by_hpa(&self) -> Option<u64> {
+        let mut added = 0;
+        for warning in self.plan.eligible().flat_map(|(_, eligible)| &eligible.warnings) {
+            if let PodWarning::Hpa { name, key, container, shift, .. } = warning
+                && shift.after < shift.before
+            {
+                let projected = match shift.pods {
+                    Some((_, projected)) => projected,
+                    None => self.pods_for_usage(self.hpa(name)?, *key, container.as_deref(), shift)?,
+                };
+                added = projected.saturating_sub(self.workload.replicas).max(added);
+            }
+        }
+        Some(added)
+    }
+
+    fn hpa(&self, name: &str) -> Option<&Hpa> {
+        self.workload.conflicting_controllers.iter().find_map(|controller| match controller {
+            ConflictingController::Hpa(hpa) if hpa.name == name => Some(hpa),
+            ConflictingController::Hpa(_) | ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => None,
+        })
+    }
+
+    /// `only` is the container that the HPA measures, if it does not measure all.
+    fn pods_for_usage(&self, hpa: &Hpa, key: ResourceKey, only: Option<&str>, shift: &TargetShift) -> Option<u64> {
+        let measured = self.workload.template.keys().filter(|name| only.is_none_or(|only| only == *name));
+        let usage_of =
+            |name: &String| self.usage_history.iter().find(|history| history.container == *name)?.shape(key).steady;
+        let of_one_pod = measured.map(usage_of).sum::<Option<u64>>()?;
+        if of_one_pod <= hpa.scale_up_threshold(shift.after) {
+            return Some(self.workload.replicas);
+        }
+        Some(of_one_pod.saturating_mul(self.workload.replicas).div_ceil(shift.after.max(1)).min(hpa.max_replicas))
+    }
+}
