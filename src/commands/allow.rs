@@ -33,7 +33,7 @@ const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;
 ///
 /// A recommendation whose run failed is denied on that workload until you allow it. Values that were rolled back
 /// by hand or reverted are listed apart: only `--from git` refuses them. So are those that `recommend` does not
-/// lower, because they were raised after a cut. This command changes nothing.
+/// lower, because they were raised after a cut or by a reviewer. This command changes nothing.
 #[derive(Args, Clone, Debug)]
 pub struct DeniedArgs {
     #[command(flatten)]

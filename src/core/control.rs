@@ -316,6 +316,7 @@ pub(crate) mod tests {
             has_pod_level_resources: false,
             restarting: [].into(),
             rescue: None,
+            overruled: [].into(),
             not_admitted: None,
             job: None,
             known_rollback: None,

@@ -84,6 +84,7 @@ pub(crate) fn run_started() -> RunStarted {
         has_pod_level_resources: false,
         restarting: [].into(),
         rescue: None,
+        overruled: [].into(),
         not_admitted: None,
         job: None,
         known_rollback: None,

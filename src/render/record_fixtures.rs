@@ -134,6 +134,7 @@ impl RecordBuilder {
             has_pod_level_resources: false,
             restarting: [].into(),
             rescue: None,
+            overruled: [].into(),
             not_admitted: None,
             job: None,
             known_rollback: None,

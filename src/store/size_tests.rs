@@ -63,6 +63,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         has_pod_level_resources: false,
         restarting: [].into(),
         rescue: None,
+        overruled: [].into(),
         not_admitted: None,
         job: None,
         known_rollback: None,

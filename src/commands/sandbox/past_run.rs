@@ -56,6 +56,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         has_pod_level_resources: false,
         restarting: [].into(),
         rescue: None,
+        overruled: [].into(),
         not_admitted: None,
         job: None,
         known_rollback: None,

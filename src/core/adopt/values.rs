@@ -97,6 +97,7 @@ impl AdoptableValues {
             has_pod_level_resources: false,
             restarting: [].into(),
             rescue: None,
+            overruled: [].into(),
             not_admitted: None,
             job: None,
             template_revisions: record.new_revisions_of(workload),

@@ -7,6 +7,7 @@ use super::recheck::{self, UnhealthyPod};
 use super::scope::OptionalCheck;
 use crate::core::final_check::Problem;
 use crate::core::journal::{Record, Rescue, Run};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
@@ -31,6 +32,8 @@ pub struct SafetyChecks {
     pub restarting: BTreeSet<Box<str>>,
     /// Set if the run only raises values, including a memory limit.
     pub rescue: Option<Rescue>,
+    /// The values that were proposed on the branch, and that a reviewer has raised.
+    pub overruled: ContainerResources,
     /// Pods that are not ready with the recommended values, or have outgrown them, if those are the last run's.
     pub unready: Option<Problem>,
     /// The record has the requested persistence, but the cluster lacks its admission policy.

@@ -222,6 +222,9 @@ pub struct RunStarted {
     /// Set if the run only raises values, including a memory limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescue: Option<Rescue>,
+    /// The values that were proposed on its branch, and that a reviewer has raised.
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub overruled: ContainerResources,
     /// Admission's objection, at the start, to a template with these values and those that stood.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_admitted: Option<String>,
@@ -346,6 +349,9 @@ const ACCEPTANCE_SCHEMA: u32 = 9;
 /// The first format with the OOM kills of a rescue.
 const OOM_KILL_SCHEMA: u32 = 10;
 
+/// The first format whose timelines have the hold of a reviewer's value.
+const REVIEWER_HOLD_SCHEMA: u32 = 11;
+
 /// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
 fn policy_schema(policy: &Policy) -> Option<u32> {
     let analysis = &policy.analysis;
@@ -367,6 +373,9 @@ impl Append {
     pub fn with_schema_for(mut self, record: &Record) -> Self {
         if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
             self.schema = self.schema.max(ADOPTION_SCHEMA);
+        }
+        if record.has_overruled_proposals() {
+            self.schema = self.schema.max(REVIEWER_HOLD_SCHEMA);
         }
         if record.has_undone_edits() {
             self.schema = self.schema.max(UNDONE_EDITS_SCHEMA);

@@ -33,6 +33,7 @@ pub(crate) use takeover::Takeover;
 use self::snapshot::RunSnapshot;
 use super::model::template_revision::{self, TemplateRevision};
 use super::model::workload::WorkloadView;
+use crate::core::standing::timeline::HoldCause;
 
 use super::model::resources::ContainerResources;
 use super::model::revision::Revision;
@@ -43,7 +44,7 @@ use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 10;
+pub const SCHEMA: u32 = 11;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;
@@ -137,6 +138,13 @@ impl Record {
             || self.run.as_ref().is_some_and(|run| run.startup.is_some())
             || self.compacted.runs.iter().any(|run| run.startup.is_some())
             || self.compacted.denied.values().any(|denial| matches!(denial.cause, Cause::StartupFailed(_)))
+    }
+
+    /// Whether the stored timelines have the hold of one, or may get it when the next run starts.
+    fn has_overruled_proposals(&self) -> bool {
+        let mut holds = self.compacted.timelines.iter().flat_map(|timeline| &timeline.holds);
+        holds.any(|hold| hold.cause == HoldCause::OverruledProposal)
+            || self.compacted.runs.iter().any(|run| !run.started.overruled.is_empty())
     }
 
     fn has_undone_edits(&self) -> bool {

@@ -425,6 +425,7 @@ impl PreflightReport {
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             restarting: self.safety.restarting.clone(),
             rescue: self.safety.rescue.clone(),
+            overruled: self.safety.overruled.clone(),
             not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
             job: None,
             known_rollback: None,

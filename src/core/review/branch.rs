@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use super::ResourceChange;
 use super::{Checkout, Objection};
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
+use crate::core::standing::lowered;
+use crate::core::standing::timeline::ValueTimelines;
 
 /// The requests and limits that a workload's source renders at each commit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -18,6 +20,8 @@ pub struct BranchValues {
     pub merged: Option<ContainerResources>,
     /// What the commits of `commit -f` say that they replace. After a rebase, that is older than `base`.
     pub replaced: ContainerResources,
+    /// The values of the last of those commits.
+    pub proposed: ContainerResources,
     /// Set if the pushed branch has commits that HEAD lacks.
     pub upstream: Option<UpstreamValues>,
     pub checkout: Checkout,
@@ -80,6 +84,12 @@ impl BranchValues {
         let is_replaced = |one: &Setting| !tip.has(one) && tip.amount(&one.slot) != at_fork.amount(&one.slot);
         let values: ContainerResources = target.settings().filter(is_replaced).collect();
         (!values.is_empty()).then(|| Objection::ReplacedUpstream { upstream: upstream.name.clone(), values })
+    }
+
+    /// The proposed values that a reviewer has raised. Those that a run has rejected were taken out by kapr.
+    pub(crate) fn overruled(&self, timelines: &ValueTimelines) -> ContainerResources {
+        let is_rejected = |setting: &Setting| timelines.rejections().iter().any(|one| one.values.has(setting));
+        lowered(&self.proposed, [&self.head]).settings().filter(|setting| !is_rejected(setting)).collect()
     }
 
     /// The slots that differ between the merge base and HEAD.

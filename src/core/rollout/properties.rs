@@ -110,6 +110,7 @@ impl FakeCluster {
             has_pod_level_resources: false,
             restarting: [].into(),
             rescue: None,
+            overruled: [].into(),
             not_admitted: None,
             job: None,
             known_rollback: None,

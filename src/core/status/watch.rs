@@ -255,6 +255,7 @@ mod tests {
             has_pod_level_resources: false,
             restarting: [].into(),
             rescue: None,
+            overruled: [].into(),
             not_admitted: None,
             job: None,
             known_rollback: None,

@@ -36,7 +36,8 @@ impl PreflightRunner<'_> {
         let owned = pods.iter().filter(|pod| workload.has_replica(pod));
         let is_last_run = record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision());
         let check = FinalCheck::of(record, workload, pods.iter(), now);
-        let do_stand = || contains_values(&Standing::of(record, Some(workload), pods.iter()).values(), values);
+        let standing = || Standing::of(record, Some(workload), pods.iter());
+        let do_stand = || contains_values(&standing().values(), values);
         // A rollback that has begun must be able to end.
         let is_rolling_back = record.active().is_some_and(Run::is_rolling_back);
         let branch = if is_rolling_back { None } else { spec.branch.as_ref() };
@@ -73,6 +74,7 @@ impl PreflightRunner<'_> {
             startup_warning: preflight::warning(mode, workload, values, pods).and_then(|warning| {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
+            overruled: branch.map(|branch| branch.overruled(&standing().timelines)).unwrap_or_default(),
             rescue: Rescue::of(spec, record, &owned.clone().collect::<Vec<_>>(), now),
             restarting: restarting_containers(&runs, owned, now),
             unhealthy,

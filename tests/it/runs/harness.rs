@@ -308,6 +308,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         has_pod_level_resources: false,
         restarting: [].into(),
         rescue: None,
+        overruled: [].into(),
         not_admitted: None,
         job: None,
         known_rollback: None,

@@ -220,8 +220,9 @@ impl<'a> BranchReader<'a> {
         {
             return Ok(Reading::Unreadable(Problem::in_submodule(submodule)));
         }
+        let proposed = proposals.last().map(|proposal| proposal.values.clone()).unwrap_or_default();
         let values = match self.values(&query, &deployed, base.as_ref(), &head).await? {
-            Ok(values) => BranchValues { replaced: replaced(&proposals, &head.values), ..values },
+            Ok(values) => BranchValues { replaced: replaced(&proposals, &head.values), proposed, ..values },
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
         let mut source = self.source(&query, values, deployed, base.as_ref(), head).await?;

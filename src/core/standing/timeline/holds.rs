@@ -26,7 +26,7 @@ const MAX_HOLDS: usize = 16;
 pub(crate) struct Hold {
     /// The run or release whose revision `allow` takes.
     pub run: RunId,
-    /// The amount of that run.
+    /// The amount of that run, or of the proposal that it overrules.
     pub amount: u64,
     pub cause: HoldCause,
     /// `None` if nothing dates it. It does not expire until a run has seen it.
@@ -38,6 +38,8 @@ pub(crate) struct Hold {
 pub(crate) enum HoldCause {
     DeniedCut,
     RolledBackCut,
+    /// A reviewer has chosen more than the amount.
+    OverruledProposal,
     RaisedCut {
         /// `None` if a limit was removed.
         to: Option<u64>,
@@ -69,7 +71,7 @@ impl Hold {
         }
         let is_allowed = history.allowed_runs.contains(&self.run.number);
         match self.cause {
-            HoldCause::RolledBackCut => is_allowed,
+            HoldCause::RolledBackCut | HoldCause::OverruledProposal => is_allowed,
             HoldCause::RaisedCut { to, .. } => {
                 let seen = history.allowed_amounts.get(&self.run.number);
                 is_allowed && seen.is_none_or(|seen| Direction::of(slot.key, seen.amount(slot), to) != Direction::Raise)
@@ -97,6 +99,9 @@ impl Hold {
                 let change =
                     to.map_or_else(|| "removed it".to_owned(), |to| format!("raised it to {}", key.display(to)));
                 format!("{actor} {change} after {cut}")
+            }
+            HoldCause::OverruledProposal => {
+                format!("a reviewer chose more than the proposed {} for run {run}", key.display(self.amount))
             }
             HoldCause::Raise => format!("run {run} raised it"),
         }
@@ -135,6 +140,19 @@ impl ValueTimeline {
                 run: RunId::of(run),
                 amount,
                 cause: HoldCause::RolledBackCut,
+                since: Some(run.ended),
+            });
+        }
+    }
+
+    pub(super) fn hold_after_review(&mut self, run: &RunSummary) {
+        if run.is_validated()
+            && let Some(amount) = run.started.overruled.amount(&self.slot)
+        {
+            self.add_hold(Hold {
+                run: RunId::of(run),
+                amount,
+                cause: HoldCause::OverruledProposal,
                 since: Some(run.ended),
             });
         }

@@ -143,7 +143,9 @@ impl ValueTimelines {
         }
         for container in started.target.keys() {
             for key in ResourceKey::ALL {
-                self.entry(Slot { container: container.clone(), key }).add_run(run);
+                let timeline = self.entry(Slot { container: container.clone(), key });
+                timeline.add_run(run);
+                timeline.hold_after_review(run);
             }
         }
         self.lowered.insert(started.run, lowered(&started.target, run.values_before()));

@@ -61,7 +61,7 @@ impl Story {
         self.now += Duration::from_secs(10);
         match verb {
             "days" => self.now += Duration::from_hours(24 * number),
-            "run" | "branch" | "adopt" | "fail" | "fail-branch" | "abort" => self.run(verb, cpu(number)),
+            "run" | "review" | "branch" | "adopt" | "fail" | "fail-branch" | "abort" => self.run(verb, cpu(number)),
             "memory" => self.run("adopt", Setting { slot: slot(ResourceKey::RequestsMemory), amount: number }),
             "release" => self.release(cpu(number)),
             "merge" => self.release(cpu(self.amount_at(self.now))),
@@ -146,6 +146,8 @@ impl Story {
             template_revisions: self.record.new_revisions_of(&self.workload),
             policy: Policy { steps: "100%".parse().unwrap(), ..Policy::default() },
             origin: if verb.ends_with("branch") { GIT_ORIGIN } else { "--set" }.to_owned(),
+            // The reviewer has doubled the proposal.
+            overruled: (verb == "review").then(|| cpu(setting.amount / 2)).into_iter().collect(),
             ..testing::run_started()
         };
         let PodView { uid, name, .. } = self.pod();

@@ -166,3 +166,13 @@ fn a_revert_that_reuses_the_old_revision_holds_the_value() {
     revisions[1].first_released = original.since;
     assert_eq!(holds(&story), "a release raised it to 1 after the cut to 230m by a release");
 }
+
+#[rstest]
+#[case("days 89", true)]
+#[case("days 91", false)]
+#[case("allow 1", false)]
+#[case("adopt 250", false)]
+fn a_reviewers_value_is_held(#[case] later: &str, #[case] is_held: bool, #[values(0, 12)] other_runs: usize) {
+    let story = Story::of(&format!("review 500, merge, {}{later}", "memory 900, ".repeat(other_runs)));
+    assert_eq!(holds(&story), if is_held { "a reviewer chose more than the proposed 250m for run 1" } else { "" });
+}
