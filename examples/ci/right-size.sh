@@ -45,8 +45,9 @@ forge_is_queued() {
 }
 
 forge_create() { gh pr create --head "$branch" --title "$1" --base "$2" --body-file -; } # TITLE BASE-BRANCH <TEXT
-forge_edit() { gh pr edit "$number" ${1:+--title "$1"} --body-file -; }                  # [TITLE] <TEXT
 forge_close() { gh pr close "$number" --comment "$1"; }                                  # COMMENT
+# `gh pr edit` before 2.82.1 asks for classic projects, which github.com refuses.
+forge_edit() { gh api --method PATCH "repos/{owner}/{repo}/pulls/$number" ${1:+-f "title=$1"} -F body=@- >/dev/null; } # [TITLE] <TEXT
 # Merges or queues it, and fails if the branch is at another commit.
 forge_merge() { gh pr merge "$number" "--$MERGE_METHOD" --match-head-commit "$1"; } # COMMIT
 # Prints what a reviewer does to start `apply`.
@@ -130,12 +131,24 @@ To exclude the workload, use \`kapr.dev/ignore: "true"\`.
 TEXT
 }
 
-# Describes the fetched branch, whoever wrote it.
-refresh() { # [NOTE]
-  if ! { git switch --quiet --detach "origin/$branch" && describe "$@" && forge_edit <"$scratch/text"; }; then
-    say "the text of the pull request was not updated"
-  fi
+edit() { forge_edit "${@:2}" <"$1" || { sleep 5 && forge_edit "${@:2}" <"$1"; }; } # FILE [TITLE]
+
+# The branch and the text cannot change at once. So the old values leave the text before a push.
+withdraw_text() { # [NOTE]
+  printf '%s\n\n' "$@" "**Do not approve yet:** the values have no description. If this stays, run \`propose\` again." >"$scratch/withdrawn"
+  edit "$scratch/withdrawn"
 }
+
+# Describes HEAD in the pull request.
+publish() { # [NOTE]
+  if describe "$@" && edit "$scratch/text"; then return 0; fi
+  say "the text of the pull request was not updated"
+  withdraw_text "$@" || true
+  return 1
+}
+
+# Describes the fetched branch, whoever wrote it.
+refresh() { git switch --quiet --detach "origin/$branch" && publish "$@"; } # [NOTE]
 
 # ---- propose
 
@@ -221,8 +234,12 @@ propose() {
   [[ $SUBJECT_PREFIX != [a-z]*': ' ]] || title="${SUBJECT_PREFIX}right-size $NAMESPACE"
   if $has_left_out; then note="Workloads that kapr refuses were left out. The job's log has the reasons."; fi
   describe "$note"
-  git push --atomic --force-with-lease="refs/heads/$branch:$tip" origin "HEAD:refs/heads/$branch" "+HEAD:$own_ref"
-  if is_open; then forge_edit "$title"; else forge_create "$title" "$deployed"; fi <"$scratch/text"
+  if is_open; then withdraw_text || stop 1 "$branch stays as it is: the text of its pull request cannot be edited"; fi
+  if ! git push --atomic --force-with-lease="refs/heads/$branch:$tip" origin "HEAD:refs/heads/$branch" "+HEAD:$own_ref"; then
+    if is_open; then fetch && refresh; fi
+    exit 1
+  fi
+  if is_open; then edit "$scratch/text" "$title"; else forge_create "$title" "$deployed" <"$scratch/text"; fi
 }
 
 # ---- apply
@@ -246,8 +263,12 @@ take_out_rejected() {
   fetch
   commit --from git
   [ "$(remote_commit "$own_ref")" != "$before" ] || refs+=("+HEAD:$own_ref")
-  [ "$(git rev-parse HEAD)" = "$before" ] || git push --atomic origin "${refs[@]}"
+  if [ "$(git rev-parse HEAD)" != "$before" ]; then
+    withdraw_text
+    git push --atomic origin "${refs[@]}"
+  fi
   if git diff --quiet "origin/$base...HEAD"; then stop 3 "no values are left to merge"; fi
+  if $has_rolled_out || [ "$(git rev-parse HEAD)" != "$before" ]; then publish || true; fi
 }
 
 # Runs under `adopt`, in a shell of its own. A forge may refuse for a moment if another merge has just moved the base.
@@ -275,7 +296,6 @@ apply() {
   [ "$(git rev-parse HEAD)" = "$approved" ] || status=8
 
   require_mergeable
-  { describe && forge_edit <"$scratch/text"; } || say "the text of the pull request was not updated"
   { declare -p branch number head scratch MERGE_METHOD && declare -f && echo merge; } >"$scratch/merge"
   fetch
   kapr adopt "${from_git[@]}" --hold-timeout "$HOLD_TIMEOUT" --yes -- bash -uo pipefail "$scratch/merge"
@@ -300,7 +320,7 @@ undo_unless_merged() { # EXIT-CODE
     say "the rollback is incomplete: see kubectl kapr status -n $NAMESPACE"
     note+=" **The rollback is incomplete.**"
   fi
-  if is_open; then refresh "$note"; fi
+  if is_open; then refresh "$note" || true; fi
 }
 
 # ---- verify

@@ -118,7 +118,7 @@ async fn the_example_workflow_merges_the_values_that_pass() {
     let workflow = Workflow::start(SCRIPT, "propose").await;
     workflow.run("propose", 0);
     let log = workflow.file("gh.log");
-    assert!(log.matches("pr create").count() == 1 && log.contains("pr edit 7"), "{log}");
+    assert!(log.matches("pr create").count() == 1 && log.contains("/pulls/7"), "{log}");
     let body = workflow.file("body");
     assert!(["deployment/api", "deployment/web", "Merge button"].iter().all(|part| body.contains(part)), "{body}");
     workflow.team.cluster.assert_untouched();
@@ -231,6 +231,6 @@ async fn the_settings_for_commit_messages_reach_the_commits_and_the_title() {
     let message = workflow.remote(&["log", "-1", "--format=%B", BRANCH]);
     assert!(message.starts_with("chore: set resources") && message.contains("\nSigned-off-by: Ana"), "{message}");
     assert!(workflow.remote(&["log", "-1", "--format=%(trailers:key=Kapr-Workload)", BRANCH]).contains("shop/"));
-    assert!(workflow.file("gh.log").contains("--title chore: right-size shop"));
+    assert!(workflow.file("gh.log").contains("title=chore: right-size shop"));
     finish(workflow.job("propose").env("SIGNOFF", "yes"), 2);
 }
