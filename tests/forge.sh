@@ -24,7 +24,7 @@ cd "$HOME"
 
 branch=right-size/shop
 pace=(--steps '50%,100%' --pause 2s --min-ready 6s --resize-timeout 30s --max-failed 1)
-export NAMESPACE=shop HOLD_TIMEOUT=1m MERGE_METHOD=squash PLAN_FLAGS="${pace[*]} --cpu-price 25 --memory-price 3"
+export NAMESPACE=shop HOLD_TIMEOUT=1m PLAN_FLAGS="${pace[*]} --cpu-price 25 --memory-price 3"
 export FORGE_FILE=$root/examples/ci/gitea.sh GITEA_URL=http://127.0.0.1:3000 GITEA_REPOSITORY=ana/shop GITEA_TOKEN
 export KAPR_PROMETHEUS_URL=http://127.0.0.1:9091
 remote=$GITEA_URL/$GITEA_REPOSITORY.git
@@ -110,11 +110,23 @@ INI
   git config --global credential.helper '!f() { echo username=token; echo "password=$GITEA_TOKEN"; }; f'
 }
 
+report_check() { repository POST "statuses/$1" "{\"context\": \"ci / lint (push)\", \"state\": \"$2\"}"; } # COMMIT STATE
+tip() { git ls-remote "$remote" "refs/heads/$branch" | cut -f1; }
+has_moved() { ! prints "$1" tip; } # COMMIT
+# The required check takes 40 seconds for the commit that follows this one.
+check_next() { # COMMIT
+  await has_moved "$1"
+  report_check "$(tip)" pending
+  sleep 40
+  report_check "$(tip)" success
+}
+
 # The pull request NUMBER of another team, up to its approval.
 open_unrelated() { # NUMBER
   ana_checks_out main
   echo "$1" >ana/README
   ana_pushes "docs-$1" "Update the README"
+  report_check "$(git -C ana rev-parse HEAD)" success
   ana=$GITEA_TOKEN await repository POST pulls "{\"title\": \"Update the README\", \"head\": \"docs-$1\", \"base\": \"main\"}"
   repository POST "pulls/$1/reviews" '{"event": "APPROVED"}'
 }
@@ -205,7 +217,9 @@ manifest api 300m 'cd /sys/fs/cgroup; f=cpu.weight; [ -e $f ] || f=cpu/cpu.share
 manifest web 400m 'sleep 1d'
 manifest worker 20m 'sleep 1d'
 ana_pushes main "Add the shop"
-repository POST branch_protections '{"rule_name": "main", "required_approvals": 1}'
+repository POST branch_protections '{"rule_name": "main", "required_approvals": 1, "enable_status_check": true, "status_check_contexts": ["ci / * (push)"]}'
+as_ana PATCH repos/ana/shop '{"has_pull_requests": true, "allow_squash_merge": true, "default_merge_style": "squash", "allow_merge_commits": false,
+  "allow_rebase": false, "allow_rebase_explicit": false, "allow_fast_forward_only_merge": false}' >/dev/null
 {
   kubectl create namespace shop
   kubectl apply -f "$root/docs/rbac.yaml"
@@ -235,14 +249,25 @@ run 0 propose
 pull 1 body >text
 shows 'web.*400m.*250m'
 
-step "week 1: api fails its canary, and another pull request is merged meanwhile"
-open_unrelated 2
+step "week 1: no canary starts with a missing or failed check, or a method that is not allowed"
 approve 1
+refuses() { run 7 apply "${pace[@]}"; grep -q "$1" job.log || fail "the log lacks $1"; }
+CHECK_TIMEOUT=0s refuses CHECK_TIMEOUT
+report_check "$(tip)" failure
+refuses CHECK_FAILED
+report_check "$(tip)" success
+MERGE_METHOD=merge refuses MERGE_METHOD
+expect "300m 400m 20m" on_pods
+
+step "week 1: api fails its canary, which restarts the check, and another pull request is merged meanwhile"
+open_unrelated 2
+check_next "$(tip)" &
 start apply "${pace[@]}"
 await has_canary 250m
-await repository POST pulls/2/merge '{"Do": "merge"}'
+await repository POST pulls/2/merge '{"Do": "squash"}'
 expect false pull 1 merged
 finish 8
+grep -q "waiting up to 30m" job.log || fail "the job did not wait for the check"
 expect true pull 1 merged
 expect "300m 250m 100m" in_git main
 expect "300m 250m 100m" on_pods
@@ -257,9 +282,10 @@ run 0 propose
 expect "300m 150m 200m" in_git $branch
 open_unrelated 4
 approve 3
+report_check "$(tip)" success
 start apply "${pace[@]}"
 await has_canary 150m
-await repository POST pulls/4/merge '{"Do": "merge"}'
+await repository POST pulls/4/merge '{"Do": "squash"}'
 finish 1
 expect "300m 250m 200m" on_pods
 pull 3 body >text
@@ -269,6 +295,7 @@ lacks 'refused'
 step "week 2: the updated branch is tried again"
 repository POST pulls/3/update '{}'
 approve 3
+report_check "$(tip)" success
 run 0 apply "${pace[@]}"
 expect "300m 150m 200m" in_git main
 expect "300m 150m 200m" on_pods

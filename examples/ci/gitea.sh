@@ -6,7 +6,7 @@
 api() { # PATH [FLAGS of curl]
   local answer
   answer=$(curl --silent --show-error --fail-with-body --max-time 60 --header @<(echo "Authorization: token $GITEA_TOKEN") \
-    "${@:2}" "${GITEA_URL%/}/api/v1/repos/$GITEA_REPOSITORY/$1") || { say "Gitea: $1: $answer" && return 1; }
+    "${@:2}" "${GITEA_URL%/}/api/v1/repos/$GITEA_REPOSITORY${1:+/$1}") || { say "Gitea: $1: $answer" && return 1; }
   echo "$answer"
 }
 send() { api "$2" --request "$1" --header 'Content-Type: application/json' --data-binary @- >/dev/null; } # METHOD PATH <JSON
@@ -29,12 +29,25 @@ forge_find() {
 forge_view() {
   local pull
   pull=$(api "pulls/$number") || return 1
-  { echo "$pull" && api "branches/$(jq -r .base.ref <<<"$pull")" && api "pulls/$number/reviews?limit=50"; } | jq -rs '
-    . as [$pull, $rules, $reviews] | [$reviews[] | select(.official and (.dismissed | not))] as $reviews | $pull
+  {
+    echo "$pull" && api "branches/$(jq -r .base.ref <<<"$pull")" && api "pulls/$number/reviews?limit=50" &&
+      if [ "$(jq -r .state <<<"$pull")" = open ]; then api "commits/$(jq -r .head.sha <<<"$pull")/status?limit=50"; fi
+  } | jq -rs '
+    def glob: gsub("(?<c>[.+^$()|])"; "\\\(.c)") | gsub("\\*"; ".*") | gsub("\\?"; ".") | gsub("\\[!"; "[^")
+      | gsub("\\{(?<any>[^}]*)\\}"; "(\(.any | split(",") | join("|")))") | "^\(.)$";
+    . as [$pull, $rules, $reviews, $commit] | [$reviews[] | select(.official and (.dismissed | not))] as $reviews
+    | [$rules | select(.enable_status_check) | (.status_check_contexts[]? // "*") | glob as $required
+      | ($commit.statuses[]? | select(.context | test($required)).status) // "pending"] as $checks | $pull
     | if .merged then "MERGED" elif .state == "closed" then "CLOSED" elif .draft then "DRAFT"
       elif any($reviews[]; .state == "REQUEST_CHANGES") then "CHANGES_REQUESTED"
       elif ($reviews | map(select(.state == "APPROVED")) | length) < $rules.required_approvals then "NOT_APPROVED"
-      elif .mergeable then "READY" else "UNKNOWN" end + " \(.head.sha) \(.base.ref)"'
+      elif any($checks[]; IN("success", "skipped", "pending") | not) then "CHECK_FAILED"
+      elif .mergeable | not then "UNKNOWN" elif any($checks[]; . == "pending") then "PENDING"
+      else "READY" end + " \(.head.sha) \(.base.ref)"'
+}
+
+forge_refusals() {
+  api "" | jq -r '{merge: .allow_merge_commits, squash: .allow_squash_merge, rebase: .allow_rebase} | to_entries[] | select(.value | not).key'
 }
 
 forge_is_queued() { echo false; }

@@ -4,12 +4,13 @@
 [ "$MERGE_METHOD" != rebase ] || stop 2 "MERGE_METHOD must be merge or squash: on GitLab, the project chooses fast-forward merges"
 
 # The token goes through a pipe, because other users can read a command line.
-api() { # PATH [FLAGS of curl]
+project() { # PATH [FLAGS of curl]
   local answer
   answer=$(curl --silent --show-error --fail-with-body --max-time 60 --header @<(echo "PRIVATE-TOKEN: $GITLAB_TOKEN") \
-    "${@:2}" "$CI_API_V4_URL/projects/$CI_PROJECT_ID/merge_requests$1") || { say "GitLab: merge_requests$1: $answer" && return 1; }
+    "${@:2}" "$CI_API_V4_URL/projects/$CI_PROJECT_ID$1") || { say "GitLab: projects/$CI_PROJECT_ID$1: $answer" && return 1; }
   echo "$answer"
 }
+api() { project "/merge_requests$1" "${@:2}"; }
 send() { api "$2" --request "$1" --header 'Content-Type: application/json' --data-binary @- >/dev/null; } # METHOD PATH <JSON
 
 forge_find() {
@@ -18,10 +19,15 @@ forge_find() {
 }
 
 forge_view() {
-  api "/$number" | jq -r '(if .state | IN("merged", "closed") then .state else .detailed_merge_status end
+  api "/$number" | jq -r '(if .state | IN("merged", "closed") then .state
+    elif .detailed_merge_status == "ci_must_pass"
+      and (.head_pipeline.status | IN("created", "waiting_for_resource", "preparing", "pending", "running")) then "pending"
+    else .detailed_merge_status end | sub("^ci_still_running$"; "pending")
     | sub("^mergeable$"; "ready") | sub("^(unchecked|checking|preparing|approvals_syncing)$"; "unknown") | ascii_upcase)
     + " \(.sha) \(.target_branch)"'
 }
+
+forge_refusals() { project "" | jq -r '"rebase", ({always: "merge", never: "squash"}[.squash_option] // empty)'; }
 
 # A merge request is locked while GitLab merges it.
 forge_is_queued() { api "/$number" | jq '.state == "locked" or .state == "opened" and .merge_when_pipeline_succeeds'; }

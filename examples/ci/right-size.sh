@@ -9,7 +9,8 @@
 # Names and messages from the cluster are only ever arguments or file contents, never shell code.
 set -euo pipefail
 
-: "${NAMESPACE:?set NAMESPACE}" "${HOLD_TIMEOUT:=10m}" "${MERGE_METHOD:=merge}" "${REQUIRE_CANARY:=true}"
+methods=${MERGE_METHOD:-merge squash rebase} # in the order of preference
+: "${NAMESPACE:?set NAMESPACE}" "${HOLD_TIMEOUT:=10m}" "${CHECK_TIMEOUT:=30m}" "${MERGE_METHOD:=merge}" "${REQUIRE_CANARY:=true}"
 : "${ALL_VALUES:=true}" "${SUBJECT_PREFIX:=}" "${SIGNOFF:=false}" "${PLAN_FLAGS:=}" "${FORGE_FILE:=}"
 branch=right-size/$NAMESPACE
 # The last commit that this script pushed to a branch without other people's work. Authors and messages survive an amend.
@@ -17,7 +18,7 @@ own_ref=refs/kapr/proposed/$NAMESPACE
 # For jq: the TYPE/NAME of an item.
 name='def name: "\(.workload.kind | ascii_downcase)/\(.workload.name)";'
 number='' state='' head='' base='' # of the pull request
-child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false
+child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false has_pushed=false
 
 # ---- The forge: GitHub, unless FORGE_FILE replaces these functions. They act on the pull request $number from $branch.
 
@@ -27,12 +28,47 @@ forge_find() {
     --jq 'map(select(.isCrossRepository | not)) | max_by([.state == "OPEN", .number]) | .number // empty'
 }
 
-# Prints "STATE HEAD-COMMIT BASE-BRANCH". STATE is MERGED, CLOSED, READY, UNKNOWN (ask again), or a word for what blocks it.
+# Prints "STATE HEAD-COMMIT BASE-BRANCH".
+# STATE is MERGED, CLOSED, READY, PENDING (checks are running), UNKNOWN (ask again), or a word for what blocks it.
 forge_view() {
-  # UNSTABLE means that a check which is not required has not passed, such as this job.
-  gh pr view "$number" --json state,mergeStateStatus,headRefOid,baseRefName --jq '
-    (if .state == "OPEN" then .mergeStateStatus | sub("^(CLEAN|HAS_HOOKS|UNSTABLE)$"; "READY") else .state end)
-    + " \(.headRefOid) \(.baseRefName)"'
+  local pull word
+  # UNSTABLE means that a check which is not required has not passed.
+  pull=$(gh pr view "$number" --json state,mergeStateStatus,reviewDecision,headRefOid,baseRefName --jq '
+    (if .state != "OPEN" then .state
+     elif .mergeStateStatus == "BLOCKED" and (.reviewDecision | IN("REVIEW_REQUIRED", "CHANGES_REQUESTED")) then .reviewDecision
+     else .mergeStateStatus | sub("^(CLEAN|HAS_HOOKS|UNSTABLE)$"; "READY") end) + " \(.headRefOid) \(.baseRefName)"') || return 1
+  word=${pull%% *}
+  if [ "$word" = BLOCKED ]; then
+    # Not every token may read the checks. They may then still be running.
+    word=$(gh pr view "$number" --json statusCheckRollup --jq '
+      if any(.statusCheckRollup[]? | .status, .state; IN("REQUESTED", "QUEUED", "WAITING", "IN_PROGRESS", "PENDING", "EXPECTED"))
+      then "PENDING" else "BLOCKED" end') || word=PENDING
+  fi
+  echo "$word ${pull#* }"
+}
+
+# Optional. Prints a line for each of merge, squash and rebase that $base refuses, or "all: REASON". Fails if it cannot tell.
+forge_refusals() {
+  local refused rules
+  # shellcheck disable=SC2016 # The variables are GraphQL's.
+  refused=$(gh api graphql -F owner='{owner}' -F repo='{repo}' -F number="$number" -f query='
+    query($owner: String!, $repo: String!, $number: Int!) { repository(owner: $owner, name: $repo) {
+      mergeCommitAllowed squashMergeAllowed rebaseMergeAllowed autoMergeAllowed
+      pullRequest(number: $number) { isMergeQueueEnabled baseRef { refUpdateRule { requiresLinearHistory } } } } }' --jq '
+    .data.repository | if .pullRequest.isMergeQueueEnabled then
+      if .autoMergeAllowed then "queue" else "all: the merge queue needs the repository setting \"Allow auto-merge\"" end
+    else (select(.mergeCommitAllowed == false or .pullRequest.baseRef.refUpdateRule.requiresLinearHistory) | "merge"),
+      (select(.squashMergeAllowed == false) | "squash"), (select(.rebaseMergeAllowed == false) | "rebase") end') || return 1
+  # A queue has its own method.
+  [ "$refused" != queue ] || return 0
+  echo "$refused"
+  if rules=$(gh api "repos/{owner}/{repo}/rules/branches/${base//\//%2F}" --paginate --jq '.[] | objects
+    | if .type == "required_linear_history" then "merge"
+      else (["merge", "squash", "rebase"] - (.parameters.allowed_merge_methods // empty))[] end' 2>&1); then
+    echo "$rules"
+  elif [[ $rules != *'Upgrade to GitHub'* ]]; then # That is the answer for a plan without rulesets.
+    say "$rules" && return 1
+  fi
 }
 
 # Prints true if the forge will merge it by itself, or else false.
@@ -244,15 +280,37 @@ propose() {
 
 # ---- apply
 
+choose_method() {
+  local refused reason
+  refused=$(forge_refusals) || stop 1 "cannot read which merges $base allows"
+  reason=$(sed -n 's/^all: //p' <<<"$refused")
+  [ -z "$reason" ] || stop 7 "the pull request cannot be merged: $reason"
+  for MERGE_METHOD in $methods; do grep -qx "$MERGE_METHOD" <<<"$refused" || return 0; done
+  stop 7 "$base does not allow the method ${methods// / or }: change MERGE_METHOD or the repository's settings"
+}
+
 require_mergeable() {
-  # A forge needs some seconds after a push to either branch.
-  for _ in {1..30}; do
-    view
+  # A forge needs some seconds after a push to either branch, and before it shows the next check.
+  local deadline=$((SECONDS + check_seconds)) settled=$((SECONDS + 60)) pause=2 tip
+  while true; do
+    view || state=UNKNOWN
     is_open || break
-    [ "$(remote_commit "refs/heads/$branch")" = "$(git rev-parse HEAD)" ] || { state=OUTDATED && break; }
-    [ "$head" = "$(git rev-parse HEAD)" ] || state=UNKNOWN
-    [ "$state" = UNKNOWN ] || break
-    sleep 2
+    if ! tip=$(remote_commit "refs/heads/$branch"); then state=UNKNOWN
+    elif [ "$tip" != "$(git rev-parse HEAD)" ]; then state=OUTDATED
+    elif [ "$head" != "$tip" ]; then state=UNKNOWN; fi
+    case $state in
+      PENDING | CI_STILL_RUNNING) # Older copies of gitlab.sh print the latter.
+        ((SECONDS < deadline)) || stop 7 "the checks have not passed within CHECK_TIMEOUT ($CHECK_TIMEOUT): approve again once they have"
+        [ "$pause" = 10 ] || say "waiting up to $CHECK_TIMEOUT for the checks"
+        pause=10 settled=$((SECONDS + 60))
+        ;;
+      BLOCKED | CI_MUST_PASS) { $has_pushed || [ "$pause" = 10 ]; } && ((SECONDS < settled && SECONDS < deadline)) || break ;;
+      UNKNOWN) ((SECONDS < settled)) || break ;;
+      *) break ;;
+    esac
+    # In the background, so that a signal ends the wait.
+    sleep "$pause" >/dev/null 2>&1 &
+    wait $!
   done
   [ "$state" = READY ] || stop 7 "the pull request cannot be merged at this commit ($state): approve it again once it can"
 }
@@ -266,6 +324,7 @@ take_out_rejected() {
   if [ "$(git rev-parse HEAD)" != "$before" ]; then
     withdraw_text
     git push --atomic origin "${refs[@]}"
+    has_pushed=true
   fi
   if git diff --quiet "origin/$base...HEAD"; then stop 3 "no values are left to merge"; fi
   if $has_rolled_out || [ "$(git rev-parse HEAD)" != "$before" ]; then publish || true; fi
@@ -288,7 +347,9 @@ apply() {
   [ "$state" != MERGED ] || stop 0 "the pull request is already merged"
   is_applying=true
   require_mergeable
+  choose_method
   take_out_rejected
+  if $has_pushed; then require_mergeable; fi
 
   has_rolled_out=true
   kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes || status=$?
@@ -337,6 +398,9 @@ verify() {
 
 # ---- main
 
+# Whether FORGE_FILE has left these functions as they were.
+is_githubs() { local one; for one; do [[ $github_functions = *"$(declare -f "$one")"* ]] || return 1; done; }
+
 finish() {
   local code=$?
   # From here on, only another signal stops the work.
@@ -352,9 +416,17 @@ case $SIGNOFF in true) commit_flags+=(--signoff) ;; false) ;; *) stop 2 "SIGNOFF
 case $ALL_VALUES in true | false) ;; *) stop 2 "ALL_VALUES must be true or false" ;; esac
 case $REQUIRE_CANARY in true) from_git+=(--require-canary) ;; false) ;; *) stop 2 "REQUIRE_CANARY must be true or false" ;; esac
 [[ $MERGE_METHOD =~ ^(merge|squash|rebase)$ ]] || stop 2 "MERGE_METHOD must be merge, squash or rebase"
+[[ $CHECK_TIMEOUT =~ ^(([0-9]+)h)?(([0-9]+)m)?(([0-9]+)s)?$ ]] || stop 2 "CHECK_TIMEOUT must be a duration, such as 90s, 30m or 1h"
+check_seconds=$((10#0${BASH_REMATCH[2]} * 3600 + 10#0${BASH_REMATCH[4]} * 60 + 10#0${BASH_REMATCH[6]}))
 [[ ${1:-} =~ ^(propose|apply|verify)$ ]] || stop 2 "usage: $0 propose|apply|verify [FLAGS]"
+github_functions=$(declare -f) method_before=$MERGE_METHOD
 # shellcheck source=/dev/null
 [[ -z $FORGE_FILE || $1 = verify ]] || source "$FORGE_FILE"
+[ "$MERGE_METHOD" = "$method_before" ] || methods=$MERGE_METHOD
+# Another forge must not inherit GitHub's optional functions.
+if is_githubs forge_refusals && ! is_githubs forge_view forge_merge; then
+  forge_refusals() { say "FORGE_FILE has no forge_refusals, so only the merge will show whether its method is allowed"; }
+fi
 
 scratch=$(mktemp -d)
 trap finish EXIT
