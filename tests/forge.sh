@@ -314,6 +314,23 @@ propose_and_close() {
 propose_and_close
 expect closed pull 5 state
 
+step "values that a reviewer has closed return only after four weeks"
+latest() { as_ana GET 'repos/ana/shop/pulls?state=all' | jq 'map(.number) | max'; }
+usage web=0.26
+run 0 propose
+repository PATCH pulls/6 '{"state": "closed"}'
+repository DELETE "branches/$branch" ''
+run 0 propose
+expect 6 latest
+run 0 propose --request-margin 100
+repository PATCH pulls/7 '{"state": "closed"}'
+run 0 propose
+expect 7 latest
+closed=$(git -C job for-each-ref --format='%(refname)' refs/kapr/closed/shop/6)
+git -C job push -q origin ":$closed" "$closed:${closed%/*}/$((EPOCHSECONDS - 28 * 86400))"
+run 0 propose
+expect 8 latest
+
 step "week 3: GitLab"
 git clone -q --bare --single-branch "$remote" gitlab.git
 remote=$HOME/gitlab.git

@@ -50,6 +50,7 @@ forge_refusals() {
   api "" | jq -r '{merge: .allow_merge_commits, squash: .allow_squash_merge, rebase: .allow_rebase} | to_entries[] | select(.value | not).key'
 }
 
+forge_closed_at() { api "pulls/$number" | jq -r '.closed_at // empty'; }
 forge_is_queued() { echo false; }
 forge_create() { jq -Rs --arg title "$1" --arg base "$2" --arg head "$branch" '{$title, $base, $head, body: .}' | send POST pulls; }
 forge_edit() { jq -Rs --arg title "${1:-}" '{$title, body: .} | del(.title | select(. == ""))' | send PATCH "pulls/$number"; }

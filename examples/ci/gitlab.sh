@@ -27,6 +27,7 @@ forge_view() {
     + " \(.sha) \(.target_branch)"'
 }
 
+forge_closed_at() { api "/$number" | jq -r '.closed_at // empty'; }
 forge_refusals() { project "" | jq -r '"rebase", ({always: "merge", never: "squash"}[.squash_option] // empty)'; }
 
 # A merge request is locked while GitLab merges it.

@@ -15,6 +15,8 @@ methods=${MERGE_METHOD:-merge squash rebase} # in the order of preference
 branch=right-size/$NAMESPACE
 # The last commit that this script pushed to a branch without other people's work. Authors and messages survive an amend.
 own_ref=refs/kapr/proposed/$NAMESPACE
+# Below it, NUMBER/TIME is the proposal of a pull request that was closed then. The time is 0 if this script closed it.
+closed_refs=refs/kapr/closed/$NAMESPACE
 # For jq: the TYPE/NAME of an item.
 name='def name: "\(.workload.kind | ascii_downcase)/\(.workload.name)";'
 number='' state='' head='' base='' # of the pull request
@@ -70,6 +72,9 @@ forge_refusals() {
     say "$rules" && return 1
   fi
 }
+
+# Optional. Prints when it was closed, in RFC 3339.
+forge_closed_at() { gh pr view "$number" --json closedAt --jq '.closedAt // empty'; }
 
 # Prints true if the forge will merge it by itself, or else false.
 forge_is_queued() {
@@ -191,6 +196,36 @@ refresh() { git switch --quiet --detach "origin/$branch" && publish "$@"; } # [N
 # Those that the commits of `kapr commit -f` name, as TYPE/NAME.
 proposed_workloads() { git log --format='%(trailers:key=Kapr-Workload,valueonly)' "$1" | sed -n 's|^[^/]*/||p' | sort -u; } # RANGE
 
+proposed_values() { # RANGE
+  git log --format=%B "$1" | awk '/^Kapr-Workload: / { workload = $2 } /^Kapr-Proposed: / { print workload, $2 }' | sort -u
+}
+
+# Records a closed pull request, whose branch may be deleted or replaced. Forgets one that was reopened.
+track_closing() {
+  local known own closed
+  known=$(git ls-remote origin "$closed_refs/$number/*" | cut -f2)
+  own=$(remote_commit "$own_ref")
+  if [[ $state != CLOSED && -n $known ]]; then
+    git push --quiet origin ":$known"
+  elif [[ $state = CLOSED && -z $known && -n $own ]]; then
+    closed=$(forge_closed_at)
+    closed=$(date -d "${closed:-now}" +%s)
+    git fetch --quiet origin "$own_ref"
+    git push --quiet origin "$own:$closed_refs/$number/$closed"
+  fi
+}
+
+stop_if_declined() { # START-COMMIT
+  local ref end
+  git fetch --quiet --prune origin "+$closed_refs/*:$closed_refs/*"
+  for ref in $(git for-each-ref --format='%(refname:lstrip=-2)' "$closed_refs/"); do
+    end=$((${ref#*/} + 28 * 86400))
+    if [[ $(date +%s) -lt $end && $(proposed_values "$1..$closed_refs/$ref") = "$(proposed_values "$1..HEAD")" ]]; then
+      stop 0 "pull request ${ref%/*} was closed with the same values: reopen it, or wait until $(date -ud "@$end" +%F)"
+    fi
+  done
+}
+
 keep_branch() { # REASON
   if is_open; then refresh; fi
   stop 0 "$branch stays as it is: $1"
@@ -218,6 +253,7 @@ close_if_needless() { # WORKLOADS [FLAGS of recommend]
     [.workloads[] | select(is_settled | not) | name | select(IN($proposed | splits("\n")))] | join(", ")' "$scratch/findings")
   [ -z "$unsettled" ] || keep_branch "kapr lacks data or refuses the values for $unsettled"
   forge_close "These workloads no longer need a change."
+  git push --quiet origin "HEAD:$closed_refs/$number/0"
 }
 
 # Starts the branch again with these values, and fails if they are refused. A client dry run needs only read access.
@@ -237,7 +273,10 @@ propose() {
   start=$(git rev-parse HEAD) deployed=$(git branch --show-current)
   tip=$(git for-each-ref --format='%(objectname)' "refs/remotes/origin/$branch")
   number=$(forge_find)
-  [ -z "$number" ] || view
+  if [ -n "$number" ]; then
+    view
+    track_closing
+  fi
   if [[ -n $tip && $tip != "$(remote_commit "$own_ref")" && "$state $head" != "MERGED $tip" ]]; then
     git merge-base --is-ancestor "$tip" HEAD || keep_branch "it has other people's commits; merge or delete it to get new proposals"
   fi
@@ -264,6 +303,7 @@ propose() {
     if is_open; then close_if_needless "$proposed" "$@"; fi
     stop 0 "nothing to propose"
   fi
+  is_open || stop_if_declined "$start"
 
   # A squash merge makes the title a subject, and Conventional Commits start that in lower case.
   local title="${SUBJECT_PREFIX}Right-size $NAMESPACE"
@@ -427,6 +467,7 @@ github_functions=$(declare -f) method_before=$MERGE_METHOD
 if is_githubs forge_refusals && ! is_githubs forge_view forge_merge; then
   forge_refusals() { say "FORGE_FILE has no forge_refusals, so only the merge will show whether its method is allowed"; }
 fi
+if is_githubs forge_closed_at && ! is_githubs forge_view; then forge_closed_at() { :; }; fi
 
 scratch=$(mktemp -d)
 trap finish EXIT
