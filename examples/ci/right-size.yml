@@ -1,7 +1,7 @@
 # Copy this file to .github/workflows/, and right-size.sh and install-tools.sh to .github/.
-# For each namespace, make a copy and replace "shop".
+# Keep its name, and set NAMESPACES below.
 # docs/guides/ci.md in kapr's repository lists the secrets and permissions that the jobs need.
-name: right-size shop
+name: right-size
 
 on:
   schedule:
@@ -9,19 +9,29 @@ on:
   - cron: "0 6 * * 1"
   - cron: "0 5 * * *"
   workflow_dispatch:
+    inputs:
+      branch:
+        description: To apply, the approved branch, such as right-size/shop. Leave it empty to propose and verify.
   pull_request_review:
     types: [submitted]
 
 permissions:
   contents: write
   pull-requests: write
+  # To tell running checks from failed ones.
+  actions: read
+  checks: read
+  statuses: read
 
 env:
-  NAMESPACE: shop
+  # Separated by spaces. Each gets its own pull request.
+  NAMESPACES: shop
   # How long the workloads are held for the merge queue and the sync. A later sync replaces their pods.
   HOLD_TIMEOUT: 10m
-  # merge, squash or rebase.
-  MERGE_METHOD: merge
+  # How long apply waits for running checks.
+  CHECK_TIMEOUT: 30m
+  # merge, squash or rebase. By default, the first that the repository allows.
+  # MERGE_METHOD: squash
   # For the text of the pull request: the flags of `apply` below, and perhaps --cpu-price and --memory-price.
   PLAN_FLAGS: --verify
   # Also merges cuts that no canary can test, or without Prometheus.
@@ -33,20 +43,83 @@ env:
   # SIGNOFF: true
   # The jobs need Prometheus. Unless it is named here, kapr discovers it, which the role `view` does not permit.
   # KAPR_PROMETHEUS_URL: https://prometheus.example.com
-  # What GITHUB_TOKEN pushes or merges starts no checks and no deploy by itself. If you need those, set the secret.
-  GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
   GIT_AUTHOR_NAME: right-size
   GIT_AUTHOR_EMAIL: right-size@example.com
   GIT_COMMITTER_NAME: right-size
   GIT_COMMITTER_EMAIL: right-size@example.com
 
 jobs:
+  # A review runs the pull request's copy of this file. So this job gets no secret, and only starts the default branch's copy.
+  relay:
+    if: >-
+      github.event.review.state == 'approved'
+      && github.event.pull_request.head.repo.full_name == github.repository
+      && startsWith(github.event.pull_request.head.ref, 'right-size/')
+    runs-on: ubuntu-latest
+    permissions:
+      actions: write
+    steps:
+    - env:
+        GH_TOKEN: ${{ github.token }}
+        DEFAULT_BRANCH: ${{ github.event.repository.default_branch }}
+        BRANCH: ${{ github.event.pull_request.head.ref }}
+        REVIEWER: ${{ github.event.review.user.login }}
+      run: |
+        permission=$(gh api "repos/$GITHUB_REPOSITORY/collaborators/$REVIEWER/permission" --jq .permission)
+        [[ $permission =~ ^(admin|write)$ ]] || { echo "$REVIEWER has no write access" && exit 0; }
+        gh api "repos/$GITHUB_REPOSITORY/actions/workflows/right-size.yml/dispatches" -f "ref=$DEFAULT_BRANCH" -f "inputs[branch]=$BRANCH"
+
+  # Anyone who can push can start this workflow. So this job asks the API for the approval.
+  select:
+    if: github.event_name != 'pull_request_review'
+    runs-on: ubuntu-latest
+    permissions:
+      pull-requests: read
+    outputs:
+      namespaces: ${{ steps.list.outputs.namespaces }}
+      namespace: ${{ steps.approval.outputs.namespace }}
+      commit: ${{ steps.approval.outputs.commit }}
+    steps:
+    - id: list
+      run: jq -rn '"namespaces=\([env.NAMESPACES | scan("\\S+")])"' >>"$GITHUB_OUTPUT"
+    - id: approval
+      if: inputs.branch
+      env:
+        GH_TOKEN: ${{ github.token }}
+        BRANCH: ${{ inputs.branch }}
+      run: |
+        fail() { echo "$1" >&2 && exit 1; }
+        repo=repos/$GITHUB_REPOSITORY
+        namespace=$(jq -ern 'first(env.NAMESPACES | scan("\\S+") | select("right-size/" + . == env.BRANCH))') || fail "NAMESPACES lacks this branch"
+        pull=$(gh api "$repo/pulls?head=$GITHUB_REPOSITORY_OWNER:$BRANCH&base=$GITHUB_REF_NAME" \
+          --jq 'map(select(.head.repo.id == .base.repo.id))[0] // empty | "\(.number) \(.head.sha)"')
+        [ -n "$pull" ] || fail "$BRANCH has no open pull request"
+        reviews=$(gh api "$repo/pulls/${pull% *}/reviews" --paginate --jq '.[] | select(.state != "COMMENTED" and .state != "PENDING")')
+        for reviewer in $(jq -rs --arg commit "${pull#* }" '
+          group_by(.user.login)[] | last | select(.state == "APPROVED" and .commit_id == $commit).user.login' <<<"$reviews"); do
+          # author_association cannot tell: a private member may appear as CONTRIBUTOR, and a MEMBER may have only read access.
+          if [[ $(gh api "$repo/collaborators/$reviewer/permission" --jq .permission) =~ ^(admin|write)$ ]]; then
+            printf '%s\n' "namespace=$namespace" "commit=${pull#* }" >>"$GITHUB_OUTPUT"
+            exit 0
+          fi
+        done
+        fail "nobody with write access has approved the last commit of $BRANCH"
+
   propose:
-    if: github.event_name != 'pull_request_review' && github.event.schedule != '0 5 * * *'
+    needs: select
+    if: github.event.schedule != '0 5 * * *' && !inputs.branch
+    strategy:
+      fail-fast: false
+      matrix:
+        namespace: ${{ fromJSON(needs.select.outputs.namespaces) }}
+    env:
+      NAMESPACE: ${{ matrix.namespace }}
+      # What GITHUB_TOKEN pushes or merges starts no checks and no deploy by itself. If you need those, set the secret.
+      GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
     runs-on: self-hosted
     environment: propose
     # A group spans the repository, and a new job cancels the one that waits in it. So each namespace has its own.
-    concurrency: right-size/shop
+    concurrency: right-size/${{ matrix.namespace }}
     steps:
     - uses: actions/checkout@v5
       with:
@@ -65,7 +138,14 @@ jobs:
 
   # Fails if a lowered value needs attention. It changes nothing.
   verify:
-    if: github.event.schedule == '0 5 * * *' || github.event_name == 'workflow_dispatch'
+    needs: select
+    if: github.event.schedule == '0 5 * * *' || github.event_name == 'workflow_dispatch' && !inputs.branch
+    strategy:
+      fail-fast: false
+      matrix:
+        namespace: ${{ fromJSON(needs.select.outputs.namespaces) }}
+    env:
+      NAMESPACE: ${{ matrix.namespace }}
     runs-on: self-hosted
     environment: propose
     permissions:
@@ -83,49 +163,33 @@ jobs:
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
         exec .github/right-size.sh verify
 
-  # The next job runs the branch's script with access to production, so the reviewer must have write access.
-  # author_association cannot tell: a private member may appear as CONTRIBUTOR, and a MEMBER may have only read access.
-  reviewer:
-    if: >-
-      github.event.review.state == 'approved'
-      && github.event.pull_request.head.repo.full_name == github.repository
-      && github.event.pull_request.head.ref == 'right-size/shop'
-    runs-on: self-hosted
-    outputs:
-      permission: ${{ steps.read.outputs.permission }}
-    steps:
-    - uses: actions/checkout@v5
-      with:
-        ref: ${{ github.event.repository.default_branch }}
-    - name: Install the tools
-      run: .github/install-tools.sh "$RUNNER_TEMP/bin" gh
-    - id: read
-      env:
-        REVIEWER: ${{ github.event.review.user.login }}
-      run: |
-        permission=$(gh api "repos/$GITHUB_REPOSITORY/collaborators/$REVIEWER/permission" --jq .permission)
-        echo "permission=$permission" | tee -a "$GITHUB_OUTPUT"
-
   apply:
-    needs: reviewer
-    if: contains(fromJSON('["admin", "write"]'), needs.reviewer.outputs.permission)
+    needs: select
+    if: needs.select.outputs.commit
+    env:
+      NAMESPACE: ${{ needs.select.outputs.namespace }}
+      COMMIT: ${{ needs.select.outputs.commit }}
+      GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
     runs-on: self-hosted
     environment: production
-    concurrency: right-size/shop
+    concurrency: right-size/${{ needs.select.outputs.namespace }}
     steps:
     - uses: actions/checkout@v5
       with:
         token: ${{ env.GH_TOKEN }}
-        ref: ${{ github.event.review.commit_id }}
         fetch-depth: 0
     - name: Install the tools
       run: |
         .github/install-tools.sh "$RUNNER_TEMP/bin" gh jq kubectl helm kubectl-kapr
         echo "$RUNNER_TEMP/bin" >>"$GITHUB_PATH"
+    - name: Keep the script of the default branch, and check out the approved commit
+      run: |
+        cp .github/right-size.sh "$RUNNER_TEMP/"
+        git switch --detach "$COMMIT"
     - env:
         CONFIG: ${{ secrets.KUBECONFIG }}
       # A cancellation signals only the step's own process, hence exec.
       run: |
         export KUBECONFIG=$RUNNER_TEMP/kubeconfig
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
-        exec .github/right-size.sh apply --verify --max-failed 1
+        exec "$RUNNER_TEMP/right-size.sh" apply --verify --max-failed 1
