@@ -5,11 +5,13 @@
 # also block its own merge under "Pipelines must succeed".
 .right-size:
   image: debian:stable-slim
+  # Add it to your `stages`, or name one of those. GitLab runs no pipeline that has only .pre or .post.
+  stage: right-size
   needs: []
   variables:
     NAMESPACE: shop
     HOLD_TIMEOUT: 10m
-    MERGE_METHOD: merge
+    CHECK_TIMEOUT: 30m
     # For the text of the merge request: the flags of `apply` below, and perhaps --cpu-price and --memory-price.
     PLAN_FLAGS: --verify
     FORGE_FILE: /opt/right-size/gitlab.sh
