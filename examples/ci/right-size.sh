@@ -331,7 +331,7 @@ choose_method() {
 
 require_mergeable() {
   # A forge needs some seconds after a push to either branch, and before it shows the next check.
-  local deadline=$((SECONDS + check_seconds)) settled=$((SECONDS + 60)) pause=2 tip
+  local deadline=$((SECONDS + check_seconds)) settled=$((SECONDS + 60)) has_seen_checks=false pause=2 tip
   while true; do
     view || state=UNKNOWN
     is_open || break
@@ -341,10 +341,13 @@ require_mergeable() {
     case $state in
       PENDING | CI_STILL_RUNNING) # Older copies of gitlab.sh print the latter.
         ((SECONDS < deadline)) || stop 7 "the checks have not passed within CHECK_TIMEOUT ($CHECK_TIMEOUT): approve again once they have"
-        [ "$pause" = 10 ] || say "waiting up to $CHECK_TIMEOUT for the checks"
-        pause=10 settled=$((SECONDS + 60))
+        $has_seen_checks || say "waiting up to $CHECK_TIMEOUT for the checks"
+        has_seen_checks=true pause=10 settled=$((SECONDS + 60))
         ;;
-      BLOCKED | CI_MUST_PASS) { $has_pushed || [ "$pause" = 10 ]; } && ((SECONDS < settled && SECONDS < deadline)) || break ;;
+      BLOCKED | CI_MUST_PASS)
+        $has_pushed || $has_seen_checks || break
+        ((SECONDS < settled && SECONDS < deadline)) || break
+        ;;
       UNKNOWN) ((SECONDS < settled)) || break ;;
       *) break ;;
     esac
