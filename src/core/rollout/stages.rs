@@ -103,6 +103,9 @@ impl Rollout {
             return progress;
         }
         let Some(slots) = self.select_pods(step, observation, out) else { return Progress::Changed };
+        if self.skip_hopeless_restarts(observation, out).blocks() {
+            return Progress::Changed;
+        }
         let has_only_unreachable_pods = self.counts.selected == 0 && self.counts.unreachable > 0;
         if self.counts.eligible() == 0 || has_only_unreachable_pods {
             return self.wait_for_pods(observation, out);

@@ -8,13 +8,14 @@ use jiff::Timestamp;
 use super::recovery;
 use crate::core::analysis::expected::AnalysisGroup;
 use crate::core::evidence::oom::describe_kills;
-use crate::core::journal::{Entry, OomKill, RecordedPod, Run};
+use crate::core::journal::{Entry, ExclusionReason, OomKill, RecordedPod, Run};
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
 use crate::core::model::pod_health::{Unhealthy, unhealthy_containers, was_last_oom_killed};
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::rollout::pods::desired::expected_restarts;
 use crate::core::rollout::pods::state::TrackedRunPod;
+use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::run::cause::Cause;
 use crate::core::run::observation::Observation;
@@ -123,6 +124,35 @@ impl Rollout {
             out.info("all remaining pods are resized now, without a pause or an analysis".to_owned());
         }
         uids
+    }
+
+    /// Skips the ready pods that the resize would restart, once a restarted pod stays down at the new limit. They would
+    /// not come back either, and would wait for it forever.
+    pub(in crate::core::rollout) fn skip_hopeless_restarts(
+        &mut self,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        if self.counts.unavailable == 0 || !self.run.started.is_outgrown() {
+            return Progress::Continue;
+        }
+        let timeout = self.run.started.policy.resize_timeout;
+        let mut down = self.pods.values().filter(|pod| pod.observed.has_outgrown && pod.unavailable);
+        if !down.any(|pod| out.deadlines.has_elapsed(pod.since, timeout)) {
+            return Progress::Continue;
+        }
+
+        let is_waiting = |pod: &TrackedRunPod| {
+            pod.is_selected_and_present() && pod.is_unpatched() && pod.needs_restart && pod.observed.ready
+        };
+        let pods = self.pods.iter().filter(|(_, pod)| is_waiting(pod)).map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
+        if pods.is_empty() {
+            return Progress::Continue;
+        }
+        out.warn("no further pod is restarted, because one does not come back at the new limit".to_owned());
+        self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: pods.clone() });
+        self.reconcile_pods(pods.into_iter().collect(), observation, out);
+        Progress::Changed
     }
 
     /// A kill at the old limit is no news after one at the new limit, or once the run has been reopened.
