@@ -166,9 +166,7 @@ ${1:-}
 
 $(cat "$scratch/plan")
 
-This text describes commit $(git rev-parse HEAD). To change a value, edit the branch. To pin it, annotate the workload on the \
-deployed branch, such as with \`kapr.dev/min: app=requests.cpu=500m\` for the container \`app\`. \
-To exclude the workload, use \`kapr.dev/ignore: "true"\`.
+This text describes commit $(git rev-parse HEAD).
 TEXT
 }
 

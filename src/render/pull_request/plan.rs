@@ -27,7 +27,8 @@ pub(crate) struct PlannedRun<'a> {
 
 const ADVICE: &str =
     "\nTo undo them, run `kubectl kapr rollback TYPE/NAME`; after a merge, also `commit` and `adopt`.\n";
-const BRANCH_ADVICE: &str = "\nTo keep more, edit a value or add the annotation `kapr.dev/min`: a pin works on this branch. \
+const BRANCH_ADVICE: &str = "\nTo keep more, edit a value or annotate the workload, as in \
+    `kapr.dev/min: app=requests.cpu=500m`: a pin works on this branch. \
     A merge without `kubectl kapr adopt` waits for no canary, and replaces the pods.\n";
 
 struct Text {
