@@ -28,7 +28,7 @@ forge_view() {
 }
 
 forge_closed_at() { api "/$number" | jq -r '.closed_at // empty'; }
-forge_refusals() { project "" | jq -r '"rebase", ({always: "merge", never: "squash"}[.squash_option] // empty)'; }
+forge_refusals() { project "" | jq -r '"rebase", ({always: "merge", never: "squash"}[.squash_option // ""] // empty)'; }
 
 # A merge request is locked while GitLab merges it.
 forge_is_queued() { api "/$number" | jq '.state == "locked" or .state == "opened" and .merge_when_pipeline_succeeds'; }

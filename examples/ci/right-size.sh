@@ -156,6 +156,8 @@ describe() { # [NOTE]
   if kapr plan "${from_git[@]}" "${flags[@]}" -o markdown >"$scratch/plan" &&
     kapr plan --from git --history 14d "${plan_flags[@]}" -o markdown >"$scratch/usage"; then
     mv "$scratch/usage" "$scratch/plan"
+  else
+    set -- "${1:+$1 }**Risks may be missing:** the values were not compared with the full usage history. The job's log has the reason."
   fi
   [ -s "$scratch/plan" ] || return 1
   cat >"$scratch/text" <<TEXT

@@ -185,6 +185,7 @@ jobs:
     - name: Keep the script of the default branch, and check out the approved commit
       run: |
         cp .github/right-size.sh "$RUNNER_TEMP/"
+        if [ -n "${FORGE_FILE:-}" ]; then cp "$FORGE_FILE" "$RUNNER_TEMP/forge.sh"; fi
         git switch --detach "$COMMIT"
     - env:
         CONFIG: ${{ secrets.KUBECONFIG }}
@@ -192,4 +193,5 @@ jobs:
       run: |
         export KUBECONFIG=$RUNNER_TEMP/kubeconfig
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
+        export FORGE_FILE=${FORGE_FILE:+$RUNNER_TEMP/forge.sh}
         exec "$RUNNER_TEMP/right-size.sh" apply --verify --max-failed 1
