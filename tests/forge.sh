@@ -275,6 +275,14 @@ pull 1 body >text
 shows 'web.*400m.*250m' 'web.*validated' 'worker.*validated' 'api.*(rolled back|denied)'
 lacks '400m.*150m|Not merged:'
 
+step "the reviewer's value is held until it is allowed"
+held() { kubectl kapr denied deployment/web -n shop -o json | jq -r ".held | $1"; } # FILTER
+expect 1 held length
+held '.[0].message' >text
+shows 'reviewer.*proposed 150m'
+kubectl kapr allow deployment/web "$(held '.[0].revision')" -n shop >/dev/null
+expect 0 held length
+
 step "week 2: an unrelated merge blocks this one, so the cut is undone and the raise stays"
 repository PATCH branch_protections/main '{"block_on_outdated_branch": true}'
 usage api=0.086 web=0.13 worker=0.173
