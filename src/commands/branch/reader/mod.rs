@@ -2,6 +2,7 @@
 
 mod others;
 pub(super) mod owners;
+mod proposals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +12,6 @@ use serde_json::Value;
 use super::deployed::{Deployed, Problem};
 use crate::cluster::gitops;
 use crate::commands::commit::planner::{blocking, live_source};
-use crate::commands::commit::proposal::Proposal;
 use crate::commands::session::Session;
 use crate::commands::ui::signals::{self, Signals};
 use crate::core::model::resources::ContainerResources;
@@ -197,7 +197,7 @@ impl<'a> BranchReader<'a> {
         let proposals = self.proposals(&query, &deployed, &files).await?;
         let mut base = self.render(&deployed.base, &query, None).await?;
         // `commit -f --file` has told these sources apart.
-        if let (Err(_), Some(file)) = (&base, proposals.iter().find_map(|proposal| proposal.file.clone())) {
+        if let (Err(_), Some(file)) = (&base, proposals.leading.iter().find_map(|proposal| proposal.file.clone())) {
             Arc::make_mut(&mut query).options = PlacementOptions { file: Some(file), ..PlacementOptions::default() };
             base = self.render(&deployed.base, &query, None).await?;
         }
@@ -220,9 +220,10 @@ impl<'a> BranchReader<'a> {
         {
             return Ok(Reading::Unreadable(Problem::in_submodule(submodule)));
         }
-        let proposed = proposals.last().map(|proposal| proposal.values.clone()).unwrap_or_default();
         let values = match self.values(&query, &deployed, base.as_ref(), &head).await? {
-            Ok(values) => BranchValues { replaced: replaced(&proposals, &head.values), proposed, ..values },
+            Ok(values) => {
+                BranchValues { replaced: proposals.replaced(&head.values), proposed: proposals.latest_values, ..values }
+            }
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
         let mut source = self.source(&query, values, deployed, base.as_ref(), head).await?;
@@ -385,21 +386,6 @@ impl<'a> BranchReader<'a> {
         })
     }
 
-    /// The workload's commits of `commit -f`, oldest first, up to the first other commit that changes its files.
-    async fn proposals(
-        &self,
-        query: &SourceQuery,
-        deployed: &Deployed,
-        files: &BTreeSet<String>,
-    ) -> CommandResult<Vec<Proposal>> {
-        let changed = deployed.changed.intersection(files).map(String::as_str).collect::<Vec<_>>();
-        let commits = self.git.messages(&format!("{}..{}", deployed.base, self.head), "", &changed).await?;
-        let by_commit = commits.iter().rev().map(|(id, message)| Proposal::in_message(id, message));
-        let in_order = by_commit.take_while(|found| !found.is_empty()).flat_map(|found| found.into_iter().rev());
-        let uid = query.live.workload["metadata"]["uid"].as_str().unwrap_or_default();
-        Ok(in_order.filter(|proposal| proposal.workload == query.workload && proposal.uid == uid).collect())
-    }
-
     async fn query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
         let reading = live_source(self.session, self.cluster_id.as_deref(), workload);
         let live = self.signals.interruptible("interrupted", reading).await??;
@@ -474,13 +460,4 @@ impl<'a> BranchReader<'a> {
         self.commits.lock().unwrap_or_else(PoisonError::into_inner).insert(commit.to_owned(), committed.clone());
         Ok(committed)
     }
-}
-
-/// What the first proposal for each value has replaced, if HEAD still has a proposed value there.
-fn replaced(proposals: &[Proposal], head: &ContainerResources) -> ContainerResources {
-    let newest_first = proposals.iter().rev().flat_map(|proposal| proposal.replaced.settings());
-    let first: ContainerResources = newest_first.collect();
-    let proposed = proposals.iter().flat_map(|proposal| proposal.values.settings());
-    let kept = proposed.filter(|setting| head.has(setting)).map(|setting| setting.slot).collect::<BTreeSet<_>>();
-    first.settings().filter(|setting| kept.contains(&setting.slot)).collect()
 }

@@ -143,15 +143,26 @@ impl ValueTimelines {
         }
         for container in started.target.keys() {
             for key in ResourceKey::ALL {
-                let timeline = self.entry(Slot { container: container.clone(), key });
-                timeline.add_run(run);
-                timeline.hold_after_review(run);
+                self.entry(Slot { container: container.clone(), key }).add_run(run);
             }
         }
+        self.hold_overruled(run);
         self.lowered.insert(started.run, lowered(&started.target, run.values_before()));
         self.update_rejections(run);
         let template_revision = started.template_revisions.last().map(|revision| revision.number);
         self.last_run = Some(LastRun { number: started.run, started: run.at, template_revision });
+    }
+
+    fn hold_overruled(&mut self, run: &RunSummary) {
+        for Setting { slot, .. } in run.started.overruled.settings() {
+            // The run has not touched a container that the reviewer has restored.
+            if self.get(&slot).is_none() {
+                let newest = run.started.template_revisions.last();
+                let Some(amount) = newest.and_then(|revision| revision.template.amount(&slot)) else { continue };
+                self.entry(slot.clone()).begin_in_template(Some(amount));
+            }
+            self.entry(slot).hold_after_review(run);
+        }
     }
 
     fn entry(&mut self, slot: Slot) -> &mut ValueTimeline {

@@ -69,14 +69,18 @@ impl ValueTimeline {
     /// Begins a timeline that no run has begun, unless the `sightings` show no change.
     pub(super) fn of_releases(mut self, sightings: &[Sighting]) -> Option<Self> {
         let (first, later) = sightings.split_first()?;
-        self.has_only_releases = true;
-        self.push(Period::new(SetBy::Unknown, first.amount, first.amount, None));
-        self.mark_in_template(0);
+        self.begin_in_template(first.amount);
 
         for sighting in later {
             self.see_template(*sighting);
         }
         (self.periods.len() > 1).then_some(self)
+    }
+
+    pub(super) fn begin_in_template(&mut self, amount: Option<u64>) {
+        self.has_only_releases = true;
+        self.push(Period::new(SetBy::Unknown, amount, amount, None));
+        self.mark_in_template(0);
     }
 
     /// What the template had in these revisions, and at the time `seen`.
