@@ -1,9 +1,9 @@
 //! The pods that an HPA will add because a run lowers the request that it measures.
 
 use super::PreflightReport;
-use crate::core::model::hpa::{Hpa, TargetShift};
+use crate::core::model::hpa::{Hpa, TargetShift, UtilizationTarget};
 use crate::core::model::ineligible::PodWarning;
-use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::ConflictingController;
 
 impl PreflightReport {
@@ -16,7 +16,12 @@ impl PreflightReport {
             {
                 let projected = match shift.pods {
                     Some((_, projected)) => projected,
-                    None => self.pods_for_usage(self.hpa(name)?, *key, container.as_deref(), shift)?,
+                    None => self.pods_for_usage(
+                        self.hpas().find(|hpa| hpa.name == *name)?,
+                        *key,
+                        container.as_deref(),
+                        shift,
+                    )?,
                 };
                 added = projected.saturating_sub(self.workload.replicas).max(added);
             }
@@ -24,10 +29,18 @@ impl PreflightReport {
         Some(added)
     }
 
-    fn hpa(&self, name: &str) -> Option<&Hpa> {
-        self.workload.conflicting_controllers.iter().find_map(|controller| match controller {
-            ConflictingController::Hpa(hpa) if hpa.name == name => Some(hpa),
-            ConflictingController::Hpa(_) | ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => None,
+    /// The HPA whose target moves with any of these values.
+    pub(crate) fn hpa_measuring(&self, values: &ContainerResources) -> Option<&Hpa> {
+        let measures = |target: &UtilizationTarget| {
+            values.settings().any(|one| one.slot.key == target.key && target.applies_to(&one.slot.container))
+        };
+        self.hpas().find(|hpa| hpa.scales_on_usage() && hpa.targets.iter().any(measures))
+    }
+
+    fn hpas(&self) -> impl Iterator<Item = &Hpa> {
+        self.workload.conflicting_controllers.iter().filter_map(|controller| match controller {
+            ConflictingController::Hpa(hpa) => Some(hpa),
+            ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => None,
         })
     }
 

@@ -1,5 +1,7 @@
 //! A plan, and the decisions and runs of its branch, as the text of a pull request.
 
+use std::time::Duration;
+
 use super::{Section, ValueRow, code, document, prose, total};
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
@@ -26,10 +28,13 @@ pub(crate) struct PlannedRun<'a> {
 }
 
 const ADVICE: &str =
-    "\nTo undo them, run `kubectl kapr rollback TYPE/NAME`; after a merge, also `commit` and `adopt`.\n";
-const BRANCH_ADVICE: &str = "\nTo keep more, edit a value or annotate the workload, as in \
+    "\nTo undo them, run `kubectl kapr rollback TYPE/NAME -n NAMESPACE`; after a merge, also `commit` and `adopt`.\n";
+const BRANCH_ADVICE: &str = "\nTo keep more, edit the value. To make that last, also annotate the workload, as in \
     `kapr.dev/min: app=requests.cpu=500m`: a pin works on this branch. \
     A merge without `kubectl kapr adopt` waits for no canary, and replaces the pods.\n";
+
+/// A shorter history cannot show that a nightly peak recurs.
+const MIN_HISTORY: Duration = Duration::from_hours(48);
 
 struct Text {
     workloads: usize,
@@ -80,7 +85,7 @@ pub(crate) fn markdown(
     };
     text.refusals.add("The plan", problems);
     for branch in branches {
-        text.add_branch(branch, plans);
+        text.add_branch(branch, plans, !problems.is_empty());
     }
     let namespace = |plan: &PlannedRun<'_>| plan.spec.recommendation.workload.namespace.clone();
     let has_several_namespaces = plans.windows(2).any(|pair| namespace(&pair[0]) != namespace(&pair[1]));
@@ -95,27 +100,7 @@ pub(crate) fn markdown(
         text.add_findings(name, plan);
         text.add_checks(name, plan);
     }
-    let Text {
-        workloads,
-        change,
-        added_pods,
-        refusals,
-        risks,
-        values,
-        decisions,
-        outcomes,
-        runs,
-        reasons,
-        checks,
-        notes,
-    } = text;
-    let autoscaling = match added_pods {
-        Some(0) => String::new(),
-        Some(pods) => format!("That includes the pods that an HPA will add: about {pods}.\n"),
-        None => "An HPA may add pods, so this may free less.\n".to_owned(),
-    };
-    let headline = total(workloads, &change, prices) + &autoscaling;
-    document(headline, &[refusals, risks, values, outcomes, decisions, runs, reasons, checks, notes])
+    text.into_document(prices)
 }
 
 fn name(object: &str, context: Option<&str>) -> String {
@@ -123,7 +108,31 @@ fn name(object: &str, context: Option<&str>) -> String {
 }
 
 impl Text {
-    fn add_branch(&mut self, branch: &BranchReview, plans: &[PlannedRun<'_>]) {
+    fn into_document(self, prices: Option<&Prices>) -> String {
+        let Self {
+            workloads,
+            change,
+            added_pods,
+            refusals,
+            risks,
+            values,
+            decisions,
+            outcomes,
+            runs,
+            reasons,
+            checks,
+            notes,
+        } = self;
+        let autoscaling = match added_pods {
+            Some(0) => String::new(),
+            Some(pods) => format!("That includes the pods that an HPA will add: about {pods}.\n"),
+            None => "An HPA may add pods, so this may free less.\n".to_owned(),
+        };
+        let headline = total(workloads, &change, prices) + &autoscaling;
+        document(headline, &[refusals, risks, values, outcomes, decisions, runs, reasons, checks, notes])
+    }
+
+    fn add_branch(&mut self, branch: &BranchReview, plans: &[PlannedRun<'_>], has_problems: bool) {
         let context = branch.context.as_deref();
         self.risks.add("The branch", &branch.warnings);
         for (object, review) in &branch.objects {
@@ -134,7 +143,10 @@ impl Text {
             let plan = plans.iter().find(is_own);
             let usage = plan.map_or(&[][..], |plan| &plan.report.usage_history);
             self.add_decision(name, review);
-            if review.before != review.after && !matches!(review.decision, Decision::Refused(_)) {
+            self.add_unknowns(name, review, plan);
+            let lacks_plan = has_problems && plan.is_none() && matches!(review.decision, Decision::NeedsCanary(_));
+            let is_refused = lacks_plan || matches!(review.decision, Decision::Refused(_));
+            if review.before != review.after && !is_refused {
                 self.add_to_total(review.requests, plan);
             }
             self.add_changes(name, review, usage, branch.reasons.get(&object.to_string()).map_or(&[], Vec::as_slice));
@@ -148,7 +160,30 @@ impl Text {
         }
         let (passed, others) = branch.runs.iter().partition::<Vec<_>, _>(|run| run.summary.is_validated());
         for run in others.into_iter().chain(passed) {
-            self.add_outcome(&name(&run.workload.to_string(), context), run);
+            let review = branch.objects.iter().find(|one| one.0 == ChangedObject::from(&run.workload));
+            let is_outdated = review
+                .is_some_and(|(_, review)| !run.summary.started.target.settings().all(|one| review.after.has(&one)));
+            self.add_outcome(&name(&run.workload.to_string(), context), run, is_outdated);
+        }
+    }
+
+    /// What preflight cannot say about a cut, because no pod is left to resize.
+    fn add_unknowns(&mut self, name: &str, review: &Review, plan: Option<&PlannedRun<'_>>) {
+        let cuts = lowered(&review.changes, [&review.before]);
+        match plan {
+            None if !cuts.is_empty()
+                && matches!(review.decision, Decision::NeedsCanary(_) | Decision::CannotBeTested(_)) =>
+            {
+                self.risks.add(name, ["the lower values were not compared with the usage"]);
+            }
+            Some(PlannedRun { report, .. }) if !report.plan.has_changes() => {
+                if let Some(hpa) = report.hpa_measuring(&cuts) {
+                    self.added_pods = None;
+                    self.risks
+                        .add(name, [format!("{hpa} measures a lowered request, so it adds pods at a lower load")]);
+                }
+            }
+            _ => {}
         }
     }
 
@@ -246,10 +281,13 @@ impl Text {
             report.errors(spec).into_iter().filter(|error| report.safety.branch_refusal.as_ref() != Some(error));
         self.refusals.add(name, errors);
         self.risks.add(name, report.usage_history.iter().flat_map(UsageHistory::risks));
-        if report.usage_history.is_empty()
+        if report.usage_history.iter().all(|history| history.span < MIN_HISTORY)
             && !lowered(spec.recommendation.containers(), [&report.workload.template]).is_empty()
         {
-            self.risks.add(name, ["the lower values were not compared with the usage; `--history` does that"]);
+            self.risks.add(
+                name,
+                ["the lower values were not compared with the usage of several days; `--history=14d` does that"],
+            );
         }
         self.risks.add(name, report.too_large_warning(spec));
         self.risks.add(name, report.shortages());
@@ -285,7 +323,7 @@ impl Text {
         ]);
     }
 
-    fn add_outcome(&mut self, name: &str, BranchRun { summary, is_finished, .. }: &BranchRun) {
+    fn add_outcome(&mut self, name: &str, BranchRun { summary, is_finished, .. }: &BranchRun, is_outdated: bool) {
         let outcome = match summary.outcome.cause() {
             _ if !is_finished => "**not finished**".to_owned(),
             Some(cause) if !summary.not_restored.is_empty() => {
@@ -310,7 +348,9 @@ impl Text {
         let results = prose(&results.join("; "));
         self.outcomes.add_markdown(
             name,
-            if summary.is_validated() {
+            if summary.is_validated() && is_outdated {
+                format!("run {} tested other values", summary.started.run)
+            } else if summary.is_validated() {
                 format!("{outcome}; {results}")
             } else {
                 format!("run {} was {outcome}", summary.started.run)
