@@ -44,6 +44,10 @@ fn hook_input() -> HookInput {
             resources: [].into(),
             boosted: Vec::new(),
             protections: Vec::new(),
+            created_at: None,
+            owners: Vec::new(),
+            claims: Vec::new(),
+            detachment: None,
         },
         eviction: EvictionView {
             name: "pod-1-web-1".into(),

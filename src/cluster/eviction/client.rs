@@ -75,6 +75,15 @@ impl KubeLifecycle {
         evict_response(&self.send_eviction(namespace, target, mode).await)
     }
 
+    async fn patch_pod(&self, namespace: &str, name: &str, metadata: &Value) -> LifecycleWriteResult {
+        let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
+        let patch = Patch::Merge(json!({"metadata": metadata}));
+        match partial_pod::api(&self.write, namespace).patch(name, &params, &patch).await {
+            Ok(_) => LifecycleWriteResult::PodPatched,
+            Err(error) => error_result(&error),
+        }
+    }
+
     async fn send_eviction(&self, namespace: &str, target: &Target, mode: WriteMode) -> kube::Result<Value> {
         // kube's `evict` sends `deleteOptions` as `delete_options`, which the API server ignores. That would lose the
         // precondition and the dry run.
@@ -153,6 +162,7 @@ impl Lifecycle for KubeLifecycle {
                 let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
                 request_result(&requests.patch_status(&request.name, &as_controller(request), &patch).await)
             }
+            Write::PatchPod { name, metadata } => self.patch_pod(namespace, name, metadata).await,
             Write::Evict(target) => {
                 let response = self.send_eviction(namespace, target, WriteMode::Real).await;
                 match response.as_ref().map_err(error_result) {

@@ -20,8 +20,10 @@ use crate::core::eviction::objects::{
 };
 use crate::core::eviction::order::{EVICTOR, Responder};
 use crate::core::eviction::requester::REQUESTER;
+use crate::core::eviction::surge::detachment::{DETACHED, Detachment};
 use crate::core::eviction::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, ResponderReport};
 use crate::core::model::pod::PodUid;
+use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
@@ -53,13 +55,16 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         kind: owner.kind.as_str().into(),
         name: owner.name.as_str().into(),
     };
+    let claims = spec.volumes.iter().flatten().filter_map(|volume| volume.persistent_volume_claim.as_ref());
+    let detachment = if owner.is_none() { detachment(meta) } else { None };
+    let detached_from = detachment.as_ref().map(|detachment| deployment_of(meta, detachment));
     Some(TargetPod {
         target: Target { name: meta.name.as_deref()?.into(), uid: PodUid::new(meta.uid.as_deref()?) },
         version: or_empty(meta.resource_version.as_ref()),
         node: spec.node_name.as_deref().map(Into::into),
         direct_controller_uid: owner.map(|owner| owner.uid.as_str().into()),
         direct_controller: owner.map(owner_ref),
-        controller: owner.filter(|_| !is_mirror).and_then(|owner| controller_ref(meta, owner)),
+        controller: owner.filter(|_| !is_mirror).and_then(|owner| controller_ref(meta, owner)).or(detached_from),
         job: owner.filter(|owner| runs_to_completion(owner)).map(|owner| owner.name.as_str().into()),
         empty_dirs: empty_dirs.map(|volume| volume.name.as_str().into()).collect(),
         unschedulable: unschedulable.map(|condition| condition.message.clone().unwrap_or_default()),
@@ -78,7 +83,22 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         resources: container_resources(pod),
         boosted: meta.annotations.as_ref().map(boosted).unwrap_or_default(),
         protections: meta.annotations.as_ref().map(protections).unwrap_or_default(),
+        created_at: meta.creation_timestamp.as_ref().map(|time| time.0),
+        owners: meta.owner_references.iter().flatten().map(|owner| json!(owner)).collect(),
+        claims: claims.map(|claim| claim.claim_name.clone()).collect(),
+        detachment,
     })
+}
+
+/// The name ends up in a request's path, and anyone who may patch the pod can write it.
+fn detachment(meta: &ObjectMeta) -> Option<Box<Detachment>> {
+    let detachment: Box<Detachment> = serde_json::from_str(meta.annotations.as_ref()?.get(DETACHED)?).ok()?;
+    is_valid_name(&detachment.deployment.name, 253).then_some(detachment)
+}
+
+fn deployment_of(meta: &ObjectMeta, detachment: &Detachment) -> ControllerRef {
+    let (namespace, name) = (meta.namespace.clone().unwrap_or_default(), detachment.deployment.name.clone());
+    ControllerRef::Workload(WorkloadRef { kind: WorkloadKind::Deployment, namespace, name })
 }
 
 fn container_resources(pod: &Pod) -> ContainerResources {

@@ -76,6 +76,8 @@ pub enum LifecycleWriteResult {
     Request(RequestView),
     /// The `Eviction` after a successful write.
     Eviction(EvictionView),
+    /// The pod was patched. Its watch delivers the change.
+    PodPatched,
     /// The object was deleted or not found.
     Gone,
     /// A resourceVersion conflict, or the object already exists.

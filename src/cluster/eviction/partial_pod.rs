@@ -27,6 +27,7 @@ pub(crate) struct Spec {
 pub(crate) struct Volume {
     pub name: String,
     pub empty_dir: Option<IgnoredAny>,
+    pub persistent_volume_claim: Option<kubernetes::PersistentVolumeClaimVolumeSource>,
 }
 
 pub(crate) fn api(client: &Client, namespace: &str) -> Api<Pod> {

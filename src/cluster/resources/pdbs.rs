@@ -30,6 +30,10 @@ impl PdbList {
         self.0.len() > 1 || self.0.iter().any(|(_, budget)| budget.allowed <= 0)
     }
 
+    pub(crate) fn selectors(&self) -> impl Iterator<Item = (&str, &LabelSelector)> {
+        self.0.iter().map(|(selector, budget)| (budget.name.as_str(), selector))
+    }
+
     /// The PDBs that select a pod with these labels.
     pub(crate) fn covering(&self, labels: &BTreeMap<String, String>) -> Vec<BudgetView> {
         let covers = |selector: &LabelSelector| workloads::selects(selector, labels);
@@ -45,6 +49,7 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
     let status_count = |pick: fn(&PodDisruptionBudgetStatus) -> Option<i32>| {
         budget.status.as_ref().and_then(pick).unwrap_or_default().into()
     };
+    let percent = |share: u8| Some(IntOrString::String(format!("{share}%")));
     let view = BudgetView {
         name: budget.name_any(),
         healthy: status_count(|status| status.current_healthy),
@@ -52,6 +57,9 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
         allowed: status_count(|status| status.disruptions_allowed),
         expected: status_count(|status| status.expected_pods),
         sync_error: sync_failure.map(|condition| errors::one_line(&condition.message)).unwrap_or_default(),
+        blocks_at_any_size: matches!(spec.max_unavailable, Some(IntOrString::Int(0)))
+            || spec.max_unavailable == percent(0)
+            || spec.min_available == percent(100),
         has_integer_min_available: matches!(spec.min_available, Some(IntOrString::Int(_))),
         always_allows_unhealthy: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow"),
     };

@@ -200,6 +200,10 @@ mod tests {
             resources: [].into(),
             boosted: Vec::new(),
             protections: Vec::new(),
+            created_at: None,
+            owners: Vec::new(),
+            claims: Vec::new(),
+            detachment: None,
         };
         Row { pod, responders: activation_order(declared), budgets, response }
     }

@@ -27,6 +27,9 @@ pub struct BudgetView {
     /// Its `unhealthyPodEvictionPolicy` is `AlwaysAllow`.
     #[serde(skip)]
     pub always_allows_unhealthy: bool,
+    /// Its `maxUnavailable` is 0, or its `minAvailable` is 100%.
+    #[serde(skip)]
+    pub blocks_at_any_size: bool,
 }
 
 impl BudgetView {

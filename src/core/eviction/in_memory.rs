@@ -14,7 +14,7 @@ use super::write::{EvictionMetadata, EvictionObjectRef, ResponderReport, Write};
 /// Applies the write to the cache. Returns `false` for a write that must go to the API server instead.
 pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
     match write {
-        Write::Evict(_) => return false,
+        Write::Evict(_) | Write::PatchPod { .. } => return false,
         Write::CreateRequest { name, target } => {
             cache.update_request(new_request(name, target, new_uid(name, cache), now));
         }

@@ -25,6 +25,7 @@ pub(crate) mod replacements;
 pub(crate) mod requester;
 pub(crate) mod selection;
 pub(crate) mod status;
+pub mod surge;
 pub mod write;
 
 #[cfg(test)]

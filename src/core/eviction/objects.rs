@@ -8,9 +8,10 @@ use serde::Serialize;
 
 use super::conditions::Conditions;
 use super::order::Responder;
+use super::surge::detachment::Detachment;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The target pod of an eviction. The UID is needed because names are reused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -61,9 +62,26 @@ pub struct TargetPod {
     pub boosted: Vec<Box<str>>,
     /// The annotations that ask node autoscalers not to evict it, as `KEY=VALUE`.
     pub protections: Vec<String>,
+    pub created_at: Option<Timestamp>,
+    /// Its owner references.
+    pub owners: Vec<serde_json::Value>,
+    /// The names of its `PersistentVolumeClaim`s.
+    pub claims: Vec<String>,
+    /// Set if `--surge` has taken it out of its ReplicaSet. `controller` is still its Deployment.
+    pub detachment: Option<Box<Detachment>>,
 }
 
 impl TargetPod {
+    pub(crate) fn deployment(&self) -> Option<&WorkloadRef> {
+        let Some(ControllerRef::Workload(workload)) = &self.controller else { return None };
+        (workload.kind == WorkloadKind::Deployment).then_some(workload)
+    }
+
+    /// Whether nothing would replace it.
+    pub(crate) const fn is_bare(&self) -> bool {
+        self.direct_controller_uid.is_none() && self.detachment.is_none()
+    }
+
     /// Whether the pod is neither terminating nor terminated.
     pub(crate) const fn is_active(&self) -> bool {
         self.deleting_at.is_none() && self.terminated.is_none()

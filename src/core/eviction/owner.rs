@@ -12,6 +12,9 @@ pub struct OwnerView {
     /// `spec.minReadySeconds`.
     pub min_ready: Duration,
     pub has_controller: bool,
+    /// Both only for a Deployment.
+    pub revision: Option<u64>,
+    pub progress_deadline: Option<Duration>,
 }
 
 /// The result of reading an owner.
@@ -51,7 +54,7 @@ impl OwnerState {
                 annotated.max(found().map(|set| set.replicas).sum())
             }
         };
-        Self::Found(OwnerView { replicas, min_ready, ..OwnerView::default() })
+        Self::Found(OwnerView { replicas, min_ready, has_controller: false, ..self.view().unwrap_or_default() })
     }
 }
 

@@ -26,6 +26,8 @@ pub enum Write {
     UpdateRequestStatus { request: EvictionObjectRef, observed_generation: i64, conditions: Conditions },
     /// As imperative evictor: call the eviction subresource.
     Evict(Target),
+    /// Detach a pod or put it back, with a merge patch of its metadata.
+    PatchPod { name: Box<str>, metadata: serde_json::Value },
     /// As responder: update its own status entry.
     Report { eviction: EvictionObjectRef, report: ResponderReport },
 }
@@ -49,7 +51,7 @@ impl Write {
             | Self::UpdateMetadata { eviction: object, .. }
             | Self::UpdateStatus { eviction: object, .. }
             | Self::Report { eviction: object, .. } => Some(object),
-            Self::CreateRequest { .. } | Self::CreateEviction(_) | Self::Evict(_) => None,
+            Self::CreateRequest { .. } | Self::CreateEviction(_) | Self::Evict(_) | Self::PatchPod { .. } => None,
         }
     }
 }

@@ -256,9 +256,9 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
             LifecycleWriteResult::Stale { message }
             | LifecycleWriteResult::Refused { message, .. }
             | LifecycleWriteResult::Unknown { message } => message,
-            LifecycleWriteResult::Request(_) | LifecycleWriteResult::EvictResponse(_) => {
-                "unexpected response".to_owned()
-            }
+            LifecycleWriteResult::Request(_)
+            | LifecycleWriteResult::PodPatched
+            | LifecycleWriteResult::EvictResponse(_) => "unexpected response".to_owned(),
         };
         task.on_report_failed(now);
         self.warn(&format!("cannot update the responder status: {failure}"));

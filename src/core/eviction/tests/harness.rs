@@ -64,6 +64,10 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
         resources: [].into(),
         boosted: Vec::new(),
         protections: Vec::new(),
+        created_at: None,
+        owners: Vec::new(),
+        claims: Vec::new(),
+        detachment: None,
     }
 }
 

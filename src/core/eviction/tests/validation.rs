@@ -27,6 +27,7 @@ pub(super) fn check(cache: &EvictionCache, write: &Write, now: Timestamp) {
         | Write::CreateEviction(_)
         | Write::UpdateMetadata { .. }
         | Write::UpdateRequestStatus { .. }
+        | Write::PatchPod { .. }
         | Write::Evict(_) => {}
     }
 }

@@ -262,7 +262,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 slot.reset_backoff();
                 self.cache.store_written_eviction(eviction);
             }
-            LifecycleWriteResult::Gone => {
+            LifecycleWriteResult::Gone | LifecycleWriteResult::PodPatched => {
                 slot.reset_backoff();
                 if let Some(object) = write.object() {
                     self.cache.mark_deleted(&object.uid);

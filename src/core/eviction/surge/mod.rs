@@ -1,0 +1,243 @@
+//! `evict --surge`: moves a Deployment's pod by starting its replacement first.
+//!
+//! | the pod is | its eviction is | next |
+//! |---|---|---|
+//! | in its ReplicaSet | queued | detach it, so that the ReplicaSet creates another |
+//! | detached | queued | evict it once enough other pods are available; give up at the progress deadline |
+//! | detached | under way | give up if they no longer are |
+//! | detached | given up | put it back; if the template has changed, evict it instead, if that is safe |
+//!
+//! Each step follows from the pod, so any process can continue a move.
+
+pub mod detachment;
+pub(crate) mod refusal;
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use self::detachment::{DeploymentId, Detachment, HASH_LABEL};
+use super::objects::TargetPod;
+use super::owner::OwnerView;
+use super::requester::{DesiredEviction, PodEviction};
+use super::write::Write;
+use crate::core::time::elapsed;
+
+/// That of a Deployment that cannot be read.
+const DEFAULT_PROGRESS_DEADLINE: Duration = Duration::from_mins(10);
+
+/// A pod's Deployment, at one time.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Replicas {
+    /// `None` until it has been read.
+    pub deployment: Option<OwnerView>,
+    /// Its pods that are ready, and other detached ones that are not being evicted.
+    pub ready: usize,
+    /// The same, for `minReadySeconds`.
+    pub available: usize,
+    /// What keeps a replacement from being available.
+    pub obstacle: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum MoveStep {
+    Wait,
+    Write(Box<Write>),
+    /// For [`PodMove::on_revision`].
+    ReadDeployment,
+    Evict,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PodMove {
+    pub deployment: DeploymentId,
+    phase: Phase,
+    was_detached: bool,
+    /// The last write, until the pod's watch has caught up with it.
+    unseen: Option<UnseenWrite>,
+    template: Template,
+    /// Why the pod was not put back.
+    left_because: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    Queued,
+    Started(Timestamp),
+    Ended,
+}
+
+/// What is known of the template, since the move was given up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Template {
+    Unread,
+    AtRevision(Option<u64>),
+    /// It has changed, and the eviction has had its second try.
+    ChangedAndRetried,
+}
+
+#[derive(Clone, Debug)]
+struct UnseenWrite {
+    write: Write,
+    /// Its precondition.
+    version: Box<str>,
+    is_answered: bool,
+}
+
+impl Replicas {
+    /// Whether as many pods serve without the detached one as did before, or as are still wanted.
+    fn have_replaced(&self, detachment: &Detachment) -> bool {
+        let desired = self.deployment.and_then(|deployment| deployment.replicas);
+        desired.is_some_and(|desired| self.available >= detachment.ready.min(desired))
+    }
+}
+
+impl PodMove {
+    pub(crate) const fn new(deployment: DeploymentId) -> Self {
+        Self {
+            deployment,
+            phase: Phase::Queued,
+            was_detached: false,
+            unseen: None,
+            template: Template::Unread,
+            left_because: None,
+        }
+    }
+
+    pub(crate) fn start(&mut self, now: Timestamp) {
+        if self.phase == Phase::Queued {
+            self.phase = Phase::Started(now);
+        }
+    }
+
+    pub(crate) const fn is_under_way(&self) -> bool {
+        matches!(self.phase, Phase::Started(_))
+    }
+
+    /// The last write has succeeded, or its precondition has failed. Either way, the pod has a newer version.
+    pub(crate) const fn on_answer(&mut self) {
+        if let Some(unseen) = &mut self.unseen {
+            unseen.is_answered = true;
+        }
+    }
+
+    /// The last write was rejected, and may be tried again.
+    pub(crate) fn on_rejection(&mut self) {
+        self.unseen = None;
+    }
+
+    /// Ends the move wherever it is.
+    pub(crate) fn abandon(&mut self, reason: &str) {
+        self.phase = Phase::Ended;
+        self.left_because = Some(reason.to_owned());
+    }
+
+    pub(crate) const fn on_revision(&mut self, revision: Option<u64>) {
+        self.template = Template::AtRevision(revision);
+    }
+
+    /// `is_requested_by_others`: another requester wants the pod evicted.
+    pub(crate) fn next(
+        &mut self,
+        eviction: &mut PodEviction,
+        pod: Option<&TargetPod>,
+        replicas: &Replicas,
+        is_requested_by_others: bool,
+        now: Timestamp,
+    ) -> MoveStep {
+        let Phase::Started(since) = self.phase else { return MoveStep::Wait };
+        let is_queued = eviction.desired == DesiredEviction::Queued;
+        let Some(pod) = pod.filter(|pod| pod.is_active() && !eviction.was_accepted()) else {
+            self.phase = Phase::Ended;
+            return if is_queued { MoveStep::Evict } else { MoveStep::Wait };
+        };
+
+        // A write without an answer may still land. Only repeating it settles that, even after a stop.
+        if let Some(unseen) = self.unseen.as_ref().filter(|unseen| unseen.version == pod.version) {
+            return if unseen.is_answered { MoveStep::Wait } else { MoveStep::Write(Box::new(unseen.write.clone())) };
+        }
+        self.unseen = None;
+
+        let Some(detachment) = &pod.detachment else {
+            return self.detach(eviction, pod, replicas, now);
+        };
+        self.was_detached = true;
+        let is_replaced = replicas.have_replaced(detachment);
+        let deadline = replicas.deployment.and_then(|view| view.progress_deadline).unwrap_or(DEFAULT_PROGRESS_DEADLINE);
+        match eviction.desired {
+            DesiredEviction::Queued if is_replaced => return MoveStep::Evict,
+            DesiredEviction::Queued if elapsed(since, now) >= deadline => {
+                let (seconds, obstacle) = (deadline.as_secs(), &replicas.obstacle);
+                eviction
+                    .withdraw(&format!("no replacement within the progress deadline of {seconds}s: {obstacle}"), now);
+            }
+            DesiredEviction::Evict if !is_replaced => {
+                eviction.withdraw(&format!("too few other pods have stayed ready: {}", replicas.obstacle), now);
+            }
+            // Putting it back would delete the replacement just before the pod itself goes.
+            DesiredEviction::Finished(_) if is_requested_by_others && is_replaced => {
+                self.abandon("another request still asks for its eviction");
+            }
+            DesiredEviction::Finished(_) => return self.undo(pod, detachment, is_replaced),
+            DesiredEviction::Queued | DesiredEviction::Evict | DesiredEviction::Withdraw { .. } => {}
+        }
+        MoveStep::Wait
+    }
+
+    fn detach(&mut self, eviction: &mut PodEviction, pod: &TargetPod, replicas: &Replicas, now: Timestamp) -> MoveStep {
+        if eviction.desired == DesiredEviction::Queued
+            && !self.was_detached
+            && let Some(OwnerView { revision, .. }) = replicas.deployment
+            && let Some(template_hash) = pod.labels.get(HASH_LABEL).cloned()
+            && let Some(controller) = pod.owners.iter().find(|owner| owner["controller"] == true).cloned()
+        {
+            let deployment = self.deployment.clone();
+            let detachment =
+                Detachment { deployment, revision, template_hash, controller, ready: replicas.ready, since: now };
+            return self.write(detachment.detach(pod), pod);
+        }
+
+        let reason = if self.was_detached {
+            "another client has ended its move"
+        } else {
+            "its Deployment is gone, unreadable or no longer controls it"
+        };
+        eviction.withdraw(reason, now);
+        self.phase = Phase::Ended;
+        MoveStep::Wait
+    }
+
+    /// The ReplicaSet of an older template would delete the pod at once, without an eviction.
+    fn undo(&mut self, pod: &TargetPod, detachment: &Detachment, is_replaced: bool) -> MoveStep {
+        match self.template {
+            Template::Unread => MoveStep::ReadDeployment,
+            Template::AtRevision(revision) if revision == detachment.revision => {
+                self.write(detachment.put_back(pod), pod)
+            }
+            Template::AtRevision(_) if is_replaced => {
+                self.template = Template::ChangedAndRetried;
+                MoveStep::Evict
+            }
+            Template::AtRevision(_) | Template::ChangedAndRetried => {
+                self.abandon("the template has changed");
+                MoveStep::Wait
+            }
+        }
+    }
+
+    fn write(&mut self, write: Write, pod: &TargetPod) -> MoveStep {
+        self.unseen = Some(UnseenWrite { write: write.clone(), version: pod.version.clone(), is_answered: false });
+        MoveStep::Write(Box::new(write))
+    }
+
+    /// Where a pod that was not evicted has been left. `None` if it was never detached.
+    pub(crate) fn whereabouts(&self, pod: &TargetPod) -> Option<String> {
+        const RERUN: &str = "run the same command again to finish the move";
+        match (&pod.detachment, &self.left_because) {
+            _ if self.unseen.is_some() => Some(format!("it may be detached: {RERUN}")),
+            (Some(_), Some(reason)) => Some(format!("it stays detached ({reason}): {RERUN}")),
+            (Some(_), None) => Some(format!("it stays detached: {RERUN}")),
+            (None, _) => self.was_detached.then(|| "it was put back".to_owned()),
+        }
+    }
+}
