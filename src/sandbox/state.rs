@@ -292,6 +292,10 @@ impl SandboxState {
             let object = after.or(before).unwrap_or(&Value::Null);
             self.queue_owner(object);
             self.queue_budgets(object);
+            // A controller also reacts to a pod that it has lost.
+            if let Some(before) = before.filter(|before| controller_of(before) != controller_of(object)) {
+                self.queue_owner(before);
+            }
         }
         match after {
             None => self.pod_deleted(before),

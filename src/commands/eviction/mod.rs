@@ -230,6 +230,9 @@ async fn execute(
     let spec = EvictionSpec {
         targets: selected.targets,
         expected: selected.expected,
+        node: None,
+        moved: [].into(),
+        refused: [].into(),
         mode: resolved.mode,
         fallback: resolved.fallback,
         max_unavailable: usize::try_from(args.max_unavailable).ok(),

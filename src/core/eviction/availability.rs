@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use super::objects::{ControllerRef, OwnerRef, TargetPod};
 use super::owner::OwnerState;
+use super::surge::Replicas;
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::WorkloadKind;
 use crate::core::time::after;
@@ -56,7 +57,7 @@ struct TrackedPod {
     is_active: bool,
     /// The end of its grace period, if it is being deleted.
     deleting_at: Option<Timestamp>,
-    /// It has been orphaned or relabeled.
+    /// It has been orphaned, relabeled or detached.
     is_released: bool,
     has_node: bool,
     /// The scheduler's message if the pod is unschedulable.
@@ -200,7 +201,7 @@ impl Availability {
             ready_since: pod.ready_since,
             is_active: pod.is_active(),
             deleting_at: pod.deleting_at,
-            is_released: pod.controller.as_ref() != Some(&controller),
+            is_released: pod.controller.as_ref() != Some(&controller) || pod.detachment.is_some(),
             has_node: pod.node.is_some(),
             unschedulable: pod.unschedulable.clone(),
         };
@@ -274,6 +275,42 @@ impl Availability {
     pub(crate) fn unschedulable(&self) -> impl Iterator<Item = String> {
         let pods = self.workloads.values().flat_map(|workload| workload.pods.values()).filter(|pod| pod.is_active);
         pods.filter_map(|pod| Some(format!("cannot schedule {}: {}", pod.name, pod.unschedulable.as_deref()?)))
+    }
+
+    pub(crate) fn workload_of(&self, uid: &PodUid) -> Option<&ControllerRef> {
+        self.workloads.iter().find(|(_, workload)| workload.pods.contains_key(uid)).map(|(controller, _)| controller)
+    }
+
+    /// Like [`Self::missing`], for one workload.
+    pub(crate) fn missing_of(&self, controller: &ControllerRef) -> usize {
+        self.workloads
+            .get(controller)
+            .map_or(0, |workload| workload.expected().saturating_sub(workload.available(self.now)))
+    }
+
+    /// Whether the pod's workload has any of [`Self::unreplaced`].
+    pub(crate) fn lacks_replacement(&self, uid: &PodUid) -> bool {
+        self.workload_of(uid).is_some_and(|controller| self.workloads[controller].unreplaced(self.now) > 0)
+    }
+
+    /// The workload of a pod that is moved. Another detached pod counts if it `stays` for now.
+    pub(crate) fn replicas_of(&self, moved: &PodUid, stays: impl Fn(&PodUid) -> bool) -> Replicas {
+        let Some(workload) = self.workload_of(moved).map(|controller| &self.workloads[controller]) else {
+            return Replicas::default();
+        };
+        let serves =
+            |(uid, pod): &(&PodUid, &TrackedPod)| *uid != moved && pod.is_released && pod.is_ready && stays(uid);
+        let detached = workload.pods.iter().filter(serves).count();
+        let available = workload.available(self.now);
+
+        let obstacle = match workload.replicas().find(|pod| pod.is_active && !pod.is_ready) {
+            Some(TrackedPod { name, unschedulable: Some(message), .. }) => format!("cannot schedule {name}: {message}"),
+            Some(pod) => format!("{} is not ready", pod.name),
+            None if available < workload.ready() => "minReadySeconds has not passed".to_owned(),
+            None => "its ReplicaSet has created no pod yet".to_owned(),
+        };
+        let deployment = workload.state.and_then(OwnerState::view);
+        Replicas { deployment, ready: workload.ready() + detached, available: available + detached, obstacle }
     }
 
     fn pod(&self, uid: &PodUid) -> Option<&TrackedPod> {

@@ -7,6 +7,8 @@ use serde::Serialize;
 pub enum PodState {
     /// Waiting for other pods to be evicted first.
     Queued,
+    /// With `--surge`, waiting for its replacement.
+    Replacing,
     /// Requested, with no active responder yet.
     Requested,
     /// One of the pod's own responders is active.

@@ -8,6 +8,7 @@ mod watches;
 
 pub use self::tasks::EvictionTasks;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -20,6 +21,8 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::Target;
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::eviction::surge::detachment::DeploymentId;
+use crate::core::model::pod::PodUid;
 
 /// Receives the events of one `evict` call.
 pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
@@ -53,6 +56,12 @@ pub struct EvictionSpec {
     pub fallback: Result<(), String>,
     /// `None` if the caller limits unavailability itself.
     pub max_unavailable: Option<usize>,
+    /// The node that is being emptied. `max_unavailable` then applies to each workload.
+    pub node: Option<String>,
+    /// The targets whose replacement starts first.
+    pub moved: BTreeMap<PodUid, DeploymentId>,
+    /// The targets that are left alone, with the reason.
+    pub refused: BTreeMap<PodUid, String>,
     /// When to withdraw the evictions that have not finished.
     pub deadline: Option<Instant>,
     /// Stop requests, such as signals.

@@ -11,7 +11,9 @@ use crate::core::eviction::event::PodEvent;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
+use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_driver_writes};
+use crate::core::eviction::surge::PodMove;
 use crate::core::time::after;
 
 /// Backoff after a failed write.
@@ -25,6 +27,8 @@ const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
 
 pub(super) struct PodSlot {
     pub eviction: PodEviction,
+    /// Set if its replacement starts first.
+    pub pod_move: Option<PodMove>,
     pub is_writing: bool,
     /// The write in flight calls the eviction subresource.
     pub is_deleting: bool,
@@ -52,6 +56,7 @@ impl PodSlot {
         Self {
             eviction,
             is_writing: false,
+            pod_move: None,
             is_deleting: false,
             dirty: true,
             requeue_at: None,
@@ -71,6 +76,10 @@ impl PodSlot {
         self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(after(observation.now, grace)));
     }
 
+    pub(super) fn is_moving(&self) -> bool {
+        self.pod_move.as_ref().is_some_and(PodMove::is_under_way)
+    }
+
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
         let is_backing_off = self.backoff_until.is_some_and(|until| now < until);
         !self.is_writing && !is_backing_off && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
@@ -78,7 +87,10 @@ impl PodSlot {
 
     /// Whether the eviction has finished and no write remains to be sent or retried.
     pub(super) fn is_finished(&self) -> bool {
-        self.eviction.is_finished() && !self.is_writing && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
+        self.eviction.is_finished()
+            && !self.is_moving()
+            && !self.is_writing
+            && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
     }
 
     /// Whether the eviction finished with the pod gone or terminated.
@@ -117,7 +129,13 @@ impl PodSlot {
         let unconfirmed = "the withdrawal was not confirmed, so the pod may still be evicted";
         let outcome = match &self.eviction.desired {
             DesiredEviction::Finished(outcome) => outcome.clone(),
-            DesiredEviction::Queued | DesiredEviction::Evict => not_evicted("its eviction had not started"),
+            DesiredEviction::Queued => not_evicted("its eviction had not started"),
+            DesiredEviction::Evict
+                if self.last_event.as_ref().is_some_and(|last| last.state == PodState::Terminating) =>
+            {
+                PodEvictionOutcome::Terminating { deadline: None }
+            }
+            DesiredEviction::Evict => not_evicted("its eviction has not finished"),
             // The pod was never reconciled, so no request was created.
             DesiredEviction::Withdraw { reason, .. } if self.last_event.is_none() => not_evicted(reason),
             DesiredEviction::Withdraw { .. } if mode == Mode::Api => not_evicted(unconfirmed),

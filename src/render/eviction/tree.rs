@@ -122,7 +122,7 @@ const fn rank(state: PodState) -> u8 {
     match state {
         PodState::Blocked | PodState::Stays => 0,
         PodState::Responding | PodState::Withdrawing => 1,
-        PodState::Requested | PodState::Evicting | PodState::Terminating => 2,
+        PodState::Replacing | PodState::Requested | PodState::Evicting | PodState::Terminating => 2,
         PodState::Queued => 3,
         PodState::Evicted => 4,
     }

@@ -20,6 +20,7 @@ use crate::render::term::text;
 pub(super) const fn pod_style(state: PodState) -> (&'static str, TextStyle, &'static str) {
     match state {
         PodState::Queued => ("·", TextStyle::Faint, "Queued"),
+        PodState::Replacing => (IN_FLIGHT, TextStyle::InFlight, "Replacing"),
         PodState::Requested => (IN_FLIGHT, TextStyle::InFlight, "Requested"),
         PodState::Responding => (IN_FLIGHT, TextStyle::InFlight, "Responding"),
         PodState::Evicting => (IN_FLIGHT, TextStyle::InFlight, "Evicting"),

@@ -1,11 +1,15 @@
 //! Applies `--max-unavailable` twice: when an eviction starts, and before the pod is deleted. Responders and PDBs can
 //! put a long time between the two.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 
 use super::EvictionLoop;
 use crate::cluster::eviction::Lifecycle;
+use crate::core::eviction::availability::UnavailablePods;
 use crate::core::eviction::mode::Mode;
+use crate::core::eviction::objects::ControllerRef;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::model::pod::PodUid;
 use crate::engine::eviction::pod_slot::PodSlot;
@@ -22,35 +26,68 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             self.is_progressing(slot) || has_stale_readiness
         };
         let evicting = self.pods.iter().filter(|(uid, slot)| counts_as_evicting(uid, slot)).map(|(uid, _)| uid);
-        let mut unavailable = self.availability.unavailable(evicting);
+        let evicting = evicting.cloned().collect::<Vec<_>>();
+        let mut by_scope = BTreeMap::new();
         let (mut has_started, now) = (false, self.runner.clock.now());
-        let is_queued =
-            |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
+        let is_queued = |uid: &&PodUid| {
+            self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued && !slot.is_moving())
+        };
         let queued = self.eviction_order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
         let mut queued = queued.collect::<Vec<_>>();
         // Resume the evictions of an earlier process first.
         queued.sort_by_key(|(has_request, _)| !has_request);
         for (has_request, uid) in queued {
+            let unavailable = by_scope
+                .entry(self.scope_of(&uid).cloned())
+                .or_insert_with(|| self.unavailable_beside(&uid, evicting.iter()));
             let Some(slot) = self.pods.get_mut(&uid) else { continue };
             let observation = self.cache.observe(&slot.eviction.target, now);
             // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
             // evicting.
             let is_exempt = observation.is_terminated() || (has_request && self.spec.mode == Mode::Request);
-            let reduces_availability = self.availability.reduces_availability(&uid);
+            // An unready pod serves nothing, so it need not wait for its replacement.
+            let pod_move = if self.availability.is_ready(&uid) { slot.pod_move.as_mut() } else { None };
+            let reduces_availability = pod_move.is_none() && self.availability.reduces_availability(&uid);
             let is_allowed = self.spec.max_unavailable.is_none_or(|max| unavailable.allows(reduces_availability, max));
             if !is_exempt && !is_allowed {
                 continue;
             }
             unavailable.add(reduces_availability);
-            // kapr acts as the eviction controller in drive mode, and in API mode, whose objects are only in the cache.
-            if self.spec.mode != Mode::Request {
-                slot.eviction.drive(&observation);
+            match pod_move {
+                Some(pod_move) => {
+                    pod_move.start(now);
+                    slot.dirty = true;
+                }
+                None => self.start_eviction(&uid, now),
             }
-            slot.eviction.desired = DesiredEviction::Evict;
-            slot.dirty = true;
             has_started = true;
         }
         has_started
+    }
+
+    pub(super) fn start_eviction(&mut self, uid: &PodUid, now: Timestamp) {
+        let Some(slot) = self.pods.get_mut(uid) else { return };
+        // kapr acts as the eviction controller in drive mode, and in API mode, whose objects are only in the cache.
+        if self.spec.mode != Mode::Request {
+            slot.eviction.drive(&self.cache.observe(&slot.eviction.target, now));
+        }
+        slot.eviction.desired = DesiredEviction::Evict;
+        slot.dirty = true;
+    }
+
+    /// The pod's workload, if each has a bound of its own. All other pods share one.
+    fn scope_of(&self, uid: &PodUid) -> Option<&ControllerRef> {
+        self.spec.node.as_ref().and_then(|_| self.availability.workload_of(uid))
+    }
+
+    /// What counts against the bound of this pod.
+    fn unavailable_beside<'a>(&self, uid: &PodUid, evicting: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
+        let scope = self.scope_of(uid);
+        let mut unavailable = self.availability.unavailable(evicting.filter(|other| self.scope_of(other) == scope));
+        if self.spec.node.is_some() {
+            unavailable.missing = scope.map_or(0, |workload| self.availability.missing_of(workload));
+        }
+        unavailable
     }
 
     /// Whether our request for this pod already exists.
@@ -62,20 +99,23 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Whether the eviction counts toward the concurrent ones. A held one must not, because it may wait for the
     /// eviction of an unready pod.
-    pub(super) fn is_progressing(&self, PodSlot { eviction, .. }: &PodSlot) -> bool {
-        eviction.is_in_flight() && !eviction.is_held() && !self.availability.is_stuck(&eviction.target.uid)
+    pub(super) fn is_progressing(&self, slot: &PodSlot) -> bool {
+        let eviction = &slot.eviction;
+        (eviction.is_in_flight() || slot.is_moving())
+            && !eviction.is_held()
+            && !self.availability.is_stuck(&eviction.target.uid)
     }
 
     /// Whether deleting this pod now would exceed `--max-unavailable`.
     pub(super) fn must_hold(&self, uid: &PodUid) -> bool {
-        let can_be_held = self.pods.get(uid).is_some_and(|slot| slot.eviction.can_be_held());
+        let can_be_held = self.pods.get(uid).is_some_and(|slot| slot.eviction.can_be_held() && !slot.is_moving());
         let Some(max) = self.spec.max_unavailable.filter(|_| can_be_held && self.availability.is_ready(uid)) else {
             return false;
         };
         // The pod watch may not show these deletions yet.
         let deleted = self.pods.iter().filter(|(_, slot)| slot.is_deleting || slot.eviction.was_accepted());
         let unobserved = deleted.map(|(uid, _)| uid).filter(|uid| self.availability.is_ready(uid));
-        !self.availability.unavailable(unobserved).can_lose_ready_pod(max)
+        !self.unavailable_beside(uid, unobserved).can_lose_ready_pod(max)
     }
 
     /// Lets held evictions continue once the pods allow it, before any new one starts.

@@ -1,10 +1,12 @@
 //! The eviction reconcile loop.
 
 mod admission;
+mod conclusion;
 mod owners;
 mod polling;
+mod surge;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -26,9 +28,12 @@ use crate::core::eviction::event::{Event, Started};
 use crate::core::eviction::in_memory;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{Target, TargetPod};
-use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, conclude};
+use crate::core::eviction::outcome::PodEvictionOutcome;
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason};
+use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::requester::PodEviction;
 use crate::core::eviction::status::pod_event;
+use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
 use crate::core::run::event::Level;
@@ -52,21 +57,32 @@ struct EvictionLoop<'a, L> {
     budgets_due: Option<Timestamp>,
     replica_poll: ReplicaPoll,
     is_disconnected: bool,
+    /// Other pods of the selected workloads on the node that is being emptied.
+    arrivals: BTreeSet<Target>,
     /// Why and when the command began to stop early.
     stopped: Option<(EvictStopReason, Timestamp)>,
 }
 
 impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
+    fn new_eviction(&self, target: &Target, mode: Mode) -> PodEviction {
+        let mut eviction = PodEviction::new(target.clone(), &self.operator);
+        if mode == Mode::Api {
+            eviction.retry_at_fixed_interval();
+        }
+        eviction
+    }
+
     /// Runs until every pod is evicted or its eviction is withdrawn.
     pub async fn evict(&self, spec: EvictionSpec, on_event: EvictionEventSink<'_>) -> EvictResult {
         let EvictionSpec { targets, mode, max_unavailable, .. } = &spec;
         let mut watches = Watches::open(self.lifecycle, &self.namespace, &spec);
         let slot = |target: &Target| {
-            let mut eviction = PodEviction::new(target.clone(), &self.operator);
-            if *mode == Mode::Api {
-                eviction.retry_at_fixed_interval();
+            let mut slot = PodSlot::new(self.new_eviction(target, *mode));
+            slot.pod_move = spec.moved.get(&target.uid).cloned().map(PodMove::new);
+            if let Some(message) = spec.refused.get(&target.uid).cloned() {
+                slot.eviction.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
             }
-            (target.uid.clone(), PodSlot::new(eviction))
+            (target.uid.clone(), slot)
         };
         let pods = targets.iter().map(slot).collect();
         let started = Started {
@@ -89,6 +105,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             budgets_due: None,
             replica_poll: ReplicaPoll::default(),
             is_disconnected: false,
+            arrivals: BTreeSet::new(),
             stopped: None,
         };
         state.run(&mut watches).await;
@@ -183,6 +200,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.availability.advance(now);
         self.check_controllers(now);
         self.release_holds();
+        self.cancel_later_moves(now);
+        // A move depends on the other pods of its workload.
+        self.pods.values_mut().for_each(|slot| slot.dirty |= slot.is_moving());
         self.start_evictions();
         self.reconcile_due(now);
         // A pod that finished without a write lets the next eviction start, and no event would trigger that.
@@ -207,16 +227,23 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// Reconciles one pod and emits its status.
     fn reconcile_pod(&mut self, uid: &PodUid, now: Timestamp) {
         let is_held = self.must_hold(uid);
+        let replicas = self.replicas_of(uid);
+        if replicas.as_ref().is_some_and(|replicas| self.advance_move(uid, replicas, now)) {
+            return;
+        }
+        let was_finished = self.pods.get(uid).is_some_and(|slot| slot.eviction.is_finished());
         loop {
             let Some(slot) = self.pods.get_mut(uid) else { return };
             slot.eviction.set_held(is_held);
             let observation = self.cache.observe(&slot.eviction.target, now);
             let step = slot.eviction.reconcile(&observation);
-            (slot.dirty, slot.requeue_at) = (false, step.next.requeue_at);
+            let must_undo_move = slot.is_moving() && slot.eviction.is_finished() && !was_finished;
+            (slot.dirty, slot.requeue_at) = (must_undo_move, step.next.requeue_at);
             let is_stalled =
                 self.spec.mode == Mode::Request && slot.eviction.is_in_flight() && controller::is_stalled(&observation);
             slot.track_stall(is_stalled, &observation);
             let event = pod_event(&slot.eviction, &observation, &slot.budgets, slot.last_event.as_ref());
+            let event = slot.with_move(event, replicas.as_ref());
             if slot.last_event.as_ref() != Some(&event) {
                 slot.last_event = Some(event.clone());
                 (self.on_event)(now, &Event::Pod(Box::new(event)));
@@ -248,6 +275,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let now = self.runner.clock.now();
         let Some(slot) = self.pods.get_mut(uid) else { return };
         (slot.is_writing, slot.is_deleting, slot.dirty) = (false, false, true);
+        if matches!(write, Write::PatchPod { .. }) {
+            slot.on_pod_patch(&written, now);
+        }
         let is_same_version =
             |version: &str| write.object().is_some_and(|object| object.version.as_deref() == Some(version));
         match written {
@@ -275,6 +305,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 let observation = self.cache.observe(&slot.eviction.target, now);
                 slot.eviction.on_evict_response(&response, &observation);
             }
+            LifecycleWriteResult::Refused { class: ApiErrorClass::Denied, .. }
+                if matches!(write, Write::PatchPod { .. }) => {}
             LifecycleWriteResult::Refused { message, class: ApiErrorClass::Denied } => {
                 slot.eviction.on_denied(&message, now);
             }
@@ -331,7 +363,18 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         {
             self.stop(reason);
         }
-        let Some(slot) = self.pods.get_mut(&pod.target.uid) else { return };
+        let Some(slot) = self.pods.get_mut(&pod.target.uid) else {
+            if pod.is_active() && pod.node.is_some() && pod.node.as_deref() == self.spec.node.as_deref() {
+                self.arrivals.insert(pod.target);
+            }
+            return;
+        };
+        // It may be the only ready pod, so its move is finished with or without `--surge`.
+        if let Some(detachment) = &pod.detachment
+            && self.spec.max_unavailable.is_some()
+        {
+            slot.pod_move.get_or_insert_with(|| PodMove::new(detachment.deployment.clone())).start(now);
+        }
         if self.spec.mode == Mode::Api {
             // Neither responders nor the limits of the lifecycle API apply in this mode.
             pod.responders.clear();
@@ -423,21 +466,5 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             Err(_) => {}
         }
-    }
-
-    fn conclude(mut self) -> EvictResult {
-        let slots = self.eviction_order().filter_map(|uid| self.pods.get(uid));
-        let pods = slots.map(|slot| slot.result(&self.runner.namespace, self.spec.mode)).collect::<Vec<_>>();
-        let stopped = self.stopped.take().map(|(stop, _)| stop);
-        let (outcome, exit) = conclude(&pods, stopped.as_ref());
-        let namespace = self.runner.namespace.clone();
-        let is_short = outcome != Outcome::Evicted && self.knows_desired_replicas() && self.availability.missing() > 0;
-        let shortage =
-            is_short.then(|| format!("pods of the selected workloads: {}", self.availability.describe_readiness()));
-        let warnings = shortage.into_iter().chain(self.availability.unschedulable()).collect();
-        let result =
-            EvictResult { outcome, exit_code: exit.code(), namespace, mode: self.spec.mode, stopped, pods, warnings };
-        self.emit(&Event::Result(Box::new(result.clone())));
-        result
     }
 }

@@ -12,6 +12,7 @@ use crate::cluster::ClusterError;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::write::Write;
@@ -39,6 +40,7 @@ const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) enum ApiResponse {
     Written(PodUid, Box<(Write, LifecycleWriteResult)>),
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
+    Deployment(PodUid, Result<Option<OwnerView>, ClusterError>),
     DesiredReplicas(Result<Vec<OwnerReading>, ClusterError>),
 }
 
@@ -75,6 +77,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                     (slot.budgets, slot.dirty) = (budgets, true);
                 }
             }
+            ApiResponse::Deployment(uid, read) => self.on_deployment(&uid, read, now),
             ApiResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
         }
     }
@@ -115,6 +118,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     pub(super) fn poll_desired_replicas(&mut self, now: Timestamp) {
         let is_undecided = |slot: &PodSlot| {
             slot.eviction.desired == DesiredEviction::Queued
+                || slot.is_moving()
                 || slot.eviction.can_be_held() && !self.availability.is_stuck(&slot.eviction.target.uid)
         };
         if !self.pods.values().any(is_undecided) || self.stopped.is_some() || !self.tracks_availability() {
@@ -175,7 +179,14 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let message = format!(
                 "{owners} created no replacement within {seconds}s; check its events, or if none is expected, raise --max-unavailable"
             );
-            self.stop(EvictStopReason::Refused { message });
+            if self.spec.node.is_none() {
+                return self.stop(EvictStopReason::Refused { message });
+            }
+            self.replica_poll.give_up_at = None;
+            for (_, slot) in self.pods.iter_mut().filter(|(uid, _)| self.availability.lacks_replacement(uid)) {
+                slot.eviction.withdraw(&message, now);
+                slot.dirty = true;
+            }
         }
     }
 
