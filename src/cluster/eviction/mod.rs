@@ -3,10 +3,12 @@
 pub mod assignments;
 pub(crate) mod client;
 pub(crate) mod convert;
+pub(crate) mod nodes;
 mod owners;
 pub(crate) mod partial_pod;
 pub(crate) mod pending;
 pub(crate) mod permissions;
+pub(crate) mod surge;
 
 use std::collections::BTreeMap;
 

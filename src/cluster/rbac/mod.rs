@@ -23,6 +23,8 @@ pub enum RbacFeature {
     Analyze,
     /// `evict` and `rollout --on-deferred evict`.
     Evict,
+    /// `evict --surge`, which also needs [`Self::Evict`].
+    Surge,
     /// `rollout --persist` and `persist`.
     Persist,
     /// `adopt` and `rollout --persist=adopt`.
@@ -187,6 +189,16 @@ const EVICT: &[PermissionRule] = &[
     optional("evictionrequests.lifecycle.k8s.io/status", &["patch"], "drive a graceful eviction"),
 ];
 
+const SURGE: &[PermissionRule] = &[
+    required("pods", &["patch"], "detach a pod from its ReplicaSet, and put it back"),
+    required("deployments.apps", &["get"], "check that two copies may run"),
+    required("persistentvolumeclaims", &["get"], "check that a pod mounts no exclusive volume"),
+    required("services", LIST, "check that a detached pod keeps its traffic"),
+    required("networkpolicies.networking.k8s.io", LIST, "check that a detached pod keeps its traffic"),
+    required("poddisruptionbudgets.policy", LIST, "check that a detached pod keeps its budget"),
+    required("configmaps", &["get"], "check that no run is in progress"),
+];
+
 const PERSIST: &[PermissionRule] = &[
     required(MUTATING_POLICIES, MANAGE, "apply the values at the next template change").cluster_wide(),
     required(MUTATING_BINDINGS, MANAGE, "apply the values at the next template change").cluster_wide(),
@@ -232,6 +244,7 @@ pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
         RbacFeature::Rollout => ROLLOUT,
         RbacFeature::Analyze => ANALYZE,
         RbacFeature::Evict => EVICT,
+        RbacFeature::Surge => SURGE,
         RbacFeature::Persist => PERSIST,
         RbacFeature::Adopt => ADOPT,
         RbacFeature::VerifyStartup => VERIFY_STARTUP,
@@ -319,6 +332,7 @@ pub(crate) fn reference_yaml() -> String {
          # queried by URL does not need it.\n\
          # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the\n\
          # cluster at admission. Bind them only to trusted users.\n\
+         # kapr-surge (optional, beside kapr-evict) can change any pod of its namespace. evict --node also needs kapr-cluster.\n\
          # kapr-adopt can change every workload of its namespace, as the role edit can. Its permission to create pods is\n\
          # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.\n\
          # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n\
@@ -330,6 +344,7 @@ pub(crate) fn reference_yaml() -> String {
         ("kapr-cluster", cluster_wide),
         ("kapr-analyze", permissions_for(RbacFeature::Analyze)),
         ("kapr-evict", permissions_for(RbacFeature::Evict)),
+        ("kapr-surge", permissions_for(RbacFeature::Surge)),
         ("kapr-persist", permissions_for(RbacFeature::Persist)),
         ("kapr-adopt", permissions_for(RbacFeature::Adopt)),
         ("kapr-verify-startup", permissions_for(RbacFeature::VerifyStartup)),

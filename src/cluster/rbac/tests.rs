@@ -2,10 +2,11 @@
 
 use super::*;
 
-const ALL_FEATURES: [RbacFeature; 7] = [
+const ALL_FEATURES: [RbacFeature; 8] = [
     RbacFeature::Rollout,
     RbacFeature::Analyze,
     RbacFeature::Evict,
+    RbacFeature::Surge,
     RbacFeature::Persist,
     RbacFeature::Adopt,
     RbacFeature::VerifyStartup,

@@ -36,6 +36,7 @@ impl AccessReviews {
             RbacFeature::Rollout,
             RbacFeature::Adopt,
             RbacFeature::Evict,
+            RbacFeature::Surge,
             RbacFeature::VerifyStartup,
             RbacFeature::ReadOwners,
         ];
@@ -102,6 +103,7 @@ pub(super) fn feature_name(feature: RbacFeature) -> &'static str {
         RbacFeature::Rollout => "rollout",
         RbacFeature::Analyze => "analyze",
         RbacFeature::Evict => "evict",
+        RbacFeature::Surge => "surge",
         RbacFeature::Persist => "persist",
         RbacFeature::Adopt => "adopt",
         RbacFeature::VerifyStartup => "verify-startup",

@@ -50,6 +50,9 @@ pub struct Started {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodEvent {
+    /// Set if the command spans several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
     pub name: Box<str>,
     pub uid: PodUid,
     pub node: Option<Arc<str>>,

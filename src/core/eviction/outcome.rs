@@ -108,6 +108,9 @@ pub enum Outcome {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodResult {
+    /// Set if the command spans several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
     pub name: Box<str>,
     pub uid: PodUid,
     pub node: Option<Arc<str>>,
@@ -135,4 +138,20 @@ pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) ->
         (Outcome::NotEvicted, _) => Exit::Refused,
     };
     (outcome, exit)
+}
+
+impl EvictResult {
+    /// The result of two namespaces together. A signal or `--timeout` outweighs what has stopped only one of them.
+    pub(crate) fn merged(mut self, other: Self) -> Self {
+        let is_local = |stop: &EvictStopReason| {
+            matches!(stop, EvictStopReason::Refused { .. } | EvictStopReason::OffTarget { .. })
+        };
+        self.stopped = self.stopped.into_iter().chain(other.stopped).min_by_key(is_local);
+        self.namespace = format!("{},{}", self.namespace, other.namespace);
+        self.pods.extend(other.pods);
+        self.warnings.extend(other.warnings);
+
+        let (outcome, exit) = conclude(&self.pods, self.stopped.as_ref());
+        Self { outcome, exit_code: exit.code(), ..self }
+    }
 }

@@ -76,7 +76,7 @@ pub(crate) fn pod_event(
         DesiredEviction::Queued | DesiredEviction::Evict | DesiredEviction::Withdraw { .. } => String::new(),
     };
     let (name, uid) = (pod_eviction.target.name.clone(), pod_eviction.target.uid.clone());
-    PodEvent { name, uid, node, state, since, responders, blocked, message }
+    PodEvent { namespace: None, name, uid, node, state, since, responders, blocked, message }
 }
 
 /// Whether the PDB blocks the eviction because the pod is unready. Stays true while the pod is blocked, because a

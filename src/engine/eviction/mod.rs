@@ -1,11 +1,13 @@
 //! The eviction engine: watches the cluster, performs the writes that `core::eviction` decides, and emits events. At
 //! most one write per pod is in flight.
 
+mod namespaces;
 mod pod_slot;
 mod reconcile;
 mod tasks;
 mod watches;
 
+pub(crate) use self::namespaces::{NamespaceEviction, evict_all};
 pub use self::tasks::EvictionTasks;
 
 use std::collections::BTreeMap;

@@ -147,6 +147,13 @@ impl PodSlot {
         let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());
         let responders = self.last_event.iter().flat_map(|last| &last.responders);
         let responders = responders.filter(|responder| &*responder.name != EVICTOR).cloned().collect();
-        PodResult { name, uid, node: self.last_event.as_ref().and_then(|last| last.node.clone()), outcome, responders }
+        PodResult {
+            namespace: None,
+            name,
+            uid,
+            node: self.last_event.as_ref().and_then(|last| last.node.clone()),
+            outcome,
+            responders,
+        }
     }
 }

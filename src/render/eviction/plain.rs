@@ -80,7 +80,7 @@ fn pod_message(pod: &PodEvent) -> String {
     let (_, _, label) = wording::pod_style(pod.state);
     let detail = wording::detail(pod);
     let tail = if detail.is_empty() { String::new() } else { format!(": {detail}") };
-    format!("{}{node}: {label}{tail}", text::sanitize(&pod.name))
+    format!("{}{node}: {label}{tail}", wording::pod_name(pod.namespace.as_deref(), &pod.name))
 }
 
 /// The active responder's status, without the message that `pod_message` already shows.

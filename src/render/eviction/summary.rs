@@ -65,7 +65,11 @@ impl Summary {
         lines.push(field("namespace", text::sanitize(&result.namespace).into_owned()));
         let took = self.started_at.map_or(String::new(), |started_at| format!(", in {}", text::age_at(started_at, at)));
         lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
-        for (index, pod) in result.pods.iter().take(MAX_PODS).enumerate() {
+        let mut pods = result.pods.iter().collect::<Vec<_>>();
+        if pods.len() > MAX_PODS {
+            pods.sort_by_key(|pod| pod.outcome.is_evicted());
+        }
+        for (index, pod) in pods.into_iter().take(MAX_PODS).enumerate() {
             let responder_note = self
                 .unresponsive
                 .get(&pod.uid)
@@ -105,13 +109,12 @@ impl Summary {
     /// Suggested commands for pods that were not evicted because a responder was unresponsive.
     fn next_commands(&self, result: &EvictResult) -> Vec<Line> {
         let not_evicted = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
-        let responders = not_evicted.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
-        let responders = responders.collect::<BTreeSet<_>>();
-        let respond = |name: &&String| {
-            let respond = Suggestion::kapr("respond").in_namespace(&result.namespace);
-            self.flags.show(respond.with_flags(&format!(" --name {name} --exec COMMAND")))
+        let respond = |pod: &PodResult| {
+            let (name, _) = self.unresponsive.get(&pod.uid)?;
+            let respond = Suggestion::kapr("respond").in_namespace(pod.namespace.as_ref().unwrap_or(&result.namespace));
+            Some(self.flags.show(respond.with_flags(&format!(" --name {name} --exec COMMAND"))))
         };
-        let mut next = responders.iter().map(respond).collect::<Vec<_>>();
+        let mut next = Vec::from_iter(not_evicted.filter_map(respond).collect::<BTreeSet<_>>());
         if !next.is_empty() {
             next.push("or evict without responders: --mode api".to_owned());
         }
@@ -133,7 +136,7 @@ fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>, flag
     let tail = if tail.is_empty() { tail } else { format!(": {tail}") };
     field(label, String::new())
         .with(style, symbol)
-        .with(TextStyle::Plain, format!(" {}  {state}{tail}", text::sanitize(&pod.name)))
+        .with(TextStyle::Plain, format!(" {}  {state}{tail}", wording::pod_name(pod.namespace.as_deref(), &pod.name)))
 }
 
 /// How a responder ended, if the eviction went on after it.

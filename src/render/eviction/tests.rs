@@ -32,6 +32,7 @@ fn responder(name: &str, priority: i32, state: ResponderState, message: &str) ->
 
 fn pod(name: &str, state: PodState, since: i64, responders: Vec<ResponderView>) -> PodEvent {
     PodEvent {
+        namespace: None,
         name: name.into(),
         uid: PodUid::new(name),
         node: Some("node-a".into()),
@@ -90,6 +91,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
         stopped: Some(EvictStopReason::Interrupted { signal: 2 }),
         pods: pods
             .map(|(name, outcome)| PodResult {
+                namespace: None,
                 name: name.into(),
                 uid: PodUid::new(name),
                 node: None,
@@ -206,6 +208,7 @@ fn an_unresponsive_responder_is_reported() {
         warnings: Vec::new(),
         stopped: Some(EvictStopReason::TimedOut),
         pods: vec![PodResult {
+            namespace: None,
             name: "db-0".into(),
             uid: PodUid::new("db-0"),
             node: None,

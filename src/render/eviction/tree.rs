@@ -57,7 +57,7 @@ impl Tree {
     /// The lines for a pod and, while it is being evicted, its responders.
     fn pod_lines(pod: &PodEvent, now: Timestamp, name_width: usize, columns: usize, is_last: bool) -> Vec<Line> {
         let (symbol, style, label) = wording::pod_style(pod.state);
-        let name = text::pad(&text::sanitize(&pod.name), name_width);
+        let name = text::pad(&wording::pod_name(pod.namespace.as_deref(), &pod.name), name_width);
         let (branch, trunk) = if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
         let mut line = Line::new().with(TextStyle::Faint, branch).with(style, symbol);
         line.add(TextStyle::Plain, format!(" {name}  {label:<11} {:>5}", text::age_at(pod.since, now)));
@@ -156,7 +156,11 @@ impl LiveView for Tree {
         }
         footer.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.pods.values().collect::<Vec<_>>();
-        let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
+        let name_width = pods
+            .iter()
+            .map(|pod| text::width(&wording::pod_name(pod.namespace.as_deref(), &pod.name)))
+            .max()
+            .unwrap_or(0);
         // One line is reserved for the summary of hidden pods.
         let max_lines = height.saturating_sub(lines.len() + footer.len() + 1);
         let visible = visible_pods(&pods, max_lines);

@@ -16,6 +16,11 @@ use crate::render::rollout::state_style::{BAD, CLOCK, GOOD, IN_FLIGHT};
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
 
+/// `shop/web-0` if the command spans several namespaces.
+pub(super) fn pod_name(namespace: Option<&str>, name: &str) -> String {
+    text::sanitize(&namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}/{name}"))).into_owned()
+}
+
 /// Symbol, color and label of a pod state.
 pub(super) const fn pod_style(state: PodState) -> (&'static str, TextStyle, &'static str) {
     match state {

@@ -64,6 +64,17 @@ struct EvictionLoop<'a, L> {
 }
 
 impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
+    pub(super) fn started(&self, EvictionSpec { targets, mode, max_unavailable, .. }: &EvictionSpec) -> Started {
+        Started {
+            context: self.context.clone(),
+            namespace: self.namespace.clone(),
+            operator: self.operator.clone(),
+            mode: *mode,
+            pods: targets.iter().map(|target| target.name.clone()).collect(),
+            max_unavailable: max_unavailable.unwrap_or(targets.len()),
+        }
+    }
+
     fn new_eviction(&self, target: &Target, mode: Mode) -> PodEviction {
         let mut eviction = PodEviction::new(target.clone(), &self.operator);
         if mode == Mode::Api {
@@ -74,7 +85,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
 
     /// Runs until every pod is evicted or its eviction is withdrawn.
     pub async fn evict(&self, spec: EvictionSpec, on_event: EvictionEventSink<'_>) -> EvictResult {
-        let EvictionSpec { targets, mode, max_unavailable, .. } = &spec;
+        let EvictionSpec { targets, mode, .. } = &spec;
         let mut watches = Watches::open(self.lifecycle, &self.namespace, &spec);
         let slot = |target: &Target| {
             let mut slot = PodSlot::new(self.new_eviction(target, *mode));
@@ -85,15 +96,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             (target.uid.clone(), slot)
         };
         let pods = targets.iter().map(slot).collect();
-        let started = Started {
-            context: self.context.clone(),
-            namespace: self.namespace.clone(),
-            operator: self.operator.clone(),
-            mode: *mode,
-            pods: targets.iter().map(|target| target.name.clone()).collect(),
-            max_unavailable: max_unavailable.unwrap_or(targets.len()),
-        };
-        on_event(self.clock.now(), &Event::Started(started));
+        on_event(self.clock.now(), &Event::Started(self.started(&spec)));
         let mut state = EvictionLoop {
             runner: self,
             on_event,
