@@ -7,6 +7,7 @@
 # queried by URL does not need it.
 # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the
 # cluster at admission. Bind them only to trusted users.
+# kapr-surge (optional, beside kapr-evict) can change any pod of its namespace. evict --node also needs kapr-cluster.
 # kapr-adopt can change every workload of its namespace, as the role edit can. Its permission to create pods is
 # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.
 # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.
@@ -141,6 +142,31 @@ rules:
 - apiGroups: ["policy"]
   resources: ["poddisruptionbudgets"]
   verbs: ["get", "list"]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: kapr-surge
+  labels: {app.kubernetes.io/name: kubectl-kapr}
+rules:
+- apiGroups: [""]
+  resources: ["configmaps", "persistentvolumeclaims"]
+  verbs: ["get"]
+- apiGroups: [""]
+  resources: ["services"]
+  verbs: ["list"]
+- apiGroups: [""]
+  resources: ["pods"]
+  verbs: ["patch"]
+- apiGroups: ["apps"]
+  resources: ["deployments"]
+  verbs: ["get"]
+- apiGroups: ["networking.k8s.io"]
+  resources: ["networkpolicies"]
+  verbs: ["list"]
+- apiGroups: ["policy"]
+  resources: ["poddisruptionbudgets"]
+  verbs: ["list"]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

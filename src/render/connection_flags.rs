@@ -61,6 +61,11 @@ impl ConnectionFlags {
         Self { namespace, ..self }
     }
 
+    /// The one that `-n` names.
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        self.namespace.as_deref()
+    }
+
     pub(crate) fn lacking_repository(self, lacks_repository: bool) -> Self {
         Self { lacks_repository, ..self }
     }

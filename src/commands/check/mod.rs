@@ -50,9 +50,9 @@ pub struct CheckArgs {
 
 /// The values of `--grant`.
 fn grant_parser() -> impl TypedValueParser<Value = RbacFeature> {
-    use RbacFeature::{Adopt, Evict, Persist, ReadOwners, Rollout, VerifyStartup};
+    use RbacFeature::{Adopt, Evict, Persist, ReadOwners, Rollout, Surge, VerifyStartup};
     choice(
-        [Rollout, Evict, Persist, Adopt, VerifyStartup, ReadOwners]
+        [Rollout, Evict, Surge, Persist, Adopt, VerifyStartup, ReadOwners]
             .map(|feature| (PossibleValue::new(feature_name(feature)), feature)),
     )
 }

@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 
 use super::loss_warnings::{MAX_NAMES, format_pod_names};
 use crate::cluster::resources::pdbs::PdbList;
-use crate::commands::session::Session;
 use crate::core::eviction::budget::{BudgetBlock, BudgetView, budget_block};
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 
-/// Warnings for the pods that are blocked now. Empty if PDBs cannot be listed; a blocked pod is then
-/// reported only during its eviction.
-pub(super) async fn warnings(session: &Session, pods: &[TargetPod], mode: Mode) -> Vec<String> {
-    let pdbs = PdbList::list(&session.connection.read, &session.connection.namespace).await.ok();
-    let Some(pdbs) = pdbs.filter(PdbList::may_block) else { return Vec::new() };
+/// The pods that no wait would unblock.
+pub(super) fn blocked_for_good<'a>(pdbs: &PdbList, pods: &'a [TargetPod]) -> impl Iterator<Item = &'a TargetPod> {
+    pods.iter()
+        .filter(|pod| matches!(budget_block(pod, &pdbs.covering(&pod.labels)), Some(BudgetBlock::AlwaysBlocks(_))))
+}
+
+/// Warnings for the pods that are blocked now.
+pub(super) fn warnings(pdbs: &PdbList, pods: &[TargetPod], mode: Mode) -> Vec<String> {
     let mut blocked = BTreeMap::<_, Vec<&TargetPod>>::new();
     for pod in pods {
         if let Some(block) = budget_block(pod, &pdbs.covering(&pod.labels)) {

@@ -9,8 +9,12 @@ use crate::core::eviction::write::Write;
 
 /// Deletes this user's orphaned requests whose pod is gone. Requests for `targets` are left to the eviction itself.
 /// Errors are ignored; the next `evict` retries.
-pub(super) async fn delete_orphaned_requests(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
-    let namespace = &session.connection.namespace;
+pub(super) async fn delete_orphaned_requests(
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    namespace: &str,
+    targets: &[Target],
+) {
     let Ok(requests) = lifecycle.requests(namespace).await else { return };
     // With an empty pod list, this yields all of the user's requests. Each one's pod is then looked up.
     for request in orphaned_requests(&requests, &[], &session.process.operator) {

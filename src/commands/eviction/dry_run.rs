@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::selection::SelectedPods;
+use super::plan::{self, NamespacePlan};
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::missing_permissions;
 use crate::cluster::resources::pdbs::PdbList;
@@ -18,6 +18,7 @@ use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::order::{EVICTOR, Responder, activation_order};
 use crate::core::eviction::requester::MIRROR_REFUSAL;
 use crate::error::CommandResult;
+use crate::render::eviction::pod_name;
 use crate::render::term::table::{Column, Table, TruncateAt};
 
 const COLUMNS: &[Column] = &[
@@ -36,6 +37,10 @@ const TRUNCATION_ORDER: &[(usize, TruncateAt)] =
 /// One pod of the plan.
 struct Row {
     pod: TargetPod,
+    /// Set if the command spans several.
+    namespace: Option<String>,
+    /// What happens in place of a plain eviction.
+    exception: Option<String>,
     responders: Vec<Responder>,
     /// The PDBs that select the pod, or the error from listing them.
     budgets: Result<Vec<BudgetView>, String>,
@@ -46,22 +51,20 @@ struct Row {
 pub(super) async fn print_plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
-    selected: &SelectedPods,
-    mode: Mode,
-    mut dry_run: DryRun,
+    plans: &[NamespacePlan],
+    dry_run: DryRun,
 ) -> CommandResult {
-    // In request mode the cluster's evictor makes the call, so a denial for this user would predict nothing.
-    if dry_run == DryRun::Server && mode == Mode::Request {
-        let (connection, needed) = (&session.connection, permissions_to_evict(Mode::Api));
-        if let Some(missing) = missing_permissions(&connection.read, &connection.namespace, &needed).await?.first() {
-            session.warn(&[format!("no server dry run: unlike the eviction, it needs permission to {missing}")]);
-            dry_run = DryRun::Client;
-        }
+    let mut rows = Vec::new();
+    for plan in plans {
+        let dry_run = permitted(session, plan, dry_run).await?;
+        let read =
+            progress::during(session.mode(), "planning", None, read_rows(session, lifecycle, plan, dry_run)).await;
+        let namespace = (plans.len() > 1).then_some(&plan.namespace);
+        rows.extend(read.into_iter().map(|row| Row { namespace: namespace.cloned(), ..row }));
     }
-    let read = read_rows(session, lifecycle, selected, mode, dry_run);
-    let rows = progress::during(session.mode(), "planning", None, read).await;
+
     let pods = || rows.iter().map(Row::json).collect::<Vec<_>>();
-    let plan = || json!({"kind": "EvictionPlan", "warnings": selected.warnings, "pods": pods()});
+    let plan = || json!({"kind": "EvictionPlan", "warnings": plan::warnings(plans), "pods": pods()});
     let text = |wide, width| {
         if rows.is_empty() {
             write_stderr("no pod to evict\n");
@@ -72,25 +75,38 @@ pub(super) async fn print_plan(
     show(session, plan, text)
 }
 
+async fn permitted(session: &Session, plan: &NamespacePlan, dry_run: DryRun) -> CommandResult<DryRun> {
+    // In request mode the cluster's evictor makes the call, so a denial for this user would predict nothing.
+    if dry_run == DryRun::Server && plan.resolved.mode == Mode::Request {
+        let (connection, needed) = (&session.connection, permissions_to_evict(Mode::Api));
+        if let Some(missing) = missing_permissions(&connection.read, &plan.namespace, &needed).await?.first() {
+            session.warn(&[format!("no server dry run: unlike the eviction, it needs permission to {missing}")]);
+            return Ok(DryRun::Client);
+        }
+    }
+    Ok(dry_run)
+}
+
 async fn read_rows(
     session: &Session,
     lifecycle: &KubeLifecycle,
-    selected: &SelectedPods,
-    mode: Mode,
+    NamespacePlan { namespace, resolved, selected }: &NamespacePlan,
     dry_run: DryRun,
 ) -> Vec<Row> {
-    let namespace = &session.connection.namespace;
+    let mode = resolved.mode;
     let pdbs = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
     let mut rows = Vec::new();
     for target in &selected.targets {
         let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
         let responders = activation_order(if mode == Mode::Api { &[] } else { &pod.responders });
         let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).map_err(Clone::clone);
+        let moved = selected.is_moved(&pod).then(|| "replaced first".to_owned());
+        let exception = moved.or_else(|| selected.refused.get(&target.uid).map(|reason| format!("stays: {reason}")));
         let response = match dry_run {
-            DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
-            DryRun::None | DryRun::Client => None,
+            DryRun::Server if exception.is_none() => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
+            DryRun::None | DryRun::Client | DryRun::Server => None,
         };
-        rows.push(Row { pod, responders, budgets, response });
+        rows.push(Row { pod, namespace: None, exception, responders, budgets, response });
     }
     rows
 }
@@ -107,7 +123,7 @@ fn table(rows: &[Row], wide: bool, width: usize) -> String {
 impl Row {
     fn response_text(&self) -> String {
         match &self.response {
-            None => String::new(),
+            None => self.exception.clone().unwrap_or_default(),
             Some(_) if self.pod.is_mirror => MIRROR_REFUSAL.to_owned(),
             Some(EvictResponse::Accepted) => "would be deleted".to_owned(),
             Some(EvictResponse::Gone) => "is gone".to_owned(),
@@ -128,7 +144,7 @@ impl Row {
             Some(EvictResponse::Accepted) if !wide && !self.pod.is_mirror => "allowed".to_owned(),
             _ => or_dash(self.response_text()),
         };
-        [self.pod.target.name.to_string(), node, responders, self.budget_text(), response]
+        [pod_name(self.namespace.as_deref(), &self.pod.target.name), node, responders, self.budget_text(), response]
     }
 
     fn budget_text(&self) -> String {
@@ -146,15 +162,19 @@ impl Row {
     }
 
     fn json(&self) -> serde_json::Value {
-        json!({
-            "name": self.pod.target.name,
-            "uid": self.pod.target.uid,
-            "node": self.pod.node,
-            "responders": self.responders,
-            "budgets": self.budgets.as_ref().ok(),
-            "budgetsUnknown": self.budgets.as_ref().err(),
-            "answer": self.response.as_ref().map(|_| self.response_text()),
-        })
+        let mut row = json!({
+                    "name": self.pod.target.name,
+                    "uid": self.pod.target.uid,
+                    "node": self.pod.node,
+                    "responders": self.responders,
+                    "budgets": self.budgets.as_ref().ok(),
+                    "budgetsUnknown": self.budgets.as_ref().err(),
+                    "answer": self.response.as_ref().map(|_| self.response_text()).or_else(|| self.exception.clone()),
+        });
+        if let Some(namespace) = &self.namespace {
+            row["namespace"] = json!(namespace);
+        }
+        row
     }
 }
 
@@ -205,7 +225,7 @@ mod tests {
             claims: Vec::new(),
             detachment: None,
         };
-        Row { pod, responders: activation_order(declared), budgets, response }
+        Row { pod, namespace: None, exception: None, responders: activation_order(declared), budgets, response }
     }
 
     fn exhausted_budget() -> BudgetView {

@@ -17,9 +17,9 @@ pub(super) const MAX_NAMES: usize = 5;
 /// One warning per kind of loss.
 pub(super) async fn warnings(
     session: &Session,
-    lifecycle: &KubeLifecycle,
+    namespace: &str,
     pods: &[TargetPod],
-    max_unavailable: usize,
+    last_ready: &[&TargetPod],
 ) -> Vec<String> {
     let (mirrors, running): (Vec<_>, Vec<_>) =
         pods.iter().filter(|pod| pod.terminated.is_none()).partition(|pod| pod.is_mirror);
@@ -28,7 +28,12 @@ pub(super) async fn warnings(
     if !mirrors.is_empty() {
         out.push(format!("Static pods cannot be evicted: {}.", format_pod_names(&mirrors)));
     }
-    out.extend(downtime_warning(session, lifecycle, pods, max_unavailable).await);
+    if !last_ready.is_empty() {
+        out.push(format!(
+            "Evicting a single replica, or all ready ones at once, causes downtime: {}.",
+            format_pod_names(last_ready)
+        ));
+    }
     let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
     for pod in running {
         if let Some(job) = &pod.job {
@@ -36,7 +41,7 @@ pub(super) async fn warnings(
         }
     }
     for (name, pods) in pods_by_job {
-        match jobs::read(&session.connection.read, &session.connection.namespace, name).await {
+        match jobs::read(&session.connection.read, namespace, name).await {
             Ok(job) => out.extend(job.and_then(|job| job_failure_warning(name, &job, &pods))),
             Err(error) => out.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
         }
@@ -45,20 +50,17 @@ pub(super) async fn warnings(
 }
 
 /// Counts pods rather than replicas, which covers every kind of owner and needs no further permission.
-async fn downtime_warning(
-    session: &Session,
+pub(super) async fn causing_downtime<'a>(
     lifecycle: &KubeLifecycle,
-    pods: &[TargetPod],
+    namespace: &str,
+    pods: &'a [TargetPod],
     max_unavailable: usize,
-) -> Option<String> {
+) -> Vec<&'a TargetPod> {
     if last_ready_pods(pods, pods, max_unavailable).is_empty() {
-        return None;
+        return Vec::new();
     }
-    let all = lifecycle.targets(&session.connection.namespace, &TargetPodFilter::default()).await.ok()?;
-    let last = last_ready_pods(pods, &all, max_unavailable);
-    (!last.is_empty()).then(|| {
-        format!("Evicting a single replica, or all ready ones at once, causes downtime: {}.", format_pod_names(&last))
-    })
+    let all = lifecycle.targets(namespace, &TargetPodFilter::default()).await.unwrap_or_default();
+    last_ready_pods(pods, &all, max_unavailable)
 }
 
 /// For API mode.
@@ -78,7 +80,7 @@ fn empty_dir_and_bare_pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
     };
     let empty_dir_warning = names_where(|pod| !pod.empty_dirs.is_empty())
         .map(|names| format!("The data in emptyDir volumes is lost: {names}."));
-    let bare_pod_warning = names_where(|pod| pod.direct_controller_uid.is_none())
+    let bare_pod_warning = names_where(TargetPod::is_bare)
         .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
     empty_dir_warning.into_iter().chain(bare_pod_warning).collect()
 }

@@ -4,7 +4,10 @@ mod budget_warnings;
 mod cleanup;
 mod dry_run;
 mod loss_warnings;
+mod node;
+mod plan;
 mod selection;
+mod surge;
 
 use std::time::Duration;
 
@@ -13,26 +16,22 @@ use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::selection::SelectedPods;
+use self::plan::NamespacePlan;
 use super::args::formats;
 use super::args::rollout::DryRun;
 use super::session::{Session, write_stderr};
 use super::ui::confirm::confirm;
 use super::ui::{progress, signals};
 use crate::cluster::KubeLifecycle;
-use crate::cluster::eviction::Lifecycle as _;
-use crate::cluster::eviction::permissions::permissions_to_evict;
-use crate::cluster::rbac::missing_permissions;
 use crate::core::eviction::event::Event;
-use crate::core::eviction::mode::{Mode, ResolvedMode};
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::request_name;
 use crate::core::exit::Exit;
-use crate::core::preflight::PermissionPurpose;
 use crate::core::run::event::Level;
 use crate::core::suggestion::Suggestion;
-use crate::engine::eviction::{EvictionRunner, EvictionSpec};
-use crate::error::{CommandError, CommandResult};
+use crate::engine::eviction::{EvictionRunner, EvictionSpec, NamespaceEviction, evict_all};
+use crate::error::CommandResult;
 use crate::render::eviction::reporter;
 use crate::render::prompt::Prompt;
 use crate::render::term::text::{list, plural};
@@ -56,6 +55,18 @@ pub struct EvictArgs {
     /// Label selector of the pods to evict
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = super::args::selector::parse_selector)]
     pub selector: Option<String>,
+    /// Evict the pods of this cordoned node
+    ///
+    /// Selects them in all namespaces, or in the one that -n names. Leaves out static pods and those of daemon sets.
+    /// A pod without a controller stays, unless you also name it as pod/NAME.
+    #[arg(long, value_name = "NAME", conflicts_with = "off_target")]
+    pub node: Option<String>,
+    /// Start the replacement of a Deployment's pod first
+    ///
+    /// Detaches the pod from its replica set, and evicts it once the replacement is available. A failure, --timeout or
+    /// Ctrl-C puts it back.
+    #[arg(long)]
+    pub surge: bool,
     /// Only pods not at the last run's values
     ///
     /// Evicts the workload's pods that differ from the recommendation of the active run, or of the last successful one.
@@ -76,7 +87,8 @@ pub struct EvictArgs {
     pub mode: ModeFlag,
     /// Maximum number of unavailable pods
     ///
-    /// Includes evicted pods whose replacement is not available yet. Applies to all selected workloads together.
+    /// Includes evicted pods whose replacement is not available yet. Applies to all selected workloads together,
+    /// or with --node to each. With --surge, it also bounds the extra pods.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
     /// Withdraw pending evictions after this long
@@ -112,144 +124,128 @@ pub enum ModeFlag {
 pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
-    let (resolved, selected) =
-        progress::during(session.mode(), "planning", None, plan(args, session, &lifecycle)).await?;
+    let plans =
+        progress::during(session.mode(), "planning", None, Box::pin(plan::plan(args, session, &lifecycle))).await?;
+    let warnings = plan::warnings(&plans);
     if args.dry_run != DryRun::None {
-        session.warn(&selected.warnings);
-        return dry_run::print_plan(session, &lifecycle, &selected, resolved.mode, args.dry_run).await;
+        session.warn(&warnings);
+        return dry_run::print_plan(session, &lifecycle, &plans, args.dry_run).await;
     }
-    if selected.targets.is_empty() {
-        if resolved.mode != Mode::Api {
-            cleanup::delete_orphaned_requests(session, &lifecycle, &[]).await;
-        }
-        // JSON consumers expect a result event.
-        if session.output.output.name() == "json" {
-            return execute(args, session, &lifecycle, resolved, selected).await;
-        }
-        session.warn(&selected.warnings);
+
+    let is_empty = plans.iter().all(|plan| plan.selected.targets.is_empty());
+    let has_work = plans.iter().any(|plan| plan.selected.targets.len() > plan.selected.refused.len());
+    // Otherwise the prompt shows the warnings.
+    if args.yes || !has_work {
+        session.warn(&warnings);
+    }
+    let prompt = confirmation_prompt(args, session, &plans).warnings(warnings);
+    if has_work && !confirm(prompt.with_flags(&session.connection_flags), args.yes)? {
+        return Ok(Exit::Done);
+    }
+
+    for plan in plans.iter().filter(|plan| plan.resolved.mode != Mode::Api) {
+        cleanup::delete_orphaned_requests(session, &lifecycle, &plan.namespace, &plan.selected.targets).await;
+    }
+    // JSON consumers expect a result event.
+    if is_empty && session.output.output.name() != "json" {
         write_stderr("no pod to evict\n");
         return Ok(Exit::Done);
     }
-    // Without --yes, the prompt shows the warnings.
-    if args.yes {
-        session.warn(&selected.warnings);
-    }
-    if !confirm(confirmation_prompt(args, session, &selected).with_flags(&session.connection_flags), args.yes)? {
-        return Ok(Exit::Done);
-    }
-    if resolved.mode != Mode::Api {
-        cleanup::delete_orphaned_requests(session, &lifecycle, &selected.targets).await;
-    }
-    execute(args, session, &lifecycle, resolved, selected).await
+    execute(args, session, &lifecycle, plans).await
 }
 
-/// Resolves the mode and selects the pods, with all warnings. Changes nothing.
-async fn plan(
-    args: &EvictArgs,
-    session: &Session,
-    lifecycle: &KubeLifecycle,
-) -> CommandResult<(ResolvedMode, SelectedPods)> {
-    let resolved = resolve_mode(args.mode, session, lifecycle).await?;
-    let mut selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
-    let max_unavailable = usize::try_from(args.max_unavailable).unwrap_or(usize::MAX);
-    selected.warnings.extend(loss_warnings::warnings(session, lifecycle, &selected.pods, max_unavailable).await);
-    if resolved.mode == Mode::Api {
-        selected.warnings.extend(loss_warnings::skipped_responders(&selected.pods));
+fn confirmation_prompt(args: &EvictArgs, session: &Session, plans: &[NamespacePlan]) -> Prompt {
+    let mut names = Vec::new();
+    for NamespacePlan { selected, .. } in plans {
+        names.extend(
+            selected
+                .targets
+                .iter()
+                .filter(|target| !selected.refused.contains_key(&target.uid))
+                .map(|target| &*target.name),
+        );
     }
-    selected.warnings.extend(budget_warnings::warnings(session, &selected.pods, resolved.mode).await);
-    Ok((resolved, selected))
-}
+    let moved: usize = plans.iter().map(|plan| plan.selected.moved.len()).sum();
 
-async fn resolve_mode(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> CommandResult<ResolvedMode> {
-    let requested = match flag {
-        ModeFlag::Auto => None,
-        ModeFlag::Request => Some(Mode::Request),
-        ModeFlag::Drive => Some(Mode::Drive),
-        ModeFlag::Api => Some(Mode::Api),
-    };
-    let is_served = flag != ModeFlag::Api && lifecycle.is_served().await?;
-    let mode = Mode::select(requested, is_served).ok_or_else(|| {
-        CommandError::refused("the cluster does not serve lifecycle.k8s.io/v1alpha1")
-            .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled")
-            .hint("--mode api evicts without responders")
-    })?;
-    let namespace = &session.connection.namespace;
-    session.preflight().require_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
-    if requested.is_some() || !is_served {
-        return Ok(ResolvedMode::fixed(mode));
-    }
-    // Automatic mode may choose or fall back to `drive`, which needs more permissions.
-    let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
-    Ok(ResolvedMode::automatic(session.version.minor, &missing.iter().map(ToString::to_string).collect::<Vec<_>>()))
-}
-
-fn confirmation_prompt(args: &EvictArgs, session: &Session, selected: &SelectedPods) -> Prompt {
-    let names = selected.targets.iter().map(|target| &*target.name);
-    let count = selected.targets.len();
     let title = format!(
-        "Evict {} of {} in namespace {} of context {}, {} at a time.",
-        plural(count, "pod"),
-        selected.description,
-        session.connection.namespace,
+        "Evict {} of {} in namespace {} of context {}, {}{} at a time.",
+        plural(names.len(), "pod"),
+        plans.first().map_or("", |plan| &plan.selected.description),
+        list(plans.iter().map(|plan| plan.namespace.as_str()), MAX_PROMPT_NAMES),
         session.connection.context.as_deref().unwrap_or("none"),
         args.max_unavailable,
+        if args.node.is_some() { " of each workload" } else { "" },
     );
-    Prompt::new(title).field("pods", list(names, MAX_PROMPT_NAMES)).warnings(selected.warnings.clone())
+    let surge = (moved > 0).then(|| format!("the replacement starts first for {}", plural(moved, "pod")));
+    Prompt::new(title).field("pods", list(names, MAX_PROMPT_NAMES)).fields("surge", surge)
 }
 
 async fn execute(
     args: &EvictArgs,
     session: &Session,
     lifecycle: &KubeLifecycle,
-    resolved: ResolvedMode,
-    selected: SelectedPods,
+    plans: Vec<NamespacePlan>,
 ) -> CommandResult {
     let screen = session.screen(reporter);
-    let (stop_sender, stops) = mpsc::unbounded_channel();
-    let operator = session.process.operator.clone();
-    let request_names = selected.targets.iter().map(|target| request_name(target, &operator));
-    let second_signal_message = match resolved.mode {
-        Mode::Api => "stopped at once".to_owned(),
-        Mode::Request | Mode::Drive => {
-            let command = withdraw_command(session, &request_names.collect::<Vec<_>>());
-            format!("stopped at once; withdraw the remaining requests with: {command}")
-        }
-    };
+    let second_signal_message = second_signal_message(args, session, &plans);
+    let clock = session.server_clock();
+    let (mut evictions, mut stop_senders) = (Vec::new(), Vec::new());
+    for NamespacePlan { namespace, resolved, selected } in plans {
+        let (stop_sender, stops) = mpsc::unbounded_channel();
+        let runner = EvictionRunner {
+            lifecycle,
+            clock: &clock,
+            namespace,
+            operator: session.process.operator.clone(),
+            context: session.connection.context.clone(),
+        };
+        let spec = EvictionSpec {
+            targets: selected.targets,
+            expected: selected.expected,
+            node: args.node.clone(),
+            moved: selected.moved,
+            refused: selected.refused,
+            mode: resolved.mode,
+            fallback: resolved.fallback,
+            max_unavailable: usize::try_from(args.max_unavailable).ok(),
+            deadline: args.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
+            stops,
+        };
+        stop_senders.push(stop_sender);
+        evictions.push(NamespaceEviction { runner, spec });
+    }
+
     let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
     let signals = signals::current()?;
-    let stop = async { drop(stop_sender.send(EvictStopReason::Interrupted { signal: signals.first().await })) };
-    let clock = session.server_clock();
-    let runner = EvictionRunner {
-        lifecycle,
-        clock: &clock,
-        namespace: session.connection.namespace.clone(),
-        operator,
-        context: session.connection.context.clone(),
+    let stop = async {
+        let signal = signals.first().await;
+        for sender in &stop_senders {
+            // Fails if that namespace has finished.
+            let _ = sender.send(EvictStopReason::Interrupted { signal });
+        }
     };
-    let spec = EvictionSpec {
-        targets: selected.targets,
-        expected: selected.expected,
-        node: None,
-        moved: [].into(),
-        refused: [].into(),
-        mode: resolved.mode,
-        fallback: resolved.fallback,
-        max_unavailable: usize::try_from(args.max_unavailable).ok(),
-        deadline: args.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
-        stops,
-    };
-    let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
-    let evict = signals::alongside(stop, Box::pin(runner.evict(spec, &mut events)));
+
+    let events = |at: Timestamp, event: &Event| screen.event(at, event);
+    let evict = signals::alongside(stop, Box::pin(evict_all(evictions, &events)));
     let result = screen.during(signals.graceful(&screen, notice, &second_signal_message, evict)).await;
     screen.finish()?;
-    Ok(Exit::from_code(result.exit_code))
+    Ok(result.map_or(Exit::Done, |result| Exit::from_code(result.exit_code)))
 }
 
-/// A self-contained kubectl command that withdraws these requests.
-fn withdraw_command(session: &Session, requests: &[Box<str>]) -> String {
+/// What a command that stops without any cleanup may leave, with self-contained kubectl commands.
+fn second_signal_message(args: &EvictArgs, session: &Session, plans: &[NamespacePlan]) -> String {
+    let mut parts = vec!["stopped at once".to_owned()];
+    if args.surge {
+        parts.push("pods may be detached, and the same command finishes their move".to_owned());
+    }
+
     let flags = session.connection_flags.with_context(session.connection.context.as_deref());
-    let (namespace, requests) = (&session.connection.namespace, requests.join(" "));
-    let delete = Suggestion::kubectl("delete").in_namespace(namespace);
-    flags.show(delete.with_flags(&format!(" --ignore-not-found evictionrequests {requests}")))
+    for plan in plans.iter().filter(|plan| plan.resolved.mode != Mode::Api) {
+        let requests = plan.selected.targets.iter().map(|target| request_name(target, &session.process.operator));
+        let operands = format!(" --ignore-not-found evictionrequests {}", requests.collect::<Vec<_>>().join(" "));
+        let delete = Suggestion::kubectl("delete").in_namespace(&plan.namespace).with_flags(&operands);
+        parts.push(format!("withdraw the remaining requests with: {}", flags.show(delete)));
+    }
+    parts.join("; ")
 }

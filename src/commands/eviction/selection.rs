@@ -1,6 +1,6 @@
 //! Resolution of the `evict` arguments to pods.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::EvictArgs;
 use super::loss_warnings::format_pod_names;
@@ -14,6 +14,8 @@ use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
+use crate::core::eviction::surge::detachment::DeploymentId;
+use crate::core::model::pod::PodUid;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::status::LeaseHolder;
 use crate::core::suggestion::{Suggestion, command};
@@ -32,12 +34,37 @@ pub(super) struct SelectedPods {
     pub warnings: Vec<String>,
     /// With `--off-target`, what each workload's replacements must have.
     pub expected: Vec<ExpectedValues>,
+    /// The targets whose replacement starts first.
+    pub moved: BTreeMap<PodUid, DeploymentId>,
+    /// The targets that are left alone, with the reason.
+    pub refused: BTreeMap<PodUid, String>,
 }
 
 impl SelectedPods {
-    fn new(targets: Vec<Target>, mut pods: Vec<TargetPod>, description: String, warnings: Vec<String>) -> Self {
+    pub(super) fn new(
+        targets: Vec<Target>,
+        mut pods: Vec<TargetPod>,
+        description: String,
+        warnings: Vec<String>,
+    ) -> Self {
         pods.retain(|pod| targets.contains(&pod.target));
-        Self { targets, pods, description, warnings, expected: Vec::new() }
+        Self {
+            targets,
+            pods,
+            description,
+            warnings,
+            expected: Vec::new(),
+            moved: BTreeMap::new(),
+            refused: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn is_refused(&self, pod: &TargetPod) -> bool {
+        self.refused.contains_key(&pod.target.uid)
+    }
+
+    pub(super) fn is_moved(&self, pod: &TargetPod) -> bool {
+        self.moved.contains_key(&pod.target.uid) || pod.detachment.is_some()
     }
 
     /// Adds another selection. A pod that both have is evicted once.
@@ -61,7 +88,8 @@ pub(super) async fn select_pods(
     if let Some(selector) = &args.selector {
         selector::validate(lifecycle, &session.connection.namespace, selector).await?;
         let filter = TargetPodFilter { labels: selector.clone(), name: None };
-        let pods = lifecycle.targets(&session.connection.namespace, &filter).await?;
+        let mut pods = lifecycle.targets(&session.connection.namespace, &filter).await?;
+        selection::drop_replacements(&mut pods);
         let description = format!("the selector {selector}");
         let targets = selection::all(&pods);
         let warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
@@ -79,12 +107,13 @@ pub(super) async fn select_pods(
     for reference in &workloads {
         selections.push(by_workload(args, reference, session, lifecycle).await?);
     }
-    let usage = || CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME");
+    let usage =
+        || CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME, or --node NAME");
     selections.into_iter().reduce(SelectedPods::merge).ok_or_else(usage)
 }
 
 /// Parses `TYPE/NAME…` or `TYPE NAME…` into pod names and workloads.
-fn parse_arguments(words: &[String], namespace: &str) -> CommandResult<(Vec<String>, Vec<WorkloadRef>)> {
+pub(super) fn parse_arguments(words: &[String], namespace: &str) -> CommandResult<(Vec<String>, Vec<WorkloadRef>)> {
     let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
     let (names, others) = match words {
         [kind, names @ ..] if is_pod(kind) => (names.to_vec(), Vec::new()),
@@ -145,9 +174,12 @@ async fn by_workload(
     let workload = session.workload(reference).await?;
     let filter = TargetPodFilter { labels: workload.selector.clone(), name: None };
     let pods = lifecycle.targets(&reference.namespace, &filter).await?;
-    let is_owned =
-        |pod: &TargetPod| pod.direct_controller_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
-    let (pods, others): (Vec<_>, Vec<_>) = pods.into_iter().partition(is_owned);
+    let is_owned = |pod: &TargetPod| {
+        let is_detached = pod.detachment.as_ref().is_some_and(|detachment| detachment.deployment.uid == workload.uid);
+        is_detached || pod.direct_controller_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner))
+    };
+    let (mut pods, others): (Vec<_>, Vec<_>) = pods.into_iter().partition(is_owned);
+    selection::drop_replacements(&mut pods);
     let mut targets = selection::all(&pods);
     if !args.off_target {
         let mut warnings = replacement_warnings(session, &workload, &targets).await;
@@ -166,7 +198,8 @@ async fn by_workload(
     // `run.target` is the run's resource values, whereas `targets` are the pods to evict.
     let pod_views = session.cluster.pods(&workload).await?.pods;
     let off_target_pods = pod_views.iter().filter(|pod| selection::is_off_target(pod, &run.target));
-    let off_target_uids = off_target_pods.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+    let detached = pods.iter().filter(|pod| pod.detachment.is_some()).map(|pod| &pod.target.uid);
+    let off_target_uids = off_target_pods.map(|pod| &pod.uid).chain(detached).collect::<BTreeSet<_>>();
     targets.retain(|target| off_target_uids.contains(&target.uid));
     let mut expected = Vec::new();
     if !targets.is_empty() {
@@ -200,7 +233,11 @@ fn off_target_error(error: OffTargetError, reference: &WorkloadRef) -> CommandEr
 }
 
 /// [`replacement_warnings`] for the workloads that own the selected pods.
-async fn replacement_warnings_by_owner(session: &Session, pods: &[TargetPod], selected: &[Target]) -> Vec<String> {
+pub(super) async fn replacement_warnings_by_owner(
+    session: &Session,
+    pods: &[TargetPod],
+    selected: &[Target],
+) -> Vec<String> {
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     let workload = |pod: &'_ TargetPod| match &pod.controller {
         Some(ControllerRef::Workload(workload)) => Some(workload.clone()),

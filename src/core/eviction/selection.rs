@@ -73,6 +73,22 @@ pub(crate) fn all(pods: &[TargetPod]) -> Vec<Target> {
     pods.into_iter().map(|pod| pod.target.clone()).collect()
 }
 
+/// Whether `--node` leaves the pod out: it has ended, or belongs to its node.
+pub(crate) fn stays_on_node(pod: &TargetPod) -> bool {
+    let is_daemon = pod.direct_controller.as_ref().is_some_and(|owner| *owner.kind == *WorkloadKind::DaemonSet.name());
+    is_daemon || pod.is_mirror || pod.terminated.is_some()
+}
+
+/// Drops the replacements that an interrupted move has started, which the same command must not move again.
+pub(crate) fn drop_replacements(pods: &mut Vec<TargetPod>) {
+    let moves = pods.iter().filter_map(|pod| Some((pod.controller.clone(), pod.detachment.as_ref()?.since)));
+    let moves = moves.collect::<BTreeMap<_, _>>();
+    pods.retain(|pod| {
+        let times = pod.created_at.zip(moves.get(&pod.controller));
+        pod.detachment.is_some() || times.is_none_or(|(created, detached)| created.as_second() < detached.as_second())
+    });
+}
+
 /// The ready pods of `selected` that may be evicted at once, and leave their owner no ready pod in `all`.
 pub(crate) fn last_ready_pods<'a>(
     selected: &'a [TargetPod],

@@ -15,6 +15,7 @@ use self::plain::Plain;
 pub(crate) use self::plain::notice;
 use self::summary::Summary;
 use self::tree::Tree;
+pub(crate) use self::wording::pod_name;
 use super::format::json::Json;
 use super::term::mode::Mode;
 use super::{Reporter, Streams, select_reporter};

@@ -17,7 +17,7 @@ use crate::render::term::style::TextStyle;
 use crate::render::term::text;
 
 /// `shop/web-0` if the command spans several namespaces.
-pub(super) fn pod_name(namespace: Option<&str>, name: &str) -> String {
+pub(crate) fn pod_name(namespace: Option<&str>, name: &str) -> String {
     text::sanitize(&namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}/{name}"))).into_owned()
 }
 

@@ -1,0 +1,88 @@
+//! `evict --node`: the pods of a cordoned node, by namespace.
+
+use std::collections::BTreeMap;
+
+use super::EvictArgs;
+use super::selection::{SelectedPods, parse_arguments, replacement_warnings_by_owner};
+use crate::cluster::KubeLifecycle;
+use crate::cluster::eviction::nodes::{self, NamespacedPod};
+use crate::commands::args::selector;
+use crate::commands::session::Session;
+use crate::core::eviction::selection;
+use crate::core::model::recommendation::is_valid_name;
+use crate::core::suggestion::{Suggestion, hint};
+use crate::error::{CommandError, CommandResult};
+
+const BARE_POD: &str = "it has no controller, so nothing would replace it; name it as pod/NAME to evict it";
+
+/// Has at least one namespace, so that an empty node gets a result too.
+pub(super) async fn select_pods(
+    args: &EvictArgs,
+    node: &str,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+) -> CommandResult<BTreeMap<String, SelectedPods>> {
+    let default_namespace = &session.connection.namespace;
+    let (names, workloads) = parse_arguments(&args.pods_or_workload, default_namespace)?;
+    if !workloads.is_empty() {
+        return Err(CommandError::usage("--node takes no workload: narrow it with -n or -l"));
+    }
+    if let Some(selector) = &args.selector {
+        selector::validate(lifecycle, default_namespace, selector).await?;
+    }
+    require_cordon(node, session).await?;
+
+    let labels = args.selector.as_deref().unwrap_or_default();
+    let mut on_node =
+        nodes::pods_on(&session.connection.read, node, session.connection_flags.namespace(), labels).await?;
+    on_node.retain(|one| !selection::stays_on_node(&one.pod));
+    for name in &names {
+        match on_node.iter().filter(|one| *one.pod.target.name == **name).count() {
+            0 => {
+                return Err(CommandError::refused(format!(
+                    "pod {name} is not among the pods to evict from node {node}"
+                )));
+            }
+            1 => {}
+            _ => return Err(CommandError::usage(format!("several namespaces have a pod {name}: choose one with -n"))),
+        }
+    }
+
+    let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+    for NamespacedPod { namespace, pod } in on_node {
+        by_namespace.entry(namespace).or_default().push(pod);
+    }
+    if by_namespace.is_empty() {
+        by_namespace.insert(default_namespace.clone(), Vec::new());
+    }
+
+    let mut selections = BTreeMap::new();
+    for (namespace, pods) in by_namespace {
+        let targets = selection::all(&pods);
+        let warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
+        let bare = pods.iter().filter(|pod| pod.is_bare() && !names.iter().any(|name| **name == *pod.target.name));
+        let refused = bare.map(|pod| (pod.target.uid.clone(), BARE_POD.to_owned())).collect();
+        selections.insert(
+            namespace,
+            SelectedPods { refused, ..SelectedPods::new(targets, pods, format!("node {node}"), warnings) },
+        );
+    }
+    Ok(selections)
+}
+
+async fn require_cordon(node: &str, session: &Session) -> CommandResult<()> {
+    if !is_valid_name(node, 253) {
+        return Err(CommandError::usage(format!("{node:?} is not a valid node name")));
+    }
+    match nodes::is_cordoned(&session.connection.read, node).await? {
+        Some(true) => Ok(()),
+        Some(false) => {
+            Err(CommandError::refused(format!("node {node} is schedulable, so the replacements could land on it"))
+                .hint(hint!["first run: ", Suggestion::kubectl("cordon").operand(node)]))
+        }
+        None => {
+            Err(CommandError::refused(format!("node {node} not found"))
+                .hint(Suggestion::kubectl("get").operand("nodes")))
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! What `evict` will do in each namespace: its mode, its pods and its warnings. Changes nothing.
+
+use std::collections::BTreeMap;
+
+use super::loss_warnings::format_pod_names;
+use super::selection::{self, SelectedPods};
+use super::{EvictArgs, ModeFlag, budget_warnings, loss_warnings, node, surge};
+use crate::cluster::KubeLifecycle;
+use crate::cluster::eviction::Lifecycle as _;
+use crate::cluster::eviction::permissions::permissions_to_evict;
+use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
+use crate::cluster::resources::pdbs::PdbList;
+use crate::commands::session::Session;
+use crate::core::eviction::mode::{Mode, ResolvedMode};
+use crate::core::preflight::PermissionPurpose;
+use crate::error::{CommandError, CommandResult};
+
+pub(super) struct NamespacePlan {
+    pub namespace: String,
+    pub resolved: ResolvedMode,
+    pub selected: SelectedPods,
+}
+
+/// At least one.
+pub(super) async fn plan(
+    args: &EvictArgs,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+) -> CommandResult<Vec<NamespacePlan>> {
+    let mut plans = Vec::new();
+    if let Some(node) = &args.node {
+        for (namespace, selected) in node::select_pods(args, node, session, lifecycle).await? {
+            let resolved = resolve_mode(args.mode, session, lifecycle, &namespace).await?;
+            plans.push(NamespacePlan { namespace, resolved, selected });
+        }
+    } else {
+        let namespace = session.connection.namespace.clone();
+        let resolved = resolve_mode(args.mode, session, lifecycle, &namespace).await?;
+        let selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
+        plans.push(NamespacePlan { namespace, resolved, selected });
+    }
+
+    for plan in &mut plans {
+        if args.surge {
+            plan.add_moves(session).await?;
+        }
+        plan.add_warnings(args, session, lifecycle).await;
+    }
+    Ok(plans)
+}
+
+/// With several namespaces, each names its own.
+pub(super) fn warnings(plans: &[NamespacePlan]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for plan in plans {
+        let prefix = if plans.len() > 1 { format!("In {}: ", plan.namespace) } else { String::new() };
+        warnings.extend(plan.selected.warnings.iter().map(|warning| format!("{prefix}{warning}")));
+    }
+    warnings
+}
+
+impl NamespacePlan {
+    async fn add_moves(&mut self, session: &Session) -> CommandResult<()> {
+        let pods = self.selected.pods.iter().filter(|pod| pod.deployment().is_some()).collect::<Vec<_>>();
+        if pods.is_empty() {
+            return Ok(());
+        }
+        let permissions = permissions_for(RbacFeature::Surge);
+        session.preflight().require_permissions(&self.namespace, &permissions, PermissionPurpose::Run).await?;
+
+        let assessment = surge::assess(session, &self.namespace, &pods).await?;
+        self.selected.moved = assessment.moved;
+        self.selected.refused.extend(assessment.refused);
+        Ok(())
+    }
+
+    async fn add_warnings(&mut self, args: &EvictArgs, session: &Session, lifecycle: &KubeLifecycle) {
+        let Self { namespace, resolved, selected } = self;
+        let evicted = selected.pods.iter().filter(|pod| !selected.is_refused(pod)).cloned().collect::<Vec<_>>();
+        let unmoved = evicted.iter().filter(|pod| !selected.is_moved(pod)).cloned().collect::<Vec<_>>();
+        let max_unavailable = usize::try_from(args.max_unavailable).unwrap_or(usize::MAX);
+
+        let mut needing_surge = loss_warnings::causing_downtime(lifecycle, namespace, &unmoved, max_unavailable).await;
+        let mut warnings = refusals(selected);
+        warnings.extend(loss_warnings::warnings(session, namespace, &evicted, &needing_surge).await);
+        if resolved.mode == Mode::Api {
+            warnings.extend(loss_warnings::skipped_responders(&evicted));
+        }
+        // If budgets cannot be listed, a blocked pod is reported only during its eviction.
+        if let Some(pdbs) = PdbList::list(&session.connection.read, namespace).await.ok().filter(PdbList::may_block) {
+            warnings.extend(budget_warnings::warnings(&pdbs, &unmoved, resolved.mode));
+            needing_surge.extend(budget_warnings::blocked_for_good(&pdbs, &unmoved));
+        }
+
+        let of_other_kinds = unmoved.iter().filter(|pod| pod.deployment().is_none()).collect::<Vec<_>>();
+        if !args.surge {
+            warnings.extend(surge::suggestion(session, namespace, needing_surge).await);
+        } else if !of_other_kinds.is_empty() {
+            let names = format_pod_names(&of_other_kinds);
+            warnings.push(format!("These pods are of no Deployment, and are evicted without --surge: {names}."));
+        }
+        selected.warnings.extend(warnings);
+    }
+}
+
+fn refusals(selected: &SelectedPods) -> Vec<String> {
+    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+    for pod in &selected.pods {
+        if let Some(reason) = selected.refused.get(&pod.target.uid) {
+            by_reason.entry(reason).or_default().push(pod);
+        }
+    }
+    by_reason.into_iter().map(|(reason, pods)| format!("Not evicted: {}: {reason}.", format_pod_names(&pods))).collect()
+}
+
+async fn resolve_mode(
+    flag: ModeFlag,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    namespace: &str,
+) -> CommandResult<ResolvedMode> {
+    let requested = match flag {
+        ModeFlag::Auto => None,
+        ModeFlag::Request => Some(Mode::Request),
+        ModeFlag::Drive => Some(Mode::Drive),
+        ModeFlag::Api => Some(Mode::Api),
+    };
+    let is_served = flag != ModeFlag::Api && lifecycle.is_served().await?;
+    let mode = Mode::select(requested, is_served).ok_or_else(|| {
+        CommandError::refused("the cluster does not serve lifecycle.k8s.io/v1alpha1")
+            .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled")
+            .hint("--mode api evicts without responders")
+    })?;
+    session.preflight().require_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
+    if requested.is_some() || !is_served {
+        return Ok(ResolvedMode::fixed(mode));
+    }
+    // Automatic mode may choose or fall back to `drive`, which needs more permissions.
+    let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
+    Ok(ResolvedMode::automatic(session.version.minor, &missing.iter().map(ToString::to_string).collect::<Vec<_>>()))
+}
