@@ -1,6 +1,7 @@
 //! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all records.
 
 pub(crate) mod contexts;
+mod detached;
 mod evictions;
 pub(crate) mod history;
 pub(crate) mod watch;
@@ -89,7 +90,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     let Some(workload) = session.find_workload(&reference).await? else {
         let deleted = reader.get_deleted(&reference).await?;
         let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
-        return print_status(args, session, &status, None, &[]);
+        return print_status(args, session, &status, None, &[], &[]);
     };
     let mut status = reader.get(&workload).await?;
     if args.watch && status.record.active().is_some() {
@@ -97,6 +98,8 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     }
     let mut pending = evictions::list(session, Some(&reference.namespace)).await;
     pending.retain(|eviction| status.pods.iter().any(|pod| pod.uid == eviction.pod.uid));
+    let mut detached = detached::list(session, Some(&reference.namespace)).await;
+    detached.retain(|pod| pod.workload == reference);
     let mut follow_up = None;
     if args.verify {
         let records = [(RecordOwner::of(&workload), &*status.record)];
@@ -108,7 +111,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         // The follow-up check has the undo, and the values must not be kept.
         status.subcommands.clear();
     }
-    let exit = print_status(args, session, &status, follow_up.as_ref(), &pending)?;
+    let exit = print_status(args, session, &status, follow_up.as_ref(), &pending, &detached)?;
     Ok(if args.exit_code && needs_attention { exit.max(Exit::ChangesPending) } else { exit })
 }
 
@@ -139,6 +142,7 @@ fn print_status(
     status: &Status,
     follow_up: Option<&FollowUp>,
     pending: &[PendingEviction],
+    detached: &[detached::DetachedPod],
 ) -> CommandResult {
     let view = StatusView {
         follow_up,
@@ -153,6 +157,7 @@ fn print_status(
         }
         let row = follow_up.map(|follow_up| Row { context: None, workload: &status.workload, follow_up });
         let text = with_verdicts(workload::table(&view, wide, columns), args, session, Vec::from_iter(row), columns);
+        let text = detached::add_to_text(text, session, detached, columns);
         evictions::add_to_text(text, session, pending, false, columns)
     };
     let document = || {
@@ -160,7 +165,7 @@ fn print_status(
         if let Some(follow_up) = follow_up {
             document.fields["followUp"] = verdicts::json(follow_up);
         }
-        document
+        detached::add_to_document(document, detached)
     };
     show(session, document, text)?;
     Ok(if args.exit_code { scheduled_check_exit(&status.record, &status.final_check) } else { Exit::Done })
@@ -185,12 +190,15 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     formats::validate(&first.output.output, "status")?;
     followup::validate(args.verify, &args.prometheus)?;
     let (mut all_rows, mut pending, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut detached = Vec::new();
     let reads = join_all(sessions.iter().map(|session| read_list(args, session)));
     let results = progress::during(first.mode(), "reading records", None, reads).await;
     for (session, result) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| args.contexts_arg.contexts.len() > 1);
         match result {
             Ok((rows, evictions)) => {
+                let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
+                detached.extend(detached::list(session, namespace).await);
                 all_rows.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row }));
                 pending.extend(evictions.into_iter().map(|item| PendingEviction { context: context.clone(), ..item }));
             }
@@ -219,9 +227,14 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
         });
         let text = table_or_notice(first, &all_rows, args.all_namespaces);
         let text = with_verdicts(text, args, first, verified.collect(), columns);
+        let text = detached::add_to_text(text, first, &detached, columns);
         evictions::add_to_text(text, first, &pending, args.all_namespaces, columns)
     };
-    show(first, || evictions::add_to_document(list::json(&all_rows), &pending), text)?;
+    show(
+        first,
+        || detached::add_to_document(evictions::add_to_document(list::json(&all_rows), &pending), &detached),
+        text,
+    )?;
     Ok(exit)
 }
 
