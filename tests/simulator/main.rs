@@ -60,6 +60,8 @@ mod simulation;
 #[cfg(test)]
 mod startup;
 #[cfg(test)]
+mod surge;
+#[cfg(test)]
 mod trial_room;
 #[cfg(test)]
 mod verdict;

@@ -1,0 +1,284 @@
+//! `evict --surge`: there are never fewer ready pods than before, and no pod is left detached or without an owner.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kapr::sandbox::{Fault, Phase, Sandbox, SandboxConfig, Version};
+use rstest::rstest;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use crate::command_line::{items, text};
+use crate::environment::{NAMESPACE, START};
+use crate::process::{Launch, Process, WallClock};
+
+const EVICT: &str = "evict deployment/web --surge --yes";
+const WEB: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
+const STARTUP: Duration = Duration::from_secs(20);
+
+struct Shop {
+    clock: WallClock,
+    sandbox: Sandbox,
+    processes: AtomicUsize,
+    original_pods: Vec<String>,
+    counts: Arc<Mutex<Counts>>,
+}
+
+/// Changes since the start.
+#[derive(Default, Debug)]
+struct Counts {
+    ready: i32,
+    fewest_ready: i32,
+    detached: i32,
+    most_detached: i32,
+    had_orphan: bool,
+}
+
+fn is_ready(pod: &Value) -> bool {
+    let has_condition =
+        items(&pod["status"]["conditions"]).iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
+    has_condition && pod["metadata"]["deletionTimestamp"].is_null()
+}
+
+fn is_detached(pod: &Value) -> bool {
+    pod["metadata"]["labels"]["pod-template-hash"].is_null()
+}
+
+fn object(api_version: &str, kind: &str, spec: &Value) -> Value {
+    json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "web", "namespace": NAMESPACE}, "spec": spec})
+}
+
+fn budget(field: &str, value: &Value) -> Value {
+    object("policy/v1", "PodDisruptionBudget", &json!({field: value, "selector": {"matchLabels": {"app": "web"}}}))
+}
+
+fn deployment(replicas: usize) -> Value {
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "web"}}]);
+    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "app", "image": "x"}], "volumes": volumes}});
+    let spec = json!({"replicas": replicas, "minReadySeconds": 5, "progressDeadlineSeconds": 120,
+        "selector": {"matchLabels": {"app": "web"}}, "template": template});
+    object("apps/v1", "Deployment", &spec)
+}
+
+impl Shop {
+    async fn new(version: Version, objects: &[Value]) -> Self {
+        let clock = WallClock::new();
+        let sandbox =
+            Sandbox::start(SandboxConfig { version, start_time: START.parse().ok(), ..SandboxConfig::default() }).await;
+        for object in objects {
+            let namespace = text(&object["metadata"]["namespace"]);
+            sandbox.behave(namespace, "", |pod| pod.ready_delay = STARTUP);
+            sandbox
+                .apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}))
+                .await
+                .unwrap();
+            sandbox.apply(object.clone()).await.unwrap();
+        }
+        sleep(Duration::from_mins(1)).await;
+
+        let counts = Arc::<Mutex<Counts>>::default();
+        let observed = Arc::clone(&counts);
+        sandbox.observe(Some(Arc::new(move |resource, before, after| {
+            if resource == "pods" {
+                let change =
+                    |test: fn(&Value) -> bool| i32::from(after.is_some_and(test)) - i32::from(before.is_some_and(test));
+                let mut counts = observed.lock().unwrap();
+                counts.ready += change(is_ready);
+                counts.fewest_ready = counts.fewest_ready.min(counts.ready);
+                counts.detached += change(is_detached);
+                counts.most_detached = counts.most_detached.max(counts.detached);
+                counts.had_orphan |= after.is_some_and(|pod| items(&pod["metadata"]["ownerReferences"]).is_empty());
+            }
+        })));
+        let shop = Self { clock, sandbox, processes: AtomicUsize::new(1), original_pods: Vec::new(), counts };
+        Self { original_pods: shop.pods(), ..shop }
+    }
+
+    fn pods(&self) -> Vec<String> {
+        self.sandbox
+            .view()
+            .list("pods", NAMESPACE)
+            .iter()
+            .map(|pod| text(&pod["metadata"]["name"]).to_owned())
+            .collect()
+    }
+
+    /// Each process is that of another user.
+    fn start(&self, line: &str) -> Process {
+        Launch::new(self.processes.fetch_add(1, Ordering::Relaxed), &self.clock, std::slice::from_ref(&self.sandbox))
+            .start(line)
+    }
+
+    async fn run(&self, line: &str, expected_code: u8) -> String {
+        let (code, output) = tokio::time::timeout(Duration::from_hours(1), self.start(line).finish()).await.unwrap();
+        assert_eq!(code, expected_code, "{line}: {output:#?}");
+        output.stderr + &output.stdout
+    }
+
+    async fn patch(&self, path: &str, spec: Value) {
+        self.sandbox
+            .request("PATCH", path, "application/merge-patch+json", json!({"spec": spec}).to_string().into())
+            .await
+            .unwrap();
+    }
+
+    /// Notifies once this many writes have been stored, and gives the last of them this fault.
+    fn at_write(&self, count: usize, fault: Fault) -> Arc<Notify> {
+        let (reached, writes) = (Arc::new(Notify::new()), AtomicUsize::new(1));
+        let notify = Arc::clone(&reached);
+        self.sandbox.intercept(Some(Arc::new(move |phase, request| {
+            if matches!(phase, Phase::After(_)) && request.is_write() && writes.fetch_add(1, Ordering::Relaxed) == count
+            {
+                notify.notify_one();
+                return fault.clone();
+            }
+            Fault::None
+        })));
+        reached
+    }
+
+    /// Returns how many of the original pods are left.
+    async fn assert_invariants(&self, extra_pods: i32) -> usize {
+        sleep(Duration::from_mins(2)).await;
+        let pods = self.pods();
+        let counts = self.counts.lock().unwrap();
+        assert_eq!(
+            (counts.fewest_ready, counts.ready, counts.detached, counts.had_orphan),
+            (0, 0, 0, false),
+            "{counts:?}"
+        );
+        assert!(counts.most_detached <= extra_pods, "{counts:?}");
+        assert_eq!(pods.len(), self.original_pods.len());
+        pods.iter().filter(|pod| self.original_pods.contains(pod)).count()
+    }
+}
+
+/// With `--timeout`, the writes include those that put the pods back.
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn another_process_finishes_a_move_that_is_killed_at_any_write(
+    #[values(Version::V1_34, Version::V1_37, Version::V1_38)] version: Version,
+    #[values(1, 3)] replicas: usize,
+    #[values("", "--timeout 10s")] flags: &str,
+) {
+    let evict = format!("{EVICT} --max-unavailable 2");
+    for write in 1.. {
+        let shop = Shop::new(version, &[deployment(replicas)]).await;
+        let reached = shop.at_write(write, Fault::Hang);
+        tokio::select! {
+            () = reached.notified() => {}
+            _ = shop.start(&format!("{evict} {flags}")) => return assert!(write > 2),
+        }
+
+        sleep(Duration::from_secs(2)).await;
+        if write == 1 {
+            assert!(
+                shop.run("status deployment/web", 0).await.contains(&format!("evict pod/{}", shop.original_pods[0]))
+            );
+        }
+        shop.run(&evict, 0).await;
+        assert_eq!(shop.assert_invariants(2).await, 0, "write {write}");
+    }
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn a_signal_at_any_write_leaves_no_pod_detached(
+    #[values(Version::V1_34, Version::V1_37, Version::V1_38)] version: Version,
+    #[values(Fault::None, Fault::Drop)] fault: Fault,
+) {
+    for write in 1.. {
+        let shop = Shop::new(version, &[deployment(1), budget("minAvailable", &json!(1))]).await;
+        let reached = shop.at_write(write, fault.clone());
+        let mut process = shop.start(EVICT);
+        let handle = process.handle.clone();
+        tokio::select! {
+            biased;
+            () = reached.notified() => handle.signal(2),
+            code = &mut process => return assert_eq!((code, shop.assert_invariants(1).await), (0, 0)),
+        }
+        process.await;
+        shop.assert_invariants(1).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_is_put_back_at_the_progress_deadline() {
+    let shop = Shop::new(Version::V1_38, &[deployment(2)]).await;
+    for node in ["node-1", "node-2"] {
+        shop.patch(&format!("/api/v1/nodes/{node}"), json!({"unschedulable": true})).await;
+    }
+    let output = shop.run(EVICT, 7).await;
+    for part in ["progress deadline of 120s: cannot schedule", "it was put back", "another pod of its Deployment"] {
+        assert!(output.contains(part), "{output}");
+    }
+    assert_eq!(shop.assert_invariants(1).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_is_not_put_back_after_a_release() {
+    let shop = Shop::new(Version::V1_38, &[deployment(1)]).await;
+    let release = async {
+        sleep(Duration::from_secs(5)).await;
+        shop.patch(WEB, json!({"template": {"metadata": {"annotations": {"release": "2"}}}})).await;
+    };
+    let line = format!("{EVICT} --timeout 10s");
+    let (output, ()) = tokio::join!(shop.run(&line, 5), release);
+    assert!(output.contains("it stays detached (the template has changed)"), "{output}");
+
+    shop.run(EVICT, 0).await;
+    assert_eq!(shop.assert_invariants(1).await, 0);
+}
+
+fn with_strategy(strategy: Value) -> Value {
+    let mut web = deployment(1);
+    web["spec"]["strategy"] = strategy;
+    web
+}
+
+#[rstest]
+#[case(with_strategy(json!({"type": "Recreate"})), "Recreate")]
+#[case(with_strategy(json!({"rollingUpdate": {"maxSurge": "0%", "maxUnavailable": 1}})), "maxSurge")]
+#[case(object("v1", "PersistentVolumeClaim", &json!({"accessModes": ["ReadWriteOncePod"]})), "ReadWriteOncePod")]
+#[case(budget("maxUnavailable", &json!(0)), "at any size")]
+#[case(budget("minAvailable", &json!("100%")), "at any size")]
+#[case(object("policy/v1", "PodDisruptionBudget", &json!({"minAvailable": 1,
+    "selector": {"matchExpressions": [{"key": "pod-template-hash", "operator": "Exists"}]}})), "selects it by")]
+#[tokio::test(start_paused = true)]
+async fn an_unsafe_move_is_neither_suggested_nor_begun(#[case] obstacle: Value, #[case] reason: &str) {
+    let shop = Shop::new(Version::V1_38, &[deployment(1)]).await;
+    let suggests = async || shop.run("evict deployment/web --dry-run client", 0).await.contains("--surge");
+    assert!(suggests().await);
+
+    shop.sandbox.apply(obstacle).await.unwrap();
+    shop.sandbox.clear_requests();
+    assert!(!suggests().await);
+    assert!(shop.run(EVICT, 7).await.contains(reason));
+    assert_eq!(shop.sandbox.requests().iter().filter(|request| request.is_write()).count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_workloads_of_a_cordoned_node_move_side_by_side() {
+    let pod = json!({"nodeName": "node-1", "containers": [{"name": "app", "image": "x"}]});
+    let mut objects = vec![object("v1", "Pod", &pod)];
+    for (namespace, name) in [("shop", "web"), ("shop", "api"), ("pay", "web")] {
+        let mut workload = deployment(2);
+        workload["metadata"] = json!({"namespace": namespace, "name": name});
+        objects.push(workload);
+    }
+    let shop = Shop::new(Version::V1_38, &objects).await;
+    let evict = "evict --node node-1 --surge --yes";
+    assert!(shop.run(evict, 7).await.contains("kubectl cordon node-1"));
+
+    shop.patch("/api/v1/nodes/node-1", json!({"unschedulable": true})).await;
+    let start = Instant::now();
+    let output = shop.run(evict, 8).await;
+    assert!(start.elapsed() < 4 * STARTUP, "two pods in turn, not six");
+    assert!(output.contains("shop/web  Stays: it has no controller"), "{output}");
+    shop.assert_invariants(3).await;
+
+    shop.run(&format!("{evict} pod/web"), 0).await;
+    assert!(shop.run(evict, 0).await.contains("no pod to evict"));
+}
