@@ -96,6 +96,7 @@ fn workload() -> WorkloadView {
     WorkloadView {
         reference: WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "payments".into() },
         uid: "5f6b1f0e-8a8e-4a53-8f9e-3c1f6a3a1a11".into(),
+        is_applied_server_side: false,
         terminating: false,
         replicas: 1,
         template: initial_resources(),
@@ -144,6 +145,8 @@ fn started_rollout(count: usize) -> Rollout {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        rescue: None,
+        overruled: [].into(),
         not_admitted: None,
         job: None,
         known_rollback: None,

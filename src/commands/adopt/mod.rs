@@ -288,7 +288,7 @@ async fn check_all<'a>(
     how: Selected,
 ) -> CommandResult<Checked<'a>> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let result = session.preflight().check_adoption(&reference, args.options(), how).await;
+        let result = Box::pin(session.preflight().check_adoption(&reference, args.options(), how)).await;
         if result.is_err() {
             fail_if_locked(session, &reference).await?;
         }

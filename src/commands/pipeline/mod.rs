@@ -251,7 +251,7 @@ impl<'a> Target<'a> {
     pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
         match &self.operation {
             Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
-            Operation::Control(request, target) => request.preflight(self.session, target, warn).await,
+            Operation::Control(request, target) => Box::pin(request.preflight(self.session, target, warn)).await,
         }
     }
 

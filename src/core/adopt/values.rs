@@ -85,11 +85,7 @@ impl AdoptableValues {
             template,
             policy: Policy::default(),
             reason: None,
-            origin: if run.is_validated() {
-                format!("what stands of run {number}")
-            } else {
-                format!("what run {number} was undone to")
-            },
+            origin: origin(run),
             supersedes: None,
             metrics: None,
             history: Vec::new(),
@@ -153,6 +149,16 @@ impl AdoptableValues {
             count: 1 + lacking.count(),
             is_managed: workload.managed_by.is_some(),
         })))
+    }
+}
+
+/// Where the values of an adoption come from, if they are not simply those of the last run.
+fn origin(last: &Run) -> String {
+    let number = last.started.run;
+    if last.is_validated() {
+        format!("what stands of run {number}")
+    } else {
+        format!("what run {number} was undone to")
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn kill_at_current_limit(
     (!runs.iter().any(has_raised_since)).then_some(killed_at)
 }
 
-/// The values that give the container at least this memory limit. They lower it in no pod, and keep the QoS class.
+/// The values that give the container at least this memory limit. They lower it in no pod, and keep the `QoS` class.
 pub(crate) fn with_memory_limit<'a>(name: &str, limit: u64, pods: impl Iterator<Item = &'a PodView>) -> Resources {
     let mut values = Resources::default();
     values.set(ResourceKey::LimitsMemory, Some(limit));

@@ -224,8 +224,8 @@ impl Review {
         let is_deployed = changed.iter().all(|slot| workload.template.amount(slot) == branch.head.amount(slot));
         let kept = standing.values();
         let is_merged_early = |one: &Setting| workload.template.has(one) && !kept.has(one) && !branch.base.has(one);
+        let decision = decide(objections.into_iter().flatten().next(), unvalidated.as_ref(), &untested, is_deployed);
         Some(Self {
-            decision: decide(objections.into_iter().flatten().next(), unvalidated.as_ref(), &untested, is_deployed),
             before: branch.base.clone(),
             after: branch.head.clone(),
             requests: facts.requests_change(),
@@ -233,10 +233,7 @@ impl Review {
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
-            outgrown: Vec::new(),
-            pin_violations: Vec::new(),
             other_changes,
-            not_held: None,
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
             may_restart: workload.replicas > 0 || branch.new_replicas.is_some(),
@@ -245,6 +242,7 @@ impl Review {
             untested,
             unvalidated,
             rejections,
+            ..Self::new(decision)
         })
     }
 

@@ -99,18 +99,19 @@ pub(crate) fn inspect_run(
         // For a ready pod, use the time at which its step was recorded as at target.
         recorded.ready_at_target.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
     };
-    let ready_time = |pod: &TrackedRunPod| {
-        if let PodProgress::AtTarget { ready_since, .. } = pod.progress { ready_since.map(wall) } else { None }
-    };
     let result = outcome
         .map(|(outcome, at)| as_of_end(result(&rollout, &Conclusion::Ended(outcome), observation), at, observation));
     RunInspection {
         pods: rollout.run.pods.iter().map(|(uid, pod)| (uid.clone(), event(&rollout, uid, pod, observation))).collect(),
         since: touched().map(|(uid, recorded, pod)| (uid.clone(), since(recorded, pod))).collect(),
-        ready_since: touched().filter_map(|(uid, _, pod)| Some((uid.clone(), ready_time(pod)?))).collect(),
+        ready_since: touched().filter_map(|(uid, _, pod)| Some((uid.clone(), wall(ready_time(pod)?)))).collect(),
         waiting,
         result,
     }
+}
+
+const fn ready_time(pod: &TrackedRunPod) -> Option<ConnectedInstant> {
+    if let PodProgress::AtTarget { ready_since, .. } = pod.progress { ready_since } else { None }
 }
 
 /// If a wait has no recorded start, uses the time of the last entry and drops the deadline. Otherwise the wait would

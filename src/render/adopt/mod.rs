@@ -135,10 +135,9 @@ impl Reporter for AdoptReporter {
         match event {
             Event::Started(started) => self.is_single = started.eligible == 1,
             Event::Notice { level: Level::Warning, message } => self.log(&format!("Warning: {message}")),
+            Event::Notice { level: Level::Caveat, .. } if !self.is_wide => {}
             Event::Notice { level: Level::Caveat, message } => {
-                if self.is_wide {
-                    self.shared.lock().caveats.insert(message.clone());
-                }
+                self.shared.lock().caveats.insert(message.clone());
             }
             Event::Notice { message, .. } => self.log(message),
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {

@@ -267,10 +267,8 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         let files = totals.files.as_ref().filter(|_| is_whole);
         for (item, suggestion) in merged {
             let export = flags.without_git(&suggestion);
-            add(
-                label,
-                &with_flags(if let Some(files) = files { suggestion.selecting(files) } else { suggestion }, item),
-            );
+            let suggestion = if let Some(files) = files { suggestion.selecting(files) } else { suggestion };
+            add(label, &with_flags(suggestion, item));
             if let Some(export) = export {
                 add(WITHOUT_GIT, &with_flags(export, item));
             }

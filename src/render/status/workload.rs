@@ -160,10 +160,10 @@ fn run_fields(view: &StatusView<'_>, run: &Run, is_brief: bool, page: &mut Page)
     if let Some(result) = status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref()) {
         page.messages("cause", wording::cause(result));
         // The state line has the crashes.
-        let is_note = |problem: &&Problem| {
-            !matches!(problem, Problem::Crashed { .. } | Problem::LacksValues { .. } | Problem::TemplateLacksValues)
-                && !(status.remedy.is_some() && matches!(problem, Problem::Unready { .. }))
-                && result.contradiction.as_ref() != Some(problem)
+        let is_note = |problem: &&Problem| match problem {
+            Problem::Crashed { .. } | Problem::LacksValues { .. } | Problem::TemplateLacksValues => false,
+            Problem::Unready { .. } if status.remedy.is_some() => false,
+            _ => result.contradiction.as_ref() != Some(problem),
         };
         for problem in status.final_check.problems().iter().filter(is_note) {
             page.messages("warning", [problem]);
