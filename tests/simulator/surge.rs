@@ -1,5 +1,6 @@
 //! `evict --surge`: there are never fewer ready pods than before, and no pod is left detached or without an owner.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -226,7 +227,42 @@ async fn a_pod_is_not_put_back_after_a_release() {
     };
     let line = format!("{EVICT} --timeout 10s");
     let (output, ()) = tokio::join!(shop.run(&line, 5), release);
-    assert!(output.contains("it stays detached (the template has changed)"), "{output}");
+    assert!(output.contains("it stays detached (its ReplicaSet has been replaced)"), "{output}");
+
+    shop.run(EVICT, 0).await;
+    assert_eq!(shop.assert_invariants(1).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_replacement_is_marked_as_surplus() {
+    let shop = Shop::new(Version::V1_38, &[deployment(2)]).await;
+    let marked = Arc::<Mutex<BTreeSet<String>>>::default();
+    let observed = Arc::clone(&marked);
+    shop.sandbox.observe(Some(Arc::new(move |_, _, after| {
+        if let Some(metadata) = after.map(|pod| &pod["metadata"])
+            && metadata["annotations"]["controller.kubernetes.io/pod-deletion-cost"] == "-2147483647"
+        {
+            observed.lock().unwrap().insert(text(&metadata["name"]).to_owned());
+        }
+    })));
+
+    shop.run(&format!("{EVICT} --timeout 23s"), 5).await;
+    let is_original = marked.lock().unwrap().iter().map(|pod| shop.original_pods.contains(pod)).collect::<Vec<_>>();
+    assert_eq!(is_original, [false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_is_not_put_back_into_a_recreated_replica_set() {
+    let shop = Shop::new(Version::V1_38, &[deployment(1)]).await;
+    let (set, _) = shop.original_pods[0].rsplit_once('-').unwrap();
+    let delete = async {
+        sleep(Duration::from_secs(5)).await;
+        let path = format!("/apis/apps/v1/namespaces/shop/replicasets/{set}");
+        shop.sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
+    };
+    let line = format!("{EVICT} --timeout 10s");
+    let (output, ()) = tokio::join!(shop.run(&line, 5), delete);
+    assert!(output.contains("it stays detached"), "{output}");
 
     shop.run(EVICT, 0).await;
     assert_eq!(shop.assert_invariants(1).await, 0);

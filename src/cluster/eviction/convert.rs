@@ -90,10 +90,11 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
     })
 }
 
-/// The name ends up in a request's path, and anyone who may patch the pod can write it.
+/// The names end up in a request's path, and anyone who may patch the pod can write them.
 fn detachment(meta: &ObjectMeta) -> Option<Box<Detachment>> {
     let detachment: Box<Detachment> = serde_json::from_str(meta.annotations.as_ref()?.get(DETACHED)?).ok()?;
-    is_valid_name(&detachment.deployment.name, 253).then_some(detachment)
+    (is_valid_name(&detachment.deployment.name, 253) && is_valid_name(detachment.replica_set(), 253))
+        .then_some(detachment)
 }
 
 fn deployment_of(meta: &ObjectMeta, detachment: &Detachment) -> ControllerRef {

@@ -54,6 +54,8 @@ fn view(object: &DynamicObject, is_known_kind: bool) -> OwnerView {
         // The annotation of an empty ReplicaSet is no longer updated.
         controller_replicas: annotated.filter(|_| replicas > Some(0)),
         min_ready: Duration::from_secs(min_ready.unwrap_or_default().into()),
+        created_at: object.creation_timestamp().map(|time| time.0),
+        surplus: 0,
         revision: object.annotations().get("deployment.kubernetes.io/revision").and_then(|text| text.parse().ok()),
         progress_deadline: spec["progressDeadlineSeconds"].as_u64().map(Duration::from_secs),
         has_controller: object.owner_references().iter().any(|owner| owner.controller == Some(true)),

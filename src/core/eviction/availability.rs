@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::objects::{ControllerRef, OwnerRef, TargetPod};
 use super::owner::OwnerState;
-use super::surge::Replicas;
+use super::surge::{NewPod, Replicas};
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::WorkloadKind;
 use crate::core::time::after;
@@ -53,6 +53,7 @@ struct TrackedPod {
     name: Box<str>,
     is_ready: bool,
     ready_since: Option<Timestamp>,
+    created_at: Option<Timestamp>,
     /// Neither terminating nor terminated.
     is_active: bool,
     /// The end of its grace period, if it is being deleted.
@@ -201,6 +202,7 @@ impl Availability {
             ready_since: pod.ready_since,
             is_active: pod.is_active(),
             deleting_at: pod.deleting_at,
+            created_at: pod.created_at,
             is_released: pod.controller.as_ref() != Some(&controller) || pod.detachment.is_some(),
             has_node: pod.node.is_some(),
             unschedulable: pod.unschedulable.clone(),
@@ -307,10 +309,18 @@ impl Availability {
             Some(TrackedPod { name, unschedulable: Some(message), .. }) => format!("cannot schedule {name}: {message}"),
             Some(pod) => format!("{} is not ready", pod.name),
             None if available < workload.ready() => "minReadySeconds has not passed".to_owned(),
-            None => "its ReplicaSet has created no pod yet".to_owned(),
+            None if workload.state.is_none() => "reading its Deployment".to_owned(),
+            None => "no new pod yet; a refusal would be in its ReplicaSet's events".to_owned(),
         };
         let deployment = workload.state.and_then(OwnerState::view);
-        Replicas { deployment, ready: workload.ready() + detached, available: available + detached, obstacle }
+
+        let active = workload.replicas().filter(|pod| pod.is_active);
+        let mut newest = active
+            .filter_map(|pod| Some(NewPod { created_at: pod.created_at?, name: pod.name.clone() }))
+            .collect::<Vec<_>>();
+        newest.sort_by_key(|pod| std::cmp::Reverse(pod.created_at));
+        newest.truncate(detached + 1);
+        Replicas { deployment, newest, ready: workload.ready() + detached, available: available + detached, obstacle }
     }
 
     fn pod(&self, uid: &PodUid) -> Option<&TrackedPod> {

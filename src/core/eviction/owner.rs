@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
+
 /// The fields of an owner that bound an eviction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OwnerView {
@@ -12,8 +14,11 @@ pub struct OwnerView {
     /// `spec.minReadySeconds`.
     pub min_ready: Duration,
     pub has_controller: bool,
-    /// Both only for a Deployment.
+    pub created_at: Option<Timestamp>,
+    /// Of a Deployment, or of its ReplicaSet.
     pub revision: Option<u64>,
+    /// How many more replicas a Deployment's ReplicaSets have during a release.
+    pub surplus: usize,
     pub progress_deadline: Option<Duration>,
 }
 
@@ -54,7 +59,15 @@ impl OwnerState {
                 annotated.max(found().map(|set| set.replicas).sum())
             }
         };
-        Self::Found(OwnerView { replicas, min_ready, has_controller: false, ..self.view().unwrap_or_default() })
+        let surplus =
+            found().filter_map(|set| set.replicas).sum::<usize>().saturating_sub(replicas.unwrap_or_default());
+        Self::Found(OwnerView {
+            replicas,
+            surplus,
+            min_ready,
+            has_controller: false,
+            ..self.view().unwrap_or_default()
+        })
     }
 }
 
@@ -70,7 +83,8 @@ mod tests {
     }
 
     #[rstest]
-    #[case::surge(found(3, false), &[found(3, true), found(1, true)], found(3, false))]
+    #[case::surge(found(3, false), &[found(3, true), found(1, true)],
+        OwnerState::Found(OwnerView { replicas: Some(3), surplus: 1, ..OwnerView::default() }))]
     #[case::orphaned(Gone, &[found(4, false)], found(4, false))]
     #[case::name_taken(found(1, false), &[found(4, false)], found(5, false))]
     #[case::only_the_sets_are_readable(Unreadable, &[found(2, true), Gone], found(2, false))]

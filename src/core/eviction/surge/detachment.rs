@@ -34,6 +34,16 @@ pub struct DeploymentId {
 }
 
 impl Detachment {
+    pub(crate) fn replica_set(&self) -> &str {
+        self.controller["name"].as_str().unwrap_or_default()
+    }
+
+    /// Whether an object was created after the pod was detached. The API server drops the fraction of a second, and kapr
+    /// knows its clock only that well.
+    pub(crate) fn precedes(&self, created_at: Timestamp) -> bool {
+        created_at.as_second() >= self.since.as_second() - 1
+    }
+
     /// The Deployment becomes an owner that does not control the pod. Its ReplicaSet would not do, because a release may
     /// delete that.
     pub(super) fn detach(&self, pod: &TargetPod) -> Write {
@@ -42,7 +52,7 @@ impl Detachment {
         self.write(pod, owner, &json!({HASH_LABEL: null, DETACHED: "true"}), Some(&json!(self).to_string()))
     }
 
-    /// The ReplicaSet then deletes its surplus pod: an unready one first, and otherwise usually the newest.
+    /// The ReplicaSet then deletes its surplus pod: see [`mark_as_surplus`].
     pub(super) fn put_back(&self, pod: &TargetPod) -> Write {
         self.write(pod, self.controller.clone(), &json!({HASH_LABEL: self.template_hash, DETACHED: null}), None)
     }
@@ -58,4 +68,10 @@ impl Detachment {
         });
         Write::PatchPod { name: pod.target.name.clone(), metadata }
     }
+}
+
+/// Makes the ReplicaSet delete this pod first. Otherwise it prefers pods that share a node, whatever their age.
+pub(super) fn mark_as_surplus(name: &str) -> Write {
+    let annotations = json!({"controller.kubernetes.io/pod-deletion-cost": (-i32::MAX).to_string()});
+    Write::PatchPod { name: name.into(), metadata: json!({"annotations": annotations}) }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use self::detachment::{DeploymentId, Detachment, HASH_LABEL};
+use self::detachment::{DeploymentId, Detachment, HASH_LABEL, mark_as_surplus};
 use super::objects::TargetPod;
 use super::owner::OwnerView;
 use super::requester::{DesiredEviction, PodEviction};
@@ -37,14 +37,48 @@ pub(crate) struct Replicas {
     pub available: usize,
     /// What keeps a replacement from being available.
     pub obstacle: String,
+    /// Its newest pods, one for each that is detached.
+    pub newest: Vec<NewPod>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct NewPod {
+    pub name: Box<str>,
+    pub created_at: Timestamp,
+}
+
+/// Whose requests ask for the pod's eviction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Requesters {
+    pub kapr: bool,
+    pub others: bool,
+}
+
+/// A detached pod's owners, or `None` for one that is gone.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Owners {
+    pub deployment: Option<OwnerView>,
+    pub replica_set: Option<OwnerView>,
+}
+
+impl Owners {
+    /// A ReplicaSet that is outdated, empty or recreated would have the pod deleted at once, without an eviction.
+    fn would_keep(&self, pod: &TargetPod, detachment: &Detachment) -> bool {
+        let (Some(deployment), Some(set)) = (self.deployment, self.replica_set) else { return false };
+        let has_same_template = [detachment.revision, set.revision].contains(&deployment.revision);
+        let is_recreated = set.created_at > pod.created_at && set.created_at.is_some_and(|at| detachment.precedes(at));
+        has_same_template && set.replicas > Some(0) && !is_recreated
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum MoveStep {
     Wait,
     Write(Box<Write>),
-    /// For [`PodMove::on_revision`].
-    ReadDeployment,
+    /// For [`PodMove::on_owners`].
+    ReadOwners {
+        replica_set: Box<str>,
+    },
     Evict,
 }
 
@@ -55,7 +89,10 @@ pub(crate) struct PodMove {
     was_detached: bool,
     /// The last write, until the pod's watch has caught up with it.
     unseen: Option<UnseenWrite>,
-    template: Template,
+    undo: Undo,
+    /// The replacements that are marked as surplus, and the one whose write has no answer yet.
+    marked: Vec<Box<str>>,
+    marking: Option<Box<str>>,
     /// Why the pod was not put back.
     left_because: Option<String>,
 }
@@ -67,13 +104,13 @@ enum Phase {
     Ended,
 }
 
-/// What is known of the template, since the move was given up.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Template {
-    Unread,
-    AtRevision(Option<u64>),
-    /// It has changed, and the eviction has had its second try.
-    ChangedAndRetried,
+/// The progress of a move that was given up.
+#[derive(Clone, Debug)]
+enum Undo {
+    OwnersUnread,
+    OwnersRead(Box<Owners>),
+    /// The pod cannot be put back, and its eviction has had a second try.
+    Retried,
 }
 
 #[derive(Clone, Debug)]
@@ -87,7 +124,7 @@ struct UnseenWrite {
 impl Replicas {
     /// Whether as many pods serve without the detached one as did before, or as are still wanted.
     fn have_replaced(&self, detachment: &Detachment) -> bool {
-        let desired = self.deployment.and_then(|deployment| deployment.replicas);
+        let desired = self.deployment.and_then(|deployment| Some(deployment.replicas? + deployment.surplus));
         desired.is_some_and(|desired| self.available >= detachment.ready.min(desired))
     }
 }
@@ -99,7 +136,9 @@ impl PodMove {
             phase: Phase::Queued,
             was_detached: false,
             unseen: None,
-            template: Template::Unread,
+            undo: Undo::OwnersUnread,
+            marked: Vec::new(),
+            marking: None,
             left_because: None,
         }
     }
@@ -115,7 +154,8 @@ impl PodMove {
     }
 
     /// The last write has succeeded, or its precondition has failed. Either way, the pod has a newer version.
-    pub(crate) const fn on_answer(&mut self) {
+    pub(crate) fn on_answer(&mut self) {
+        self.marked.extend(self.marking.take());
         if let Some(unseen) = &mut self.unseen {
             unseen.is_answered = true;
         }
@@ -132,17 +172,16 @@ impl PodMove {
         self.left_because = Some(reason.to_owned());
     }
 
-    pub(crate) const fn on_revision(&mut self, revision: Option<u64>) {
-        self.template = Template::AtRevision(revision);
+    pub(crate) fn on_owners(&mut self, owners: Box<Owners>) {
+        self.undo = Undo::OwnersRead(owners);
     }
 
-    /// `is_requested_by_others`: another requester wants the pod evicted.
     pub(crate) fn next(
         &mut self,
         eviction: &mut PodEviction,
         pod: Option<&TargetPod>,
         replicas: &Replicas,
-        is_requested_by_others: bool,
+        requesters: Requesters,
         now: Timestamp,
     ) -> MoveStep {
         let Phase::Started(since) = self.phase else { return MoveStep::Wait };
@@ -171,14 +210,18 @@ impl PodMove {
                 eviction
                     .withdraw(&format!("no replacement within the progress deadline of {seconds}s: {obstacle}"), now);
             }
+            // An earlier process has left a request, on which the cluster may act at any time.
+            DesiredEviction::Queued if requesters.kapr && replicas.deployment.is_some() => {
+                eviction.withdraw(&format!("its replacement has not stayed ready: {}", replicas.obstacle), now);
+            }
             DesiredEviction::Evict if !is_replaced => {
                 eviction.withdraw(&format!("too few other pods have stayed ready: {}", replicas.obstacle), now);
             }
             // Putting it back would delete the replacement just before the pod itself goes.
-            DesiredEviction::Finished(_) if is_requested_by_others && is_replaced => {
+            DesiredEviction::Finished(_) if requesters.others && is_replaced => {
                 self.abandon("another request still asks for its eviction");
             }
-            DesiredEviction::Finished(_) => return self.undo(pod, detachment, is_replaced),
+            DesiredEviction::Finished(_) => return self.undo(pod, detachment, replicas),
             DesiredEviction::Queued | DesiredEviction::Evict | DesiredEviction::Withdraw { .. } => {}
         }
         MoveStep::Wait
@@ -207,19 +250,23 @@ impl PodMove {
         MoveStep::Wait
     }
 
-    /// The ReplicaSet of an older template would delete the pod at once, without an eviction.
-    fn undo(&mut self, pod: &TargetPod, detachment: &Detachment, is_replaced: bool) -> MoveStep {
-        match self.template {
-            Template::Unread => MoveStep::ReadDeployment,
-            Template::AtRevision(revision) if revision == detachment.revision => {
-                self.write(detachment.put_back(pod), pod)
+    fn undo(&mut self, pod: &TargetPod, detachment: &Detachment, replicas: &Replicas) -> MoveStep {
+        match &self.undo {
+            Undo::OwnersUnread => MoveStep::ReadOwners { replica_set: detachment.replica_set().into() },
+            Undo::OwnersRead(owners) if owners.would_keep(pod, detachment) => {
+                let mut replacements = replicas.newest.iter().filter(|new| detachment.precedes(new.created_at));
+                self.marking = replacements.find(|new| !self.marked.contains(&new.name)).map(|new| new.name.clone());
+                match &self.marking {
+                    Some(name) => MoveStep::Write(Box::new(mark_as_surplus(name))),
+                    None => self.write(detachment.put_back(pod), pod),
+                }
             }
-            Template::AtRevision(_) if is_replaced => {
-                self.template = Template::ChangedAndRetried;
+            Undo::OwnersRead(_) if replicas.have_replaced(detachment) => {
+                self.undo = Undo::Retried;
                 MoveStep::Evict
             }
-            Template::AtRevision(_) | Template::ChangedAndRetried => {
-                self.abandon("the template has changed");
+            Undo::OwnersRead(_) | Undo::Retried => {
+                self.abandon("its ReplicaSet has been replaced");
                 MoveStep::Wait
             }
         }
@@ -237,7 +284,9 @@ impl PodMove {
             _ if self.unseen.is_some() => Some(format!("it may be detached: {RERUN}")),
             (Some(_), Some(reason)) => Some(format!("it stays detached ({reason}): {RERUN}")),
             (Some(_), None) => Some(format!("it stays detached: {RERUN}")),
-            (None, _) => self.was_detached.then(|| "it was put back".to_owned()),
+            (None, _) if !self.was_detached => None,
+            (None, _) if pod.is_active() && pod.labels.contains_key(HASH_LABEL) => Some("it was put back".to_owned()),
+            (None, _) => Some("a controller has adopted or deleted it".to_owned()),
         }
     }
 }

@@ -12,9 +12,9 @@ use crate::cluster::ClusterError;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::outcome::EvictStopReason;
-use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
+use crate::core::eviction::surge::Owners;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
 use crate::core::run::event::Level;
@@ -40,7 +40,7 @@ const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) enum ApiResponse {
     Written(PodUid, Box<(Write, LifecycleWriteResult)>),
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
-    Deployment(PodUid, Result<Option<OwnerView>, ClusterError>),
+    MoveOwners(PodUid, Result<Box<Owners>, ClusterError>),
     DesiredReplicas(Result<Vec<OwnerReading>, ClusterError>),
 }
 
@@ -77,7 +77,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                     (slot.budgets, slot.dirty) = (budgets, true);
                 }
             }
-            ApiResponse::Deployment(uid, read) => self.on_deployment(&uid, read, now),
+            ApiResponse::MoveOwners(uid, read) => self.on_move_owners(&uid, read, now),
             ApiResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
         }
     }

@@ -10,10 +10,9 @@ use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
 use crate::core::eviction::event::PodEvent;
 use crate::core::eviction::objects::OwnerRef;
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
-use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
-use crate::core::eviction::surge::{MoveStep, Replicas};
+use crate::core::eviction::surge::{MoveStep, Owners, Replicas, Requesters};
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::WorkloadKind;
 use crate::engine::eviction::pod_slot::PodSlot;
@@ -34,12 +33,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let Some(slot) = self.pods.get_mut(uid) else { return false };
         let Some(pod_move) = &mut slot.pod_move else { return false };
         let observation = self.cache.observe(&slot.eviction.target, now);
-        let is_requested_by_others = observation
-            .requests
-            .iter()
-            .any(|request| request.name != slot.eviction.request_name && request.wants_eviction());
+        let names =
+            || observation.requests.iter().filter(|request| request.wants_eviction()).map(|request| &request.name);
+        let own = &slot.eviction.request_name;
+        let requesters = Requesters { kapr: names().any(|name| name == own), others: names().any(|name| name != own) };
 
-        match pod_move.next(&mut slot.eviction, observation.pod, replicas, is_requested_by_others, now) {
+        match pod_move.next(&mut slot.eviction, observation.pod, replicas, requesters, now) {
             MoveStep::Wait => false,
             MoveStep::Evict => {
                 if slot.eviction.is_finished() {
@@ -53,34 +52,34 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 self.send(uid, *write);
                 true
             }
-            MoveStep::ReadDeployment => {
-                let deployment = OwnerRef {
+            MoveStep::ReadOwners { replica_set } => {
+                let owner = |kind: WorkloadKind, name| OwnerRef {
                     api_version: WorkloadKind::APPS_API_VERSION.into(),
-                    kind: WorkloadKind::Deployment.name().into(),
-                    name: pod_move.deployment.name.as_str().into(),
+                    kind: kind.name().into(),
+                    name,
+                };
+                let deployment = owner(WorkloadKind::Deployment, pod_move.deployment.name.as_str().into());
+                let replica_set = owner(WorkloadKind::ReplicaSet, replica_set);
+                let (runner, uid) = (self.runner, uid.clone());
+                let read = async move {
+                    let deployment = runner.lifecycle.owner(&runner.namespace, &deployment).await?;
+                    let replica_set = runner.lifecycle.owner(&runner.namespace, &replica_set).await?;
+                    Ok(Box::new(Owners { deployment, replica_set }))
                 };
                 slot.is_writing = true;
-                let (runner, uid) = (self.runner, uid.clone());
-                self.in_flight.push(Box::pin(async move {
-                    ApiResponse::Deployment(uid, runner.lifecycle.owner(&runner.namespace, &deployment).await)
-                }));
+                self.in_flight.push(Box::pin(async move { ApiResponse::MoveOwners(uid, read.await) }));
                 true
             }
         }
     }
 
-    pub(super) fn on_deployment(
-        &mut self,
-        uid: &PodUid,
-        read: Result<Option<OwnerView>, ClusterError>,
-        now: Timestamp,
-    ) {
+    pub(super) fn on_move_owners(&mut self, uid: &PodUid, read: Result<Box<Owners>, ClusterError>, now: Timestamp) {
         let Some(slot) = self.pods.get_mut(uid) else { return };
         slot.is_writing = false;
         let Some(pod_move) = &mut slot.pod_move else { return };
         slot.dirty = true;
         match read {
-            Ok(deployment) => pod_move.on_revision(deployment.and_then(|view| view.revision)),
+            Ok(owners) => pod_move.on_owners(owners),
             Err(ClusterError::Unknown { .. }) => slot.back_off(now),
             Err(error) => pod_move.abandon(&error.to_string()),
         }
