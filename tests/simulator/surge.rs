@@ -106,7 +106,6 @@ impl Shop {
             .collect()
     }
 
-    /// Each process is that of another user.
     fn start(&self, line: &str) -> Process {
         Launch::new(self.processes.fetch_add(1, Ordering::Relaxed), &self.clock, std::slice::from_ref(&self.sandbox))
             .start(line)
@@ -278,6 +277,8 @@ fn with_strategy(strategy: Value) -> Value {
 #[case(with_strategy(json!({"type": "Recreate"})), "Recreate")]
 #[case(with_strategy(json!({"rollingUpdate": {"maxSurge": "0%", "maxUnavailable": 1}})), "maxSurge")]
 #[case(object("v1", "PersistentVolumeClaim", &json!({"accessModes": ["ReadWriteOncePod"]})), "ReadWriteOncePod")]
+#[case(object("apps/v1", "ReplicaSet", &json!({"replicas": 0, "selector": deployment(0)["spec"]["selector"],
+    "template": deployment(0)["spec"]["template"]})), "would adopt it")]
 #[case(budget("maxUnavailable", &json!(0)), "at any size")]
 #[case(budget("minAvailable", &json!("100%")), "at any size")]
 #[case(object("policy/v1", "PodDisruptionBudget", &json!({"minAvailable": 1,

@@ -19,6 +19,8 @@ pub(crate) struct SurgeReader<'a> {
     client: &'a Client,
     budgets: PdbList,
     selectors: Vec<NamedSelector>,
+    /// Those that adopt any matching pod without a controller.
+    controllers: Vec<NamedSelector>,
 }
 
 struct NamedSelector {
@@ -59,7 +61,17 @@ impl<'a> SurgeReader<'a> {
                 pod_selectors(&policy["spec"]).filter_map(|one| NamedSelector::of("NetworkPolicy", &policy, one)),
             );
         }
-        Ok(Self { client, budgets, selectors })
+
+        let mut controllers = Vec::new();
+        for (kind, resource) in [("DaemonSet", "daemonsets"), ("ReplicaSet", "replicasets")] {
+            let sets = list("/apis/apps/v1", resource).await?;
+            controllers.extend(sets.iter().filter_map(|set| NamedSelector::of(kind, set, &set["spec"]["selector"])));
+        }
+        for controller in list("/api/v1", "replicationcontrollers").await? {
+            let selector = json!({"matchLabels": controller["spec"]["selector"]});
+            controllers.extend(NamedSelector::of("ReplicationController", &controller, &selector));
+        }
+        Ok(Self { client, budgets, selectors, controllers })
     }
 
     pub(crate) async fn deployment(&self, workload: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
@@ -79,7 +91,10 @@ impl<'a> SurgeReader<'a> {
         detached.remove(HASH_LABEL);
         let differs = |one: &&NamedSelector| selects(&one.selector, &pod.labels) != selects(&one.selector, &detached);
         let selected_by_hash = self.selectors.iter().find(differs).map(|one| one.object.clone());
+        let adopter =
+            self.controllers.iter().find(|one| selects(&one.selector, &detached)).map(|one| one.object.clone());
         Ok(SurgeFacts {
+            adopter,
             claims,
             selected_by_hash,
             budgets: self.budgets.covering(&pod.labels),

@@ -196,7 +196,10 @@ const SURGE: &[PermissionRule] = &[
     required("services", LIST, "check that a detached pod keeps its traffic"),
     required("networkpolicies.networking.k8s.io", LIST, "check that a detached pod keeps its traffic"),
     required("poddisruptionbudgets.policy", LIST, "check that a detached pod keeps its budget"),
-    required("configmaps", &["get"], "check that no run is in progress"),
+    required("replicasets.apps", &["get", "list"], "check who would keep or adopt a detached pod"),
+    required("daemonsets.apps", LIST, "check who would keep or adopt a detached pod"),
+    required("replicationcontrollers", LIST, "check who would keep or adopt a detached pod"),
+    required("configmaps", &["get", "list"], "check that no run is in progress, and run status"),
 ];
 
 const PERSIST: &[PermissionRule] = &[

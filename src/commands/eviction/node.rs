@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::EvictArgs;
 use super::selection::{SelectedPods, parse_arguments, replacement_warnings_by_owner};
+use super::{DryRun, EvictArgs};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::nodes::{self, NamespacedPod};
 use crate::commands::args::selector;
@@ -30,7 +30,7 @@ pub(super) async fn select_pods(
     if let Some(selector) = &args.selector {
         selector::validate(lifecycle, default_namespace, selector).await?;
     }
-    require_cordon(node, session).await?;
+    require_cordon(args, node, session).await?;
 
     let labels = args.selector.as_deref().unwrap_or_default();
     let mut on_node =
@@ -70,12 +70,16 @@ pub(super) async fn select_pods(
     Ok(selections)
 }
 
-async fn require_cordon(node: &str, session: &Session) -> CommandResult<()> {
+async fn require_cordon(args: &EvictArgs, node: &str, session: &Session) -> CommandResult<()> {
     if !is_valid_name(node, 253) {
         return Err(CommandError::usage(format!("{node:?} is not a valid node name")));
     }
     match nodes::is_cordoned(&session.connection.read, node).await? {
         Some(true) => Ok(()),
+        Some(false) if args.dry_run != DryRun::None => {
+            session.warn(&[format!("node {node} is schedulable: cordon it before the eviction")]);
+            Ok(())
+        }
         Some(false) => {
             Err(CommandError::refused(format!("node {node} is schedulable, so the replacements could land on it"))
                 .hint(hint!["first run: ", Suggestion::kubectl("cordon").operand(node)]))

@@ -12,6 +12,8 @@ use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
 use crate::cluster::resources::pdbs::PdbList;
 use crate::commands::session::Session;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
+use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::surge::detachment::HASH_LABEL;
 use crate::core::preflight::PermissionPurpose;
 use crate::error::{CommandError, CommandResult};
 
@@ -27,26 +29,54 @@ pub(super) async fn plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
 ) -> CommandResult<Vec<NamespacePlan>> {
-    let mut plans = Vec::new();
+    if args.surge && args.selector.as_ref().is_some_and(|selector| selector.contains(HASH_LABEL)) {
+        let message = format!("--surge removes the label {HASH_LABEL}, so a rerun would select other pods");
+        return Err(CommandError::usage(message).hint("name the pods, or select them by other labels"));
+    }
     if let Some(node) = &args.node {
-        for (namespace, selected) in node::select_pods(args, node, session, lifecycle).await? {
-            let resolved = resolve_mode(args.mode, session, lifecycle, &namespace).await?;
-            plans.push(NamespacePlan { namespace, resolved, selected });
-        }
-    } else {
-        let namespace = session.connection.namespace.clone();
-        let resolved = resolve_mode(args.mode, session, lifecycle, &namespace).await?;
-        let selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
-        plans.push(NamespacePlan { namespace, resolved, selected });
+        return plan_node(args, node, session, lifecycle).await;
     }
 
-    for plan in &mut plans {
-        if args.surge {
-            plan.add_moves(session).await?;
+    let namespace = session.connection.namespace.clone();
+    let resolved = resolve_mode(args.mode, session, lifecycle, &namespace).await?;
+    let selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
+    let mut plan = NamespacePlan { namespace, resolved, selected };
+    plan.add_moves(args, session).await?;
+    plan.add_warnings(args, session, lifecycle).await;
+    Ok(vec![plan])
+}
+
+/// A namespace that cannot be planned keeps its pods, and stops no other.
+async fn plan_node(
+    args: &EvictArgs,
+    node: &str,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+) -> CommandResult<Vec<NamespacePlan>> {
+    let (mut plans, mut failed) = (Vec::new(), Vec::new());
+    let mut first_error = None;
+    for (namespace, selected) in node::select_pods(args, node, session, lifecycle).await? {
+        let mut plan = NamespacePlan { namespace, resolved: ResolvedMode::fixed(Mode::Api), selected };
+        let planning = async {
+            plan.resolved = resolve_mode(args.mode, session, lifecycle, &plan.namespace).await?;
+            plan.add_moves(args, session).await
+        };
+        if let Err(error) = planning.await {
+            let refusal = |pod: &TargetPod| (pod.target.uid.clone(), error.error.to_string());
+            plan.selected.refused = plan.selected.pods.iter().map(refusal).collect();
+            plan.selected.warnings = refusals(&plan.selected);
+            first_error.get_or_insert(error);
+            failed.push(plan);
+        } else {
+            plan.add_warnings(args, session, lifecycle).await;
+            plans.push(plan);
         }
-        plan.add_warnings(args, session, lifecycle).await;
     }
-    Ok(plans)
+
+    match first_error {
+        Some(error) if plans.is_empty() => Err(error),
+        _ => Ok(plans.into_iter().chain(failed).collect()),
+    }
 }
 
 /// With several namespaces, each names its own.
@@ -60,9 +90,9 @@ pub(super) fn warnings(plans: &[NamespacePlan]) -> Vec<String> {
 }
 
 impl NamespacePlan {
-    async fn add_moves(&mut self, session: &Session) -> CommandResult<()> {
+    async fn add_moves(&mut self, args: &EvictArgs, session: &Session) -> CommandResult<()> {
         let pods = self.selected.pods.iter().filter(|pod| pod.deployment().is_some()).collect::<Vec<_>>();
-        if pods.is_empty() {
+        if !args.surge || pods.is_empty() {
             return Ok(());
         }
         let permissions = permissions_for(RbacFeature::Surge);
@@ -97,7 +127,7 @@ impl NamespacePlan {
             warnings.extend(surge::suggestion(session, namespace, needing_surge).await);
         } else if !of_other_kinds.is_empty() {
             let names = format_pod_names(&of_other_kinds);
-            warnings.push(format!("These pods are of no Deployment, and are evicted without --surge: {names}."));
+            warnings.push(format!("--surge moves only a Deployment's pods. These are evicted without it: {names}."));
         }
         selected.warnings.extend(warnings);
     }
@@ -110,7 +140,7 @@ fn refusals(selected: &SelectedPods) -> Vec<String> {
             by_reason.entry(reason).or_default().push(pod);
         }
     }
-    by_reason.into_iter().map(|(reason, pods)| format!("Not evicted: {}: {reason}.", format_pod_names(&pods))).collect()
+    by_reason.into_iter().map(|(reason, pods)| format!("{} will stay: {reason}.", format_pod_names(&pods))).collect()
 }
 
 async fn resolve_mode(

@@ -89,10 +89,11 @@ pub(super) async fn select_pods(
         selector::validate(lifecycle, &session.connection.namespace, selector).await?;
         let filter = TargetPodFilter { labels: selector.clone(), name: None };
         let mut pods = lifecycle.targets(&session.connection.namespace, &filter).await?;
-        selection::drop_replacements(&mut pods);
+        let skipped = skip_replacements(&mut pods);
         let description = format!("the selector {selector}");
         let targets = selection::all(&pods);
-        let warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
+        let mut warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
+        warnings.extend(skipped);
         return Ok(SelectedPods::new(targets, pods, description, warnings));
     }
     let (names, workloads) = parse_arguments(&args.pods_or_workload, &session.connection.namespace)?;
@@ -110,6 +111,13 @@ pub(super) async fn select_pods(
     let usage =
         || CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME, or --node NAME");
     selections.into_iter().reduce(SelectedPods::merge).ok_or_else(usage)
+}
+
+/// Returns the warning that names them.
+fn skip_replacements(pods: &mut Vec<TargetPod>) -> Option<String> {
+    let replacements = selection::take_replacements(pods);
+    let names = format_pod_names(&replacements.iter().collect::<Vec<_>>());
+    (!replacements.is_empty()).then(|| format!("The replacements of an interrupted move stay: {names}."))
 }
 
 /// Parses `TYPE/NAME…` or `TYPE NAME…` into pod names and workloads.
@@ -179,10 +187,11 @@ async fn by_workload(
         is_detached || pod.direct_controller_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner))
     };
     let (mut pods, others): (Vec<_>, Vec<_>) = pods.into_iter().partition(is_owned);
-    selection::drop_replacements(&mut pods);
+    let skipped = skip_replacements(&mut pods);
     let mut targets = selection::all(&pods);
     if !args.off_target {
         let mut warnings = replacement_warnings(session, &workload, &targets).await;
+        warnings.extend(skipped);
         // Only the stable ReplicaSet owns the pods of an Argo Rollout.
         let controller = Some(ControllerRef::Workload(reference.clone()));
         let left = others.iter().filter(|pod| pod.is_active() && pod.controller == controller).collect::<Vec<_>>();

@@ -66,7 +66,7 @@ impl Assessment {
             let strategy = deployment["spec"]["strategy"].clone();
             let facts = SurgeFacts { strategy, active_run, ..reader.facts(workload, pod).await? };
             if let Some(reason) = facts.refusal() {
-                self.refused.insert(pod.target.uid.clone(), format!("no --surge, because {reason}"));
+                self.refused.insert(pod.target.uid.clone(), format!("--surge cannot move it, because {reason}"));
             } else {
                 self.moved
                     .insert(pod.target.uid.clone(), DeploymentId { name: workload.name.clone(), uid: uid.clone() });

@@ -79,14 +79,18 @@ pub(crate) fn stays_on_node(pod: &TargetPod) -> bool {
     is_daemon || pod.is_mirror || pod.terminated.is_some()
 }
 
-/// Drops the replacements that an interrupted move has started, which the same command must not move again.
-pub(crate) fn drop_replacements(pods: &mut Vec<TargetPod>) {
-    let moves = pods.iter().filter_map(|pod| Some((pod.controller.clone(), pod.detachment.as_ref()?.since)));
-    let moves = moves.collect::<BTreeMap<_, _>>();
-    pods.retain(|pod| {
-        let times = pod.created_at.zip(moves.get(&pod.controller));
-        pod.detachment.is_some() || times.is_none_or(|(created, detached)| created.as_second() < detached.as_second())
-    });
+/// Takes out the replacement of each pod whose move was interrupted, which the same command must not move again.
+pub(crate) fn take_replacements(pods: &mut Vec<TargetPod>) -> Vec<TargetPod> {
+    let mut replacements = Vec::new();
+    for moved in pods.iter().filter(|pod| pod.is_active()) {
+        let Some(detachment) = &moved.detachment else { continue };
+        let siblings =
+            pods.iter().filter(|pod| pod.controller == moved.controller && pod.is_active() && pod.detachment.is_none());
+        let newer = siblings.filter(|pod| pod.created_at.is_some_and(|at| detachment.precedes(at)));
+        let first = newer.filter(|pod| !replacements.contains(&pod.target)).min_by_key(|pod| pod.created_at);
+        replacements.extend(first.map(|pod| pod.target.clone()));
+    }
+    pods.extract_if(.., |pod| replacements.contains(&pod.target)).collect()
 }
 
 /// The ready pods of `selected` that may be evicted at once, and leave their owner no ready pod in `all`.

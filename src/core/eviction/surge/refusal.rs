@@ -14,6 +14,8 @@ pub(crate) struct SurgeFacts {
     pub claims: Vec<Value>,
     /// An object, as `Kind name`, whose selector tells the pod from a detached one.
     pub selected_by_hash: Option<String>,
+    /// A controller, as `Kind name`, whose selector matches a detached pod.
+    pub adopter: Option<String>,
     pub budgets: Vec<BudgetView>,
     pub active_run: Option<u32>,
 }
@@ -29,6 +31,9 @@ impl SurgeFacts {
         }
         if let Some(object) = &self.selected_by_hash {
             return Some(format!("{object} selects it by {HASH_LABEL}, which it would lose"));
+        }
+        if let Some(controller) = &self.adopter {
+            return Some(format!("{controller} selects it too, and would adopt it"));
         }
         if let Some(run) = self.active_run {
             return Some(format!("run {run} is in progress on its workload"));

@@ -14,6 +14,15 @@ use crate::core::eviction::requester::DesiredEviction;
 use crate::core::model::pod::PodUid;
 use crate::engine::eviction::pod_slot::PodSlot;
 
+/// The pods that share one `--max-unavailable`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    All,
+    Workload(ControllerRef),
+    /// By the UID of an owner that keeps no replicas, such as a Job. The pods without an owner share one.
+    OtherOwner(Option<String>),
+}
+
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// Starts as many evictions as `--max-unavailable` allows. Returns whether any started.
     pub(super) fn start_evictions(&mut self) -> bool {
@@ -37,9 +46,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         // Resume the evictions of an earlier process first.
         queued.sort_by_key(|(has_request, _)| !has_request);
         for (has_request, uid) in queued {
-            let unavailable = by_scope
-                .entry(self.scope_of(&uid).cloned())
-                .or_insert_with(|| self.unavailable_beside(&uid, evicting.iter()));
+            let unavailable =
+                by_scope.entry(self.scope_of(&uid)).or_insert_with(|| self.unavailable_beside(&uid, evicting.iter()));
             let Some(slot) = self.pods.get_mut(&uid) else { continue };
             let observation = self.cache.observe(&slot.eviction.target, now);
             // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
@@ -75,18 +83,27 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         slot.dirty = true;
     }
 
-    /// The pod's workload, if each has a bound of its own. All other pods share one.
-    fn scope_of(&self, uid: &PodUid) -> Option<&ControllerRef> {
-        self.spec.node.as_ref().and_then(|_| self.availability.workload_of(uid))
+    fn scope_of(&self, uid: &PodUid) -> Scope {
+        if self.spec.node.is_none() {
+            return Scope::All;
+        }
+        if let Some(workload) = self.availability.workload_of(uid) {
+            return Scope::Workload(workload.clone());
+        }
+        let pod =
+            self.pods.get(uid).and_then(|slot| self.cache.observe(&slot.eviction.target, self.runner.clock.now()).pod);
+        Scope::OtherOwner(pod.and_then(|pod| pod.direct_controller_uid.as_deref()).map(str::to_owned))
     }
 
     /// What counts against the bound of this pod.
     fn unavailable_beside<'a>(&self, uid: &PodUid, evicting: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
         let scope = self.scope_of(uid);
         let mut unavailable = self.availability.unavailable(evicting.filter(|other| self.scope_of(other) == scope));
-        if self.spec.node.is_some() {
-            unavailable.missing = scope.map_or(0, |workload| self.availability.missing_of(workload));
-        }
+        unavailable.missing = match &scope {
+            Scope::All => unavailable.missing,
+            Scope::Workload(workload) => self.availability.missing_of(workload),
+            Scope::OtherOwner(_) => 0,
+        };
         unavailable
     }
 
