@@ -47,7 +47,7 @@ const MAX_PROMPT_NAMES: usize = 10;
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::EVICT)]
 pub struct EvictArgs {
-    /// Pods to evict, or workloads to evict all of their pods
+    /// Pods to evict, or whole workloads
     ///
     /// Accepts pod/NAME…, pod NAME…, TYPE/NAME… or TYPE NAME….
     #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::pods))]
@@ -176,8 +176,10 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, plans: &[NamespacePl
         args.max_unavailable,
         if args.node.is_some() { " of each workload" } else { "" },
     );
+    let refused: usize = plans.iter().map(|plan| plan.selected.refused.len()).sum();
+    let stay = (refused > 0).then(|| plural(refused, "other pod"));
     let surge = (moved > 0).then(|| format!("the replacement starts first for {}", plural(moved, "pod")));
-    Prompt::new(title).field("pods", list(names, MAX_PROMPT_NAMES)).fields("surge", surge)
+    Prompt::new(title).field("pods", list(names, MAX_PROMPT_NAMES)).fields("surge", surge).fields("stay", stay)
 }
 
 async fn execute(

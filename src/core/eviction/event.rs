@@ -45,6 +45,9 @@ pub struct Started {
     /// Pod names in eviction order.
     pub pods: Vec<Box<str>>,
     pub max_unavailable: usize,
+    /// That of `--node`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

@@ -38,6 +38,9 @@ pub(crate) async fn evict_all<L: Lifecycle + Sync>(
         };
         let mut result = Box::pin(runner.evict(spec, &mut forward)).await;
         result.pods.iter_mut().for_each(|pod| pod.namespace.clone_from(&namespace));
+        if let Some(namespace) = &namespace {
+            result.warnings.iter_mut().for_each(|warning| *warning = format!("in {namespace}: {warning}"));
+        }
         result
     });
 

@@ -23,6 +23,7 @@ use crate::cluster::client::connection::Connection;
 use crate::cluster::discovery::{ServerVersion, namespace_exists};
 use crate::cluster::errors::OperationError;
 use crate::cluster::eviction::Lifecycle as _;
+use crate::cluster::eviction::nodes::detached_pods;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
@@ -197,6 +198,22 @@ impl PreflightRunner<'_> {
         [annotations.warnings(), annotations.disregarded_by(&containers, spec.recommendation.containers())].concat()
     }
 
+    /// A detached pod serves, but no run resizes it.
+    async fn detached_warnings(&self, workload: &WorkloadView, pods: &[PodView]) -> Vec<String> {
+        if pods.iter().all(|pod| pod.owner_uid.is_some()) {
+            return Vec::new();
+        }
+        let detached = match detached_pods(&self.connection.read, Some(&workload.reference.namespace)).await {
+            Ok(detached) => detached,
+            Err(error) => return vec![format!("pods without a controller are not resized: {error}")],
+        };
+        let names =
+            detached.iter().filter(|pod| pod.deployment() == Some(&workload.reference)).map(|pod| &pod.target.name);
+        names
+            .map(|name| format!("pod {name} is detached, and is not resized: `evict pod/{name}` finishes its move"))
+            .collect()
+    }
+
     /// The checks that depend on the first findings.
     async fn check_plan(
         &self,
@@ -209,6 +226,7 @@ impl PreflightRunner<'_> {
         if depth != PreflightDepth::Recommendation {
             let warnings = self.annotation_warnings(&preflight.workload, &pods, spec).await;
             preflight.input_warnings.extend(warnings);
+            preflight.input_warnings.extend(self.detached_warnings(&preflight.workload, &pods).await);
         }
         let needs_history = depth == PreflightDepth::Run && preflight.starts_new_run(spec);
         if let Some(span) = spec.policy.require_history.filter(|_| needs_history) {

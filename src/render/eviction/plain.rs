@@ -103,8 +103,8 @@ impl Reporter<Event> for Plain {
                 let names = text::list(started.pods.iter().map(|name| &**name), MAX_NAMES);
                 let scope = format!("{pods} in namespace {}{context}, ", started.namespace);
                 let scope = text::sanitize(&scope);
-                let (max_unavailable, mode) = (started.max_unavailable, wording::mode(started.mode));
-                self.line(at, "evict", &format!("{scope}{max_unavailable} at a time: {names}; {mode}"));
+                let (pace, mode) = (wording::pace(started), wording::mode(started.mode));
+                self.line(at, "evict", &format!("{scope}{pace}: {names}; {mode}"));
             }
             Event::Pod(pod) => self.log_pod_change(at, pod),
             Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),

@@ -46,16 +46,21 @@ fn pod(name: &str, state: PodState, since: i64, responders: Vec<ResponderView>) 
 
 const EVENTS_BEFORE_RESULT: usize = 5;
 
-/// An eviction that is interrupted while `db-0` has an active responder, a PDB blocks `web-1`, and `web-2` is queued.
-fn eviction_events() -> Vec<(Timestamp, Event)> {
-    let started = Started {
+fn three_started() -> Started {
+    Started {
+        node: None,
         context: Some("prod".to_owned()),
         namespace: "shop".to_owned(),
         operator: "ann@laptop".to_owned(),
         mode: Mode::Request,
         pods: ["db-0", "web-1", "web-2"].map(Into::into).to_vec(),
         max_unavailable: 2,
-    };
+    }
+}
+
+/// An eviction that is interrupted while `db-0` has an active responder, a PDB blocks `web-1`, and `web-2` is queued.
+fn eviction_events() -> Vec<(Timestamp, Event)> {
+    let started = three_started();
     let mut moving = responder("b.example.com/move", 1000, ResponderState::Active, "copied 3 of 10 shards");
     moving.expected_at = Some(at(600));
     let evictor = |state| responder(EVICTOR, EVICTOR_PRIORITY, state, "");
@@ -184,6 +189,7 @@ fn multiple_budgets_are_reported_as_the_blocker() {
 #[test]
 fn an_unresponsive_responder_is_reported() {
     let started = Started {
+        node: None,
         context: None,
         namespace: "shop".to_owned(),
         operator: "ann@laptop".to_owned(),

@@ -50,8 +50,8 @@ impl Tree {
         }
         line.add(TextStyle::Faint, format!("  {}", text::age_at(started_at, now)));
         let mode = self.mode_message.clone().unwrap_or_else(|| wording::mode(started.mode).to_owned());
-        let max_unavailable = started.max_unavailable;
-        vec![line, Line::new().with(TextStyle::Faint, format!("{mode}; {max_unavailable} at a time"))]
+        let pace = wording::pace(started);
+        vec![line, Line::new().with(TextStyle::Faint, format!("{mode}; {pace}"))]
     }
 
     /// The lines for a pod and, while it is being evicted, its responders.
@@ -64,13 +64,16 @@ impl Tree {
         let detail = match &pod.blocked {
             // The retry time goes first: long lines are truncated, and the summary repeats the reason.
             Some(blocked) => format!("{}: {}", wording::next_try(blocked, now), wording::short_blocker(blocked)),
-            None if pod.state == PodState::Responding => String::new(),
+            None if matches!(pod.state, PodState::Responding | PodState::Replacing) => String::new(),
             None => wording::detail(pod),
         };
         if !detail.is_empty() {
             line.add(TextStyle::Plain, format!("  {detail}"));
         }
         let mut lines = vec![line];
+        if pod.state == PodState::Replacing {
+            lines.push(Line::new().with(TextStyle::Faint, format!("{trunk}  {}", wording::detail(pod))));
+        }
         if shows_responders(pod) {
             let next_index = pod.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
             let widest = pod.responders.iter().map(|responder| text::width(&display_name(responder))).max();
@@ -97,12 +100,13 @@ fn display_name(responder: &ResponderView) -> Cow<'_, str> {
 
 /// Whether to list the pod's responders. The evictor alone adds nothing to the pod's line.
 fn shows_responders(pod: &PodEvent) -> bool {
-    pod.responders.len() > 1 && !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays)
+    pod.responders.len() > 1
+        && !matches!(pod.state, PodState::Queued | PodState::Replacing | PodState::Evicted | PodState::Stays)
 }
 
 /// The number of lines for a pod.
 fn line_count(pod: &PodEvent) -> usize {
-    1 + if shows_responders(pod) { pod.responders.len() } else { 0 }
+    1 + if shows_responders(pod) { pod.responders.len() } else { usize::from(pod.state == PodState::Replacing) }
 }
 
 /// Indexes of the most important pods that fit. They keep their original order so that rows do not jump.

@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
-use crate::core::eviction::event::{Blocked, PodEvent};
+use crate::core::eviction::event::{Blocked, PodEvent, Started};
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
@@ -15,6 +15,11 @@ use crate::core::time::{after, elapsed};
 use crate::render::rollout::state_style::{BAD, CLOCK, GOOD, IN_FLIGHT};
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
+
+pub(super) fn pace(started: &Started) -> String {
+    let scope = if started.node.is_some() { " of each workload" } else { "" };
+    format!("{}{scope} at a time", started.max_unavailable)
+}
 
 /// `shop/web-0` if the command spans several namespaces.
 pub(crate) fn pod_name(namespace: Option<&str>, name: &str) -> String {

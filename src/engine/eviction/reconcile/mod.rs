@@ -64,8 +64,9 @@ struct EvictionLoop<'a, L> {
 }
 
 impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
-    pub(super) fn started(&self, EvictionSpec { targets, mode, max_unavailable, .. }: &EvictionSpec) -> Started {
+    pub(super) fn started(&self, EvictionSpec { targets, mode, max_unavailable, node, .. }: &EvictionSpec) -> Started {
         Started {
+            node: node.clone(),
             context: self.context.clone(),
             namespace: self.namespace.clone(),
             operator: self.operator.clone(),
