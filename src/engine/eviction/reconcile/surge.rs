@@ -8,7 +8,7 @@ use crate::cluster::ClusterError;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
 use crate::core::eviction::event::PodEvent;
-use crate::core::eviction::objects::OwnerRef;
+use crate::core::eviction::objects::{OwnerRef, RequestView};
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
@@ -22,7 +22,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     pub(super) fn replicas_of(&self, uid: &PodUid) -> Option<Replicas> {
         let stays = |other: &PodUid| {
             self.pods.get(other).is_some_and(|slot| {
-                slot.eviction.desired != DesiredEviction::Evict && !slot.eviction.was_accepted() && !slot.is_deleting
+                let requests = self.cache.observe(&slot.eviction.target, self.runner.clock.now()).requests;
+                let is_requested = requests.iter().any(RequestView::wants_eviction);
+                !is_requested
+                    && slot.eviction.desired != DesiredEviction::Evict
+                    && !slot.eviction.was_accepted()
+                    && !slot.is_deleting
             })
         };
         self.pods.get(uid)?.is_moving().then(|| self.availability.replicas_of(uid, stays))
