@@ -82,7 +82,8 @@ pub struct EvictArgs {
         value_enum,
         default_value_t,
         hide_default_value = true,
-        hide_possible_values = true
+        hide_possible_values = true,
+        hide_short_help = true
     )]
     pub mode: ModeFlag,
     /// Maximum number of unavailable pods
