@@ -119,10 +119,25 @@ impl Simulation {
         }
     }
 
+    fn raises_limit_and_lowers_nothing(&self, workload: usize) -> bool {
+        let state = &self.world.states()[workload];
+        // The amounts of a slot all have the same unit.
+        let amount = |text: &str| text.trim_end_matches(char::is_alphabetic).parse::<u64>().ok();
+        state.pods.iter().all(|pod| {
+            let change = |slot: usize| amount(&pod[slot]).cmp(&amount(&state.git[slot]));
+            (0..SLOTS.len())
+                .all(|slot| if SLOTS[slot][1] == "limits" { change(slot).is_gt() } else { change(slot).is_ge() })
+        })
+    }
+
     pub(super) async fn merge_after_oom_kill(&mut self, review: &Review, workload: usize) {
         // Only that container is killed.
         let changes_app = review.forge.read_clone()[workload].changes().keys().any(|slot| SLOTS[*slot][0] == "app");
         if !changes_app || !self.waiting(review).contains(&workload) {
+            return;
+        }
+        // Such a raise is merged with a warning, because the old limit is worse.
+        if self.raises_limit_and_lowers_nothing(workload) {
             return;
         }
         self.world.oom_kill(workload);
