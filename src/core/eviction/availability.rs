@@ -80,6 +80,10 @@ struct WorkloadPods {
 }
 
 impl WorkloadPods {
+    fn missing(&self, now: Timestamp) -> usize {
+        self.expected().saturating_sub(self.available(now))
+    }
+
     /// The pods that count toward the replicas. An owner that exists replaces those that it has released.
     fn replicas(&self) -> impl Iterator<Item = &TrackedPod> {
         self.pods.values().filter(|pod| !pod.is_released || self.desired.is_none())
@@ -257,7 +261,7 @@ impl Availability {
 
     /// Desired replicas that are not available. A surplus in one workload does not offset a shortage in another.
     pub(crate) fn missing(&self) -> usize {
-        self.workloads.values().map(|workload| workload.expected().saturating_sub(workload.available(self.now))).sum()
+        self.workloads.values().map(|workload| workload.missing(self.now)).sum()
     }
 
     /// The number of missing pods that may never be replaced, and their owners as `KIND/NAME`.
@@ -285,9 +289,7 @@ impl Availability {
 
     /// Like [`Self::missing`], for one workload.
     pub(crate) fn missing_of(&self, controller: &ControllerRef) -> usize {
-        self.workloads
-            .get(controller)
-            .map_or(0, |workload| workload.expected().saturating_sub(workload.available(self.now)))
+        self.workloads.get(controller).map_or(0, |workload| workload.missing(self.now))
     }
 
     /// Whether the pod's workload has any of [`Self::unreplaced`].
