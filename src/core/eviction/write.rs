@@ -26,7 +26,7 @@ pub enum Write {
     UpdateRequestStatus { request: EvictionObjectRef, observed_generation: i64, conditions: Conditions },
     /// As imperative evictor: call the eviction subresource.
     Evict(Target),
-    /// Detach a pod or put it back, with a merge patch of its metadata.
+    /// A merge patch of a pod's metadata: detach it, put it back, or set its deletion cost.
     PatchPod { name: Box<str>, metadata: serde_json::Value },
     /// As responder: update its own status entry.
     Report { eviction: EvictionObjectRef, report: ResponderReport },

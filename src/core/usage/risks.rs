@@ -1,4 +1,4 @@
-//! The risks of a change, from its values and its usage, whoever has chosen the values.
+//! The risks of a change, from its values and its usage, for recommended and explicit values alike.
 //!
 //! A container uses 200m, and 1800m each night:
 //!

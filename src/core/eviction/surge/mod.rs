@@ -5,7 +5,7 @@
 //! | in its ReplicaSet | queued | detach it, so that the ReplicaSet creates another |
 //! | detached | queued | evict it once enough other pods are available; give up at the progress deadline |
 //! | detached | under way | give up if they no longer are |
-//! | detached | given up | put it back; if the template has changed, evict it instead, if that is safe |
+//! | detached | given up | put it back; if its ReplicaSet would not keep it, evict it if it has been replaced |
 //!
 //! Each step follows from the pod, so any process can continue a move.
 
