@@ -420,13 +420,16 @@ async fn adopt(
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
         OutputFlag::Text => Screen::new(
-            Box::new(AdoptReporter::new(
-                label,
-                adoptable.workload.deployer.clone(),
-                shared,
-                session.streams(),
-                stderr_columns(),
-            )),
+            Box::new(
+                AdoptReporter::new(
+                    label,
+                    adoptable.workload.deployer.clone(),
+                    shared,
+                    session.streams(),
+                    stderr_columns(),
+                )
+                .with_undo_of(&adoptable),
+            ),
             session.clock.clone(),
         ),
     };

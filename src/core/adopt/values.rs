@@ -29,6 +29,8 @@ pub struct AdoptableValues {
     last_run: (u32, Timestamp),
     /// Whether that run ended with the values in the template.
     pub ended_as_persisted: bool,
+    /// That run was rolled back, and the template still has its values.
+    pub finishes_undo: bool,
     /// The run to record, if the last one cannot be reopened because not all of its values stand.
     pub new_run: Option<Box<RunStarted>>,
     /// An older pod has lost the values, or never got them.
@@ -71,7 +73,18 @@ impl AdoptableValues {
         own.retain(|name, _| !injected.contains_key(name));
         let ended_as_persisted = *outcome == RunOutcome::Persisted;
         let (revision, since) = (run.started.revision.clone(), run.at);
-        let reopened = Self { values, target: own, revision, last_run, ended_as_persisted, new_run: None, since, note };
+        let finishes_undo = !run.is_validated() && standing.restored.is_some();
+        let reopened = Self {
+            values,
+            target: own,
+            revision,
+            last_run,
+            ended_as_persisted,
+            finishes_undo,
+            new_run: None,
+            since,
+            note,
+        };
         if run.is_validated() && contains_values(&reopened.values, &reopened.target) {
             return Ok(reopened);
         }

@@ -14,6 +14,7 @@ use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
+use crate::core::adopt::Adoptable;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::{Event, Level};
@@ -31,6 +32,7 @@ pub(crate) struct AdoptReporter {
     /// The hold is reported only once.
     has_reported_hold: bool,
     deployer: Option<Box<Deployer>>,
+    undo: Option<Suggestion>,
     is_single: bool,
     is_wide: bool,
     shared: SharedNotes,
@@ -51,10 +53,19 @@ impl AdoptReporter {
             flags: streams.flags,
             has_reported_hold: false,
             deployer,
+            undo: None,
             is_single: false,
             is_wide: streams.is_wide,
             shared,
         }
+    }
+
+    /// Offers a rollback in the summary, unless the adoption is itself the end of an undo.
+    pub(crate) fn with_undo_of(mut self, adoptable: &Adoptable) -> Self {
+        if !adoptable.validated.finishes_undo {
+            self.undo = Some(Suggestion::kapr("rollback").on(&adoptable.workload.reference));
+        }
+        self
     }
 
     fn log(&mut self, message: &str) {
@@ -104,11 +115,8 @@ impl AdoptReporter {
                 .caveats
                 .extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
         }
-        let adopted = Adopted {
-            workload: result.workload.clone(),
-            flags: self.flags.clone(),
-            has_kept_pods: result.has_kept_pods,
-        };
+        let adopted =
+            Adopted { undo: self.undo.clone().map(|undo| self.flags.show(undo)), has_kept_pods: result.has_kept_pods };
         self.shared.lock().adopted.insert(self.workload.clone(), adopted);
         for line in lines {
             self.log(&line);

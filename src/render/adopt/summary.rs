@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
-use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::suggestion::Suggestion;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
@@ -27,8 +26,8 @@ pub(crate) struct Row {
 }
 
 pub(super) struct Adopted {
-    pub workload: WorkloadRef,
-    pub flags: ConnectionFlags,
+    /// The command that undoes it.
+    pub undo: Option<String>,
     pub has_kept_pods: bool,
 }
 
@@ -96,13 +95,9 @@ impl SharedNotes {
                 let _ = writeln!(summary, "{WITHOUT_GIT:<12}  {}", flags.show(export));
             }
         }
-        if let [first, others @ ..] = &adopted[..] {
-            let label = if others.is_empty() { "to undo it" } else { "to undo one" };
-            let _ = writeln!(
-                summary,
-                "{label:<12}  {}",
-                first.flags.show(Suggestion::kapr("rollback").on(&first.workload))
-            );
+        if let Some(undo) = adopted.iter().find_map(|one| one.undo.as_ref()) {
+            let label = if adopted.len() == 1 { "to undo it" } else { "to undo one" };
+            let _ = writeln!(summary, "{label:<12}  {undo}");
         }
         summary
     }
