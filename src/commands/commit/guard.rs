@@ -15,7 +15,7 @@ use crate::commands::validated_values::Present;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::review::{Action, Gate, Objection, Unvalidated, Upstream};
-use crate::core::standing::Verdict;
+use crate::core::standing::ProposalVerdict;
 use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::repository::git::{Git, GitError};
@@ -186,10 +186,10 @@ async fn unvalidated(
         let own = proposals.iter().filter(|proposal| proposal.workload == *workload).collect::<Vec<_>>();
         for (age, proposal) in own.iter().enumerate() {
             let reason = match present.standing.verdict(&live.template, &proposal.values) {
-                Verdict::Accepted => continue,
-                Verdict::Open if NewPods::of(live, &present.pods, &proposal.values).is_some() => continue,
-                Verdict::Open => "no run has validated the values".to_owned(),
-                Verdict::Failed(reason) => reason,
+                ProposalVerdict::Accepted => continue,
+                ProposalVerdict::Open if NewPods::of(live, &present.pods, &proposal.values).is_some() => continue,
+                ProposalVerdict::Open => "no run has validated the values".to_owned(),
+                ProposalVerdict::Failed(reason) => reason,
             };
             let signals = signals::current()?;
             let planner = match &mut opened {

@@ -17,7 +17,7 @@ use crate::core::model::resources::{
     ContainerResources, ResourceKey, entries, format_values, from_entries, restrict_to_keys, value_of,
 };
 use crate::core::model::workload::WorkloadRef;
-use crate::core::standing::{Standing, Verdict};
+use crate::core::standing::{ProposalVerdict, Standing};
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::InjectedChange;
 use crate::render::commit_message::Review;
@@ -67,8 +67,8 @@ impl Chooser<'_> {
         }
         let (mut review, mut left_out) = (Review::default(), None);
         match present.standing.verdict(&live.template, &values) {
-            Verdict::Failed(reason) => (values, left_out) = (ContainerResources::new(), Some(reason)),
-            verdict => review.is_proposal = verdict == Verdict::Open,
+            ProposalVerdict::Failed(reason) => (values, left_out) = (ContainerResources::new(), Some(reason)),
+            verdict => review.is_proposal = verdict == ProposalVerdict::Open,
         }
         let (standing, replaced) = self.standing_beside(present, &values).await?;
         let validated = present.standing.values_with(None);
@@ -154,9 +154,9 @@ impl Chooser<'_> {
         for proposal in proposed.earlier.iter().filter(|proposal| proposal.workload == present.reference) {
             let is_from_these_files = proposed.loaded.iter().any(|loaded| file_name(loaded) == proposal.from);
             let reason = match present.standing.verdict(&live.template, &proposal.values) {
-                Verdict::Failed(reason) => reason,
-                Verdict::Open if is_from_these_files => format!("{} no longer has them", proposal.from),
-                Verdict::Open | Verdict::Accepted => continue,
+                ProposalVerdict::Failed(reason) => reason,
+                ProposalVerdict::Open if is_from_these_files => format!("{} no longer has them", proposal.from),
+                ProposalVerdict::Open | ProposalVerdict::Accepted => continue,
             };
             let unproven = present.standing.unproven(&live.template, &proposal.values);
             let is_new = |(name, key, _): &(&String, ResourceKey, u64)| {

@@ -11,7 +11,7 @@ use crate::core::model::resources::{ContainerResources, Resources, format_values
 use crate::core::model::shared_block::highest;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::name_list::name_list;
-use crate::core::standing::Verdict;
+use crate::core::standing::ProposalVerdict;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::error::{PlacementError, SharedBlock, Sharer};
@@ -130,7 +130,7 @@ impl Chooser<'_> {
         };
         let present = Present::find(self.session, &found.workload).await?;
         let verdict = present.workload.map(|live| present.standing.verdict(&live.template, found.containers()));
-        if matches!(verdict, Some(Verdict::Failed(_))) {
+        if matches!(verdict, Some(ProposalVerdict::Failed(_))) {
             return Ok(None);
         }
         Ok(found.containers().get(&sharer.container).copied())

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::MissingPermissions;
 use super::capacity::Shortage;
 use super::capacity::preemption::Preemption;
-use super::next_pod::Objection;
+use super::next_pod::AdmissionObjection;
 use super::reversibility::IrreversibleChange;
 use super::runtime;
 use crate::core::evidence::recheck::UnhealthyPod;
@@ -66,7 +66,7 @@ pub enum PreflightError {
     /// cannot persist its values.
     NotPersistable { workload: WorkloadRef, reason: String },
     /// Admission would reject or change the template or a new pod. `is_on_pods`: a run has applied the values.
-    NotAdmitted { workload: WorkloadRef, objection: Objection, is_on_pods: bool },
+    NotAdmitted { workload: WorkloadRef, objection: AdmissionObjection, is_on_pods: bool },
     /// `--persist=adopt` cannot work, for the reason that `adopt` would give.
     NotAdoptable(Box<Self>),
     /// `--persist=adopt` with steps that do not select every pod.

@@ -5,10 +5,10 @@
 //!
 //! | future values | today's values | result |
 //! |---|---|---|
-//! | rejected | admitted, or only over a quota | [`Objection::Rejected`] |
+//! | rejected | admitted, or only over a quota | [`AdmissionObjection::Rejected`] |
 //! | rejected | rejected | not checked |
-//! | a new value is changed | any | [`Objection::Changed`] |
-//! | another value is changed | it comes back different | [`Objection::Changed`] |
+//! | a new value is changed | any | [`AdmissionObjection::Changed`] |
+//! | another value is changed | it comes back different | [`AdmissionObjection::Changed`] |
 //! | over a quota, or not permitted | any | not checked |
 
 use std::collections::BTreeSet;
@@ -93,7 +93,7 @@ pub struct DryRuns<T> {
 
 /// Why the template must not get the values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Objection {
+pub enum AdmissionObjection {
     Rejected {
         object: Object,
         reason: String,
@@ -114,7 +114,7 @@ pub enum Objection {
 /// The findings. The default is that of a template that does not change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NextPod {
-    pub objection: Option<Objection>,
+    pub objection: Option<AdmissionObjection>,
     /// A sentence for each object that admission has not judged.
     pub not_checked: Vec<String>,
     /// The effective resources of a new pod with today's values, if one was admitted.
@@ -152,7 +152,7 @@ impl Admitted for PodView {
 
 enum Finding {
     Accepted,
-    Objection(Objection),
+    AdmissionObjection(AdmissionObjection),
     NotChecked(String),
 }
 
@@ -171,7 +171,7 @@ impl NextPod {
         for (object, finding) in findings {
             match finding {
                 Finding::Accepted => {}
-                Finding::Objection(objection) => {
+                Finding::AdmissionObjection(objection) => {
                     return Self { objection: Some(objection), not_checked: Vec::new(), ..next_pod };
                 }
                 Finding::NotChecked(reason) => {
@@ -202,7 +202,7 @@ fn find<T: Admitted>(object: Object, target: &ContainerResources, dry_runs: &Dry
     match (&dry_runs.future, &dry_runs.today) {
         (Answer::Admitted(future), _) => compare(object, target, future, dry_runs),
         (Answer::Rejected(reason), Answer::Admitted(_) | Answer::OverQuota(_)) => {
-            Finding::Objection(Objection::Rejected { object, reason: reason.clone() })
+            Finding::AdmissionObjection(AdmissionObjection::Rejected { object, reason: reason.clone() })
         }
         (Answer::Rejected(reason), Answer::Rejected(today)) if reason == today => {
             Finding::NotChecked(format!("today's values are rejected too: {reason}"))
@@ -247,13 +247,17 @@ fn compare<T: Admitted>(object: Object, target: &ContainerResources, future: &T,
                 continue;
             }
             if admitted.is_none() {
-                return Finding::Objection(Objection::Removed { object, container: name.clone(), key });
+                return Finding::AdmissionObjection(AdmissionObjection::Removed {
+                    object,
+                    container: name.clone(),
+                    key,
+                });
             }
             changed.entry(name.clone()).or_default().set(key, admitted);
         }
     }
     if !changed.is_empty() {
-        return Finding::Objection(Objection::Changed { object, values: changed });
+        return Finding::AdmissionObjection(AdmissionObjection::Changed { object, values: changed });
     }
     if unexplained.is_empty() {
         return Finding::Accepted;
@@ -271,7 +275,7 @@ impl fmt::Display for Object {
     }
 }
 
-impl fmt::Display for Objection {
+impl fmt::Display for AdmissionObjection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Rejected { object, reason } => write!(f, "{object} would be rejected: {reason}"),

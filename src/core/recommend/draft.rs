@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::demand::with_memory_volumes;
 use super::findings::{busier_pod_notes, risk_note, take_busy_nodes};
-use super::past_runs::{self, Hold};
+use super::past_runs::{self, HeldValue};
 use super::proposal::Proposal;
 use super::result::Overcommit;
 use super::sizing::{Sizing, Unused};
@@ -30,7 +30,7 @@ pub(super) type Summaries = BTreeMap<String, UsageSummary>;
 /// What holds for all containers of a workload.
 struct Context {
     span: Duration,
-    holds: Vec<Hold>,
+    holds: Vec<HeldValue>,
     unused_reason: Option<&'static str>,
 }
 

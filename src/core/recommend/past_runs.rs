@@ -11,7 +11,7 @@ use crate::core::time::after;
 
 /// A value that is not lowered.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Hold {
+pub(super) struct HeldValue {
     pub slot: Slot,
     pub kind: HoldKind,
     pub reason: String,
@@ -29,19 +29,19 @@ pub(super) enum HoldKind {
 }
 
 /// The holds that have not expired at `now`.
-pub(super) fn holds(timelines: &ValueTimelines, workload: &WorkloadRef, now: Timestamp) -> Vec<Hold> {
+pub(super) fn holds(timelines: &ValueTimelines, workload: &WorkloadRef, now: Timestamp) -> Vec<HeldValue> {
     let mut holds = Vec::new();
     for (slot, hold) in timelines.holds(now) {
         let allow = command("allow", workload).operand(&hold.run.revision).to_string();
         let kind = if hold.follows_cut() { HoldKind::FailedCut { allow } } else { HoldKind::Raise };
-        holds.push(Hold { slot: slot.clone(), kind, reason: reason(hold.until(), &hold.event(slot.key)) });
+        holds.push(HeldValue { slot: slot.clone(), kind, reason: reason(hold.until(), &hold.event(slot.key)) });
     }
     for timeline in timelines.iter() {
         let Some(run) = timeline.recent_cut().and_then(|cut| cut.run.as_ref()) else { continue };
         let until = after(run.completed, MIN_HISTORY_FOR_DEEP_CUTS);
         if now < until {
             let reason = reason(Some(until), &format!("run {} lowered it on too little data", run.id.number));
-            holds.push(Hold { slot: timeline.slot.clone(), kind: HoldKind::RecentCut, reason });
+            holds.push(HeldValue { slot: timeline.slot.clone(), kind: HoldKind::RecentCut, reason });
         }
     }
     holds

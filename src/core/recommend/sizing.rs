@@ -8,7 +8,7 @@ use super::Rule;
 use super::balance::Basis;
 use super::bound::{self, Bound};
 use super::demand::{Demand, Usage};
-use super::past_runs::Hold;
+use super::past_runs::HeldValue;
 use super::proposal::Proposal;
 use super::value_bounds::floor;
 use super::worth::Existing;
@@ -85,7 +85,7 @@ pub(super) struct Sizing<'a> {
     pub team_minimum: Option<(Origin, Resources)>,
     /// The same for `kapr.dev/max`.
     pub team_maximum: Option<(Origin, Resources)>,
-    pub holds: Vec<Hold>,
+    pub holds: Vec<HeldValue>,
     /// The container's lowered values that have regressed.
     pub regressed: Vec<&'a CheckedCut>,
     pub unused: Option<Unused>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{BranchValues, Checkout, Objection, Rejection, StaleValue, Untested};
+use super::{BranchValues, Checkout, Objection, RejectedValues, StaleValue, Untested};
 use crate::core::journal::Record;
 use crate::core::model::new_pods::added_requests;
 use crate::core::model::pod::PodView;
@@ -15,7 +15,7 @@ use crate::core::standing::timeline::RejectionKind;
 use crate::core::standing::{Direction, Standing, lowered};
 
 /// The values of the branch and of the template are defaulted.
-pub(super) struct Facts<'a> {
+pub(super) struct BranchFacts<'a> {
     pub branch: &'a BranchValues,
     pub workload: &'a WorkloadView,
     pub record: &'a Record,
@@ -30,7 +30,7 @@ pub(super) struct Leftover {
     pub put_back: Option<Setting>,
 }
 
-impl Facts<'_> {
+impl BranchFacts<'_> {
     pub(super) fn staleness(&self, changed: &BTreeSet<Slot>) -> Option<Objection> {
         let stale_value = |slot: &Slot| StaleValue {
             slot: slot.clone(),
@@ -65,7 +65,7 @@ impl Facts<'_> {
 
     /// A failed or withdrawn run rejects all of its values together, and each of its cuts alone. A raise that has
     /// failed beside a cut may be needed, and may pass without it.
-    pub(super) fn rejections(&self, unproven: &ContainerResources) -> Vec<Rejection> {
+    pub(super) fn rejections(&self, unproven: &ContainerResources) -> Vec<RejectedValues> {
         let cuts = lowered(&self.branch.head, [&self.branch.base]);
         let mut rejections = Vec::new();
         for rejection in self.standing.timelines.rejections() {
@@ -74,7 +74,7 @@ impl Facts<'_> {
             let values: ContainerResources = unproven.settings().filter(is_rejected).collect();
             if !values.is_empty() && rejection.kind != RejectionKind::Inconclusive {
                 let revision = rejection.run.revision.full().to_owned();
-                rejections.push(Rejection { revision, reason: rejection.to_string(), values });
+                rejections.push(RejectedValues { revision, reason: rejection.to_string(), values });
             }
         }
         rejections

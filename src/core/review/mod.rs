@@ -30,9 +30,9 @@ pub use self::checkout::Checkout;
 pub(crate) use self::checkout::Upstream;
 pub use self::decision::Unvalidated;
 pub(crate) use self::decision::{Decision, Untested};
-use self::facts::{Facts, exclude_not_in_place, not_on_branch};
+use self::facts::{BranchFacts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
-pub use self::objection::{Objection, Rejection, StaleValue};
+pub use self::objection::{Objection, RejectedValues, StaleValue};
 pub(crate) use self::own_runs::{OwnRuns, Undo};
 pub use self::resource_change::ResourceChange;
 use super::evidence::recheck::UnhealthyPod;
@@ -73,7 +73,7 @@ pub(crate) struct Review {
     may_restart: bool,
     unvalidated: Option<Unvalidated>,
     untested_cut: Option<Untested>,
-    rejections: Vec<Rejection>,
+    rejections: Vec<RejectedValues>,
     /// Those of `changes` that stand, and that the merge brings into the template.
     to_keep: ContainerResources,
     /// Those that the template has without a canary.
@@ -89,7 +89,7 @@ pub(crate) struct Conditions {
     pub unhealthy: Vec<UnhealthyPod>,
     pub can_roll_back: bool,
     /// Admission's objection to the target.
-    pub admission: Option<next_pod::Objection>,
+    pub admission: Option<next_pod::AdmissionObjection>,
     pub pin_violations: Vec<String>,
     pub obstacle: Option<HoldObstacle>,
 }
@@ -191,7 +191,7 @@ impl Review {
             other_changes.push("whether a request is written out".into());
         }
         let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
-        let facts = Facts { branch, workload, record, standing: &standing };
+        let facts = BranchFacts { branch, workload, record, standing: &standing };
         if !written.has_changes() {
             let refusal = facts.empty_undo().map(|objection| Self::new(Decision::Refused(objection)));
             return refusal.or_else(|| Self::of_other_changes(branch));

@@ -19,7 +19,7 @@ pub enum Objection {
     },
     /// The workload has changed since the branch was made.
     Stale(Vec<StaleValue>),
-    Rejected(Vec<Rejection>),
+    Rejected(Vec<RejectedValues>),
     /// The pods have these validated values of `run`, and the merge would take them away.
     NotOnBranch {
         run: u32,
@@ -46,7 +46,7 @@ pub enum Objection {
         can_roll_back: bool,
     },
     NotAdmitted {
-        objection: next_pod::Objection,
+        objection: next_pod::AdmissionObjection,
         is_on_pods: bool,
     },
     /// The branch touches the source, which cannot be read for this reason.
@@ -77,7 +77,7 @@ pub struct StaleValue {
 
 /// A run that speaks against some of the branch's values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Rejection {
+pub struct RejectedValues {
     /// The full hash, which `allow` takes.
     pub revision: String,
     pub reason: String,
@@ -140,7 +140,7 @@ impl fmt::Display for Objection {
                 write!(f, "the branch is stale: {}", values.join("; "))
             }
             Self::Rejected(rejections) => {
-                let describe = |one: &Rejection| format!("{}, but {}", format_values(&one.values), one.reason);
+                let describe = |one: &RejectedValues| format!("{}, but {}", format_values(&one.values), one.reason);
                 write!(f, "the branch sets {}", rejections.iter().map(describe).collect::<Vec<_>>().join("; and "))
             }
             Self::ReplacedUpstream { upstream, values } => {

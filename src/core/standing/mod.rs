@@ -32,7 +32,7 @@ pub(crate) use self::ledger::runs_with_validated_values;
 use self::ledger::{Ledger, Rejected};
 pub(crate) use self::live::{Facts, is_on_pod, pod_has};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
-pub(crate) use self::proposal::Verdict;
+pub(crate) use self::proposal::ProposalVerdict;
 pub(crate) use self::runs::{had_before, is_target_of};
 use self::timeline::{Cut, ValueTimelines, without_old_releases};
 use super::journal::{Record, Run, RunSummary, Stage};

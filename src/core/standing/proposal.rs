@@ -14,7 +14,7 @@ use super::timeline::RejectionKind;
 use crate::core::model::resources::{ContainerResources, Setting};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum ProposalVerdict {
     /// They stand, or the template has them anyway.
     Accepted,
     /// No run has validated all of them.
@@ -25,9 +25,9 @@ pub(crate) enum Verdict {
 
 impl Standing {
     /// The verdict on `values` as a whole: a value that has failed together with others may pass without them.
-    pub(crate) fn verdict(&self, template: &ContainerResources, values: &ContainerResources) -> Verdict {
+    pub(crate) fn verdict(&self, template: &ContainerResources, values: &ContainerResources) -> ProposalVerdict {
         if self.unproven(template, values).is_empty() {
-            return Verdict::Accepted;
+            return ProposalVerdict::Accepted;
         }
         let mut repeated = self.timelines.rejections().iter().filter(|one| one.is_repeated_by(values, template));
         let failure = repeated.find_map(|rejection| {
@@ -41,7 +41,7 @@ impl Standing {
                 RejectionKind::Reverted => None,
             }
         });
-        failure.map_or(Verdict::Open, Verdict::Failed)
+        failure.map_or(ProposalVerdict::Open, ProposalVerdict::Failed)
     }
 
     /// Those of `values` that do not stand. A value that the template has needs no proof, unless it was rolled back.

@@ -217,15 +217,19 @@ fn a_pod_that_was_added_between_two_runs_costs_no_value() {
 }
 
 #[rstest]
-#[case::no_run(&[], "cpu=50m", Verdict::Open)]
-#[case::in_the_template(&[], "cpu=100m", Verdict::Accepted)]
-#[case::validated(&["validated cpu=50m"], "cpu=50m", Verdict::Accepted)]
-#[case::partly_validated(&["validated cpu=50m"], "cpu=50m mem=96Mi", Verdict::Open)]
-#[case::aborted(&["aborted cpu=50m"], "cpu=50m", Verdict::Open)]
-#[case::rolled_back(&["undone cpu=50m"], "cpu=50m mem=96Mi", Verdict::Failed("run 1 was rolled back".into()))]
-#[case::failed_with_another_value(&["failed cpu=50m mem=96Mi"], "cpu=50m", Verdict::Open)]
-#[case::validated_later(&["failed cpu=50m", "validated cpu=50m"], "cpu=50m", Verdict::Accepted)]
-fn proposed_values_are_judged_as_a_whole(#[case] runs: &[&str], #[case] proposed: &str, #[case] expected: Verdict) {
+#[case::no_run(&[], "cpu=50m", ProposalVerdict::Open)]
+#[case::in_the_template(&[], "cpu=100m", ProposalVerdict::Accepted)]
+#[case::validated(&["validated cpu=50m"], "cpu=50m", ProposalVerdict::Accepted)]
+#[case::partly_validated(&["validated cpu=50m"], "cpu=50m mem=96Mi", ProposalVerdict::Open)]
+#[case::aborted(&["aborted cpu=50m"], "cpu=50m", ProposalVerdict::Open)]
+#[case::rolled_back(&["undone cpu=50m"], "cpu=50m mem=96Mi", ProposalVerdict::Failed("run 1 was rolled back".into()))]
+#[case::failed_with_another_value(&["failed cpu=50m mem=96Mi"], "cpu=50m", ProposalVerdict::Open)]
+#[case::validated_later(&["failed cpu=50m", "validated cpu=50m"], "cpu=50m", ProposalVerdict::Accepted)]
+fn proposed_values_are_judged_as_a_whole(
+    #[case] runs: &[&str],
+    #[case] proposed: &str,
+    #[case] expected: ProposalVerdict,
+) {
     let record = if runs.is_empty() { Record::default() } else { record(runs) };
     assert_eq!(standing(&record, "", "cpu=50m").verdict(&whole(""), &values("", proposed)), expected);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::verify::{Verdict, Verifier};
+use super::verify::{EditVerdict, Verifier};
 use crate::core::model::resources::ContainerResources;
 use crate::manifest::path::{is_well_formed, json_documents};
 use crate::repository::discovery::pipeline::Pipeline;
@@ -27,9 +27,9 @@ pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> R
     // Without targets, no difference is expected.
     let verifier = Verifier { lookup, selected: &selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
     match verifier.check(&edits, &changed) {
-        Verdict::Broken | Verdict::Invalid => Err(format!("{} no longer renders", lookup.workload)),
-        Verdict::SideEffect { field, .. } => Err(format!("that changes {field}")),
-        Verdict::Clean { followers, .. } => {
+        EditVerdict::Broken | EditVerdict::Invalid => Err(format!("{} no longer renders", lookup.workload)),
+        EditVerdict::SideEffect { field, .. } => Err(format!("that changes {field}")),
+        EditVerdict::Clean { followers, .. } => {
             if let Some(follower) = followers.first() {
                 return Err(format!("that changes {follower}"));
             }

@@ -9,7 +9,7 @@ use super::probe::Probe;
 use super::risks::Risks;
 use super::target::Target;
 use super::templates::{in_templates, is_hard_coded};
-use super::verify::{Verdict, Verifier};
+use super::verify::{EditVerdict, Verifier};
 use super::write::{Write, is_chart_template};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::WorkloadRef;
@@ -406,18 +406,18 @@ impl Search<'_> {
             let base = self.verifier.lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
             let (rendered, side_effects, followers) = match self.verifier.check(&edits, &edited) {
-                Verdict::Clean { resources, side_effects, followers } => (resources, side_effects, followers),
-                Verdict::Broken => return Ok(()),
-                Verdict::Invalid => {
+                EditVerdict::Clean { resources, side_effects, followers } => (resources, side_effects, followers),
+                EditVerdict::Broken => return Ok(()),
+                EditVerdict::Invalid => {
                     return Err(PlacementError::SchemaMismatch { origin: self.verifier.selected.pipeline.label() });
                 }
                 // Some charts drop their default or preset once any key is set, so retry with the whole block.
-                Verdict::SideEffect { blocks, .. } if can_write_whole_block && blocks.contains(container) => {
+                EditVerdict::SideEffect { blocks, .. } if can_write_whole_block && blocks.contains(container) => {
                     (values, kept) = self.verifier.whole_block(container);
                     can_write_whole_block = false;
                     continue;
                 }
-                Verdict::SideEffect { field, sharers, .. } => {
+                EditVerdict::SideEffect { field, sharers, .. } => {
                     let shared =
                         (!sharers.is_empty()).then(|| SharedBlock { container: container.to_owned(), sharers });
                     return Err(PlacementError::SideEffect { file: location.file.clone(), field, shared });

@@ -32,7 +32,7 @@ pub(crate) struct Verifier<'a> {
     pub goal: ContainerResources,
 }
 
-pub(crate) enum Verdict {
+pub(crate) enum EditVerdict {
     Clean {
         /// Those of each container after the edit.
         resources: ContainerResources,
@@ -92,15 +92,15 @@ impl Verifier<'_> {
     }
 
     /// Compares the pipeline before any edit with the pipeline after `edits`, which change the `edited` files.
-    pub(crate) fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Verdict {
+    pub(crate) fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> EditVerdict {
         let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
         let (new_tree, old_pipeline) = (Snapshot { edits, ..old_tree }, &self.selected.resolved);
-        let Ok(new_pipeline) = self.selected.pipeline.resolve(catalog, new_tree) else { return Verdict::Broken };
+        let Ok(new_pipeline) = self.selected.pipeline.resolve(catalog, new_tree) else { return EditVerdict::Broken };
         let stages = old_pipeline.parents.iter().zip(&new_pipeline.parents);
         // A stage whose inputs are unchanged gets the same cached output.
         for (old, new) in stages.filter(|(old, new)| !Arc::ptr_eq(&old.output, &new.output)) {
             if old.output.incomplete_reason != new.output.incomplete_reason {
-                return Verdict::Broken;
+                return EditVerdict::Broken;
             }
             let rerender = || {
                 let output = Arc::new(catalog.renderer.render_again(old_tree, &old.build, None, &old.output));
@@ -108,7 +108,7 @@ impl Verifier<'_> {
             };
             let [old_siblings, new_siblings] = [old, new].map(|stage| stage.siblings(old_tree.files));
             if let Some(field) = Changes::between(&old_siblings, &new_siblings, |_, _| false, rerender).first() {
-                return Verdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
+                return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
             }
         }
         let focus = self.lookup.definitions().union(edited).copied().collect();
@@ -116,10 +116,10 @@ impl Verifier<'_> {
         let (old, _) = self.render_leaf(old_tree, &old_leaf);
         let (new, position) = self.render_leaf(new_tree, &new_leaf);
         if new.is_schema_mismatch {
-            return Verdict::Invalid;
+            return EditVerdict::Invalid;
         }
         let Some(position) = position.filter(|_| old.incomplete_reason == new.incomplete_reason) else {
-            return Verdict::Broken;
+            return EditVerdict::Broken;
         };
         let is_expected = |index, path: &[Segment]| index == position && self.is_at_goal(&new.objects[position], path);
         let rerender = || match self.selected.rendered {
@@ -134,14 +134,14 @@ impl Verifier<'_> {
     }
 
     /// Sorts the unexpected changes of the last build, which has the workload at `position`.
-    fn judge(&self, mut changes: Changes<'_>, before: &Value, workload: &Value, position: usize) -> Verdict {
+    fn judge(&self, mut changes: Changes<'_>, before: &Value, workload: &Value, position: usize) -> EditVerdict {
         let is_invalid = |container: &Value| json::resources(&container["resources"]).request_above_limit().is_some();
         for (path, container) in json::containers(workload) {
             let name = json::string(&container["name"]);
             // A desired container may get its limit from a later edit.
             if is_invalid(container) && !is_invalid(json::get(before, &path)) && !self.targets.contains_key(name) {
                 let field = format!("a request of container {name} to more than its limit");
-                return Verdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
+                return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
             }
         }
 
@@ -159,8 +159,12 @@ impl Verifier<'_> {
         // `--allow-shared` permits changes to other requests and limits, but to no other field.
         let is_allowed = self.lookup.options.allow_shared && changes.are_only_resources() && !drops_own_value;
         match changes.first() {
-            Some(field) if !is_allowed => Verdict::SideEffect { field, blocks, sharers },
-            _ => Verdict::Clean { resources: self.resources(workload), side_effects: changes.by_workload(), followers },
+            Some(field) if !is_allowed => EditVerdict::SideEffect { field, blocks, sharers },
+            _ => EditVerdict::Clean {
+                resources: self.resources(workload),
+                side_effects: changes.by_workload(),
+                followers,
+            },
         }
     }
 

@@ -114,6 +114,6 @@ fn a_changed_template_is_an_objection_without_a_pod() {
     let template = DryRuns { sent: app(FUTURE), future: raised, today: template(TODAY) };
     let forbidden = || Answer::Forbidden("create pods".to_owned());
     let pod = DryRuns { sent: app(FUTURE), future: forbidden(), today: forbidden() };
-    let want = Objection::Changed { object: Object::Template, values: app("requests.cpu=50m") };
+    let want = AdmissionObjection::Changed { object: Object::Template, values: app("requests.cpu=50m") };
     assert_eq!(NextPod::judge(&app("requests.cpu=10m"), &template, &pod).objection, Some(want));
 }

@@ -47,7 +47,7 @@ fn crashed(review: Review) -> Review {
 }
 
 fn not_admitted(review: Review) -> Review {
-    let admission = Some(next_pod::Objection::Rejected { object: Object::Pod, reason: "too low".into() });
+    let admission = Some(next_pod::AdmissionObjection::Rejected { object: Object::Pod, reason: "too low".into() });
     review.under(Conditions { admission, ..Conditions::default() })
 }
 
