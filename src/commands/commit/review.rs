@@ -8,17 +8,14 @@ use super::choice::{Choice, Chooser, evidence};
 use super::proposal::{Proposal, file_name};
 use super::shared::Fitted;
 use crate::commands::args::recommendation::SourceArgs;
-use crate::commands::branch::Reading;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::fleet::RequestsDelta;
 use crate::core::model::new_pods::NewPods;
-use crate::core::model::resources::{
-    ContainerResources, ResourceKey, entries, format_values, from_entries, restrict_to_keys, value_of,
-};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::standing::{ProposalVerdict, Standing};
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::manifest::inject::InjectedChange;
 use crate::render::commit_message::Review;
 use crate::repository::git::Git;
@@ -73,30 +70,25 @@ impl Chooser<'_> {
         let (standing, replaced) = self.standing_beside(present, &values).await?;
         let validated = present.standing.values_with(None);
         let kept = standing.values_with(None);
-        let is_replaced = |(name, key, value): &(&String, ResourceKey, u64)| {
-            value_of(&validated, name, *key) == Some(*value) && value_of(&kept, name, *key).is_none()
-        };
-        let values = from_entries(entries(&values).filter(|value| review.is_proposal || !is_replaced(value)));
-        let (old, file) = self.take_out(present, proposed, &values, &mut review.taken_out).await?;
-        if values.is_empty() && old.is_empty() {
+        let is_replaced = |one: &Setting| validated.has(one) && kept.amount(&one.slot).is_none();
+        let values: ContainerResources =
+            values.settings().filter(|one| review.is_proposal || !is_replaced(one)).collect();
+        let mut rejected = self.rejected_proposals(present, live, proposed, &values).await?;
+        if values.is_empty() && rejected.old.is_empty() {
             return Ok(Choice::Nothing(left_out.or(replaced)));
         }
         let mut evidence = evidence(present, &standing, None);
         if review.is_proposal {
             evidence.validated.clear();
         }
-        let kept = entries(&kept).filter(|(name, ..)| live.template.contains_key(*name));
-        let all = from_entries(entries(&old).chain(kept).chain(entries(&values)));
+        let all = rejected.goal(&kept, live).settings().chain(values.settings()).collect();
         let (from, workload) = (loaded.map(file_name).unwrap_or_default(), present.reference.clone());
-        let file = self.planner.options().file.clone().or(file);
+        let file = self.planner.options().file.clone().or(rejected.file.take());
         review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
-        present.warn(review.taken_out.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
-        let mut planner = self.planner.with_file(file.clone()).allowing_followers(review.is_proposal);
-        if !old.is_empty()
-            && let Reading::Read(source) = Box::pin(self.reader.read(&present.reference, false)).await?
-        {
-            planner = planner.with_take_out(Some(self.additions(&source, &old).await));
-        }
+        let planner = self.take_out(present, &rejected).await;
+        let planner = planner.with_file(file.clone()).allowing_followers(review.is_proposal);
+        review.taken_out = rejected.reasons;
+
         let chooser = Chooser { planner: &planner, ..*self };
         let Fitted { mut choice, values } = if review.is_proposal {
             Box::pin(chooser.place_fitted(present, proposed, &all, values, &evidence)).await?
@@ -127,10 +119,8 @@ impl Chooser<'_> {
         values: &ContainerResources,
     ) -> CommandResult<(Standing, Option<String>)> {
         let (mut standing, mut kept, mut replaced) = (present.standing.clone(), Vec::new(), None);
-        let stays = |(name, key, value): (&String, ResourceKey, u64)| {
-            value_of(values, name, key).is_none_or(|own| own == value)
-        };
-        if !values.is_empty() && entries(&standing.values_with(None)).any(stays) {
+        let stays = |one: Setting| values.amount(&one.slot).is_none_or(|own| own == one.amount);
+        if !values.is_empty() && standing.values_with(None).settings().any(stays) {
             match self.choose(present).await? {
                 Choice::Placed(item) | Choice::Refused(item, _) => kept = item.evidence.validated,
                 Choice::Nothing(reason) => replaced = reason,
@@ -138,55 +128,6 @@ impl Chooser<'_> {
         }
         standing.validated.retain(|run, _| kept.iter().any(|kept| kept.started.run == *run));
         Ok((standing, replaced))
-    }
-
-    /// The values to write where git still has those of a proposal that has failed, or that its file no longer makes, and
-    /// the `--file` of that proposal. Adds why to `reasons`.
-    async fn take_out(
-        &self,
-        present: &Present,
-        proposed: &Proposed,
-        wanted: &ContainerResources,
-        reasons: &mut Vec<String>,
-    ) -> CommandResult<(ContainerResources, Option<String>)> {
-        let (mut old, mut file) = (ContainerResources::new(), None);
-        let Some(live) = &present.workload else { return Ok((old, file)) };
-        for proposal in proposed.earlier.iter().filter(|proposal| proposal.workload == present.reference) {
-            let is_from_these_files = proposed.loaded.iter().any(|loaded| file_name(loaded) == proposal.from);
-            let reason = match present.standing.verdict(&live.template, &proposal.values) {
-                ProposalVerdict::Failed(reason) => reason,
-                ProposalVerdict::Open if is_from_these_files => format!("{} no longer has them", proposal.from),
-                ProposalVerdict::Open | ProposalVerdict::Accepted => continue,
-            };
-            let unproven = present.standing.unproven(&live.template, &proposal.values);
-            let is_new = |(name, key, _): &(&String, ResourceKey, u64)| {
-                value_of(wanted, name, *key).or_else(|| value_of(&old, name, *key)).is_none()
-            };
-            let unproven = from_entries(entries(&unproven).filter(is_new));
-            let left = self.planner.still_in_git(self.session, (proposal, live), &unproven, self.signals).await?;
-            // If the source cannot be read, the attempt to write reports why.
-            let left = left.or_else(|| (proposal.uid == live.uid).then_some(unproven)).unwrap_or_default();
-            // Git may have been ahead of the cluster, unless it had the values of another proposal.
-            let is_proposed = |(name, key, value): &(&String, ResourceKey, u64)| {
-                let mut own = proposed.earlier.iter().filter(|other| other.workload == proposal.workload);
-                own.any(|other| value_of(&other.values, name, *key) == Some(*value))
-            };
-            let (previous, standing) =
-                (entries(&proposal.replaced).filter(|value| !is_proposed(value)), present.standing.values());
-            let restored = from_entries(entries(&live.template).chain(previous).chain(entries(&standing)));
-            let restored = restrict_to_keys(&restored, &left);
-            if entries(&restored).count() < entries(&left).count() {
-                let message =
-                    format!("{reason}, and kapr cannot remove a key from a manifest: {}", format_values(&left));
-                return Err(CommandError::refused(message).hint(format!("git revert {}", proposal.commit)));
-            }
-            if !left.is_empty() {
-                (old, file) =
-                    (from_entries(entries(&old).chain(entries(&restored))), file.or_else(|| proposal.file_for(live)));
-                reasons.push(reason);
-            }
-        }
-        Ok((old, file))
     }
 }
 

@@ -1,26 +1,54 @@
-//! `commit` without a file on a review branch: the branch's rejected values go back to those of the merge base, whoever
-//! wrote them and whenever.
+//! Takes rejected values out of git, and puts the old ones in their place.
+//!
+//! | command | the rejected values come from | the old ones come from |
+//! |---|---|---|
+//! | `commit` on a review branch | the gate, whoever wrote them | the merge base |
+//! | `commit -f`, which also works without a merge base | the trailers of its own commits | those trailers |
 
 use super::choice::{Choice, Chooser, evidence};
 use super::history::History;
-use super::proposal::Proposal;
+use super::planner::Planner;
+use super::proposal::{Proposal, file_name};
+use super::review::Proposed;
 use crate::commands::branch::Reading;
 use crate::commands::branch::reader::BranchSource;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::review::{Action, Gate, Review};
-use crate::core::standing::Standing;
+use crate::core::standing::{ProposalVerdict, Standing};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
 use crate::repository::TakeOut;
 use crate::repository::files::is_yaml;
 
-/// What a branch may not keep.
-struct Rejected {
+/// What git may not keep for one workload.
+#[derive(Default)]
+pub(super) struct Rejected {
     values: ContainerResources,
-    source: Box<BranchSource>,
-    reasons: Vec<String>,
+    /// What takes their place. It lacks the keys that the branch has added.
+    pub old: ContainerResources,
+    pub reasons: Vec<String>,
+    /// The `--file` with which they were written.
+    pub file: Option<String>,
+    /// `None` unless a review branch has changed the source.
+    source: Option<Box<BranchSource>>,
+}
+
+impl Rejected {
+    /// The values to write: the old ones, and over them those that are `kept`.
+    pub(super) fn goal(&self, kept: &ContainerResources, live: &WorkloadView) -> ContainerResources {
+        let is_running = |setting: &Setting| live.template.contains_key(&setting.slot.container);
+        let goal: ContainerResources = self.old.settings().chain(kept.settings().filter(is_running)).collect();
+
+        // If the branch has added all of them, its other values are the goal.
+        if goal.is_empty()
+            && let Some(source) = &self.source
+        {
+            return source.values.head.settings().filter(|one| is_running(one) && !self.values.has(one)).collect();
+        }
+        goal
+    }
 }
 
 impl Chooser<'_> {
@@ -41,17 +69,9 @@ impl Chooser<'_> {
         } else {
             standing = self.standing_on_branch(present, &rejected.values).await?;
         }
-        let kept = standing.values();
-        let is_running = |setting: &Setting| live.template.contains_key(&setting.slot.container);
-        let branch = &rejected.source.values;
-        let old = restrict_to_keys(&branch.base, &rejected.values);
-        let mut values: ContainerResources = old.settings().chain(kept.settings().filter(is_running)).collect();
-        // If the branch has added all of them, its other values are the goal.
-        if values.is_empty() {
-            values = branch.head.settings().filter(|one| is_running(one) && !rejected.values.has(one)).collect();
-        }
-        let planner = self.planner.with_take_out(Some(self.additions(&rejected.source, &rejected.values).await));
-        present.warn(rejected.reasons.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
+        let values = rejected.goal(&standing.values(), live);
+        let planner = self.take_out(present, &rejected).await;
+
         let proposal = Proposal {
             commit: String::new(),
             workload: present.reference.clone(),
@@ -75,15 +95,18 @@ impl Chooser<'_> {
         Ok(choice)
     }
 
-    /// What is needed to remove the lines with which a branch has set the keys of `values`.
-    pub(super) async fn additions(&self, source: &BranchSource, values: &ContainerResources) -> TakeOut {
+    /// Says why the values are taken out. Returns a planner that also removes the lines with which a branch has set them.
+    pub(super) async fn take_out(&self, present: &Present, rejected: &Rejected) -> Planner {
+        present.warn(rejected.reasons.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
+        let Some(source) = &rejected.source else { return self.planner.clone() };
+
         let mut files = &source.files & &source.deployed.changed;
         files.retain(|file| is_yaml(file));
-        TakeOut {
-            rejected: restrict_to_keys(&source.values.head, values),
+        self.planner.with_take_out(Some(TakeOut {
+            rejected: restrict_to_keys(&source.values.head, &rejected.values),
             base: source.values.base.clone(),
             base_files: self.git.contents_at(&source.deployed.base, &files).await,
-        }
+        }))
     }
 
     /// The values that stand, without those of runs that git has replaced with other than the `rejected` values.
@@ -131,6 +154,61 @@ impl Chooser<'_> {
         if values.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Rejected { values, source, reasons }))
+        let old = restrict_to_keys(&source.values.base, &values);
+        Ok(Some(Rejected { values, old, reasons, file: None, source: Some(source) }))
+    }
+
+    /// What git still has of the proposals that have failed, or that their file no longer makes. The slots of `wanted` get
+    /// new values anyway.
+    pub(super) async fn rejected_proposals(
+        &self,
+        present: &Present,
+        live: &WorkloadView,
+        proposed: &Proposed,
+        wanted: &ContainerResources,
+    ) -> CommandResult<Rejected> {
+        let proposals = proposed.earlier.iter().filter(|one| one.workload == present.reference).collect::<Vec<_>>();
+        let mut rejected = Rejected::default();
+        for &proposal in &proposals {
+            let is_from_these_files = proposed.loaded.iter().any(|loaded| file_name(loaded) == proposal.from);
+            let reason = match present.standing.verdict(&live.template, &proposal.values) {
+                ProposalVerdict::Failed(reason) => reason,
+                ProposalVerdict::Open if is_from_these_files => format!("{} no longer has them", proposal.from),
+                ProposalVerdict::Open | ProposalVerdict::Accepted => continue,
+            };
+
+            let is_open = |one: &Setting| wanted.amount(&one.slot).or(rejected.old.amount(&one.slot)).is_none();
+            let unproven =
+                present.standing.unproven(&live.template, &proposal.values).settings().filter(is_open).collect();
+            let left = self.planner.still_in_git(self.session, (proposal, live), &unproven, self.signals).await?;
+            // If the source cannot be read, the attempt to write reports why.
+            let left = left.or_else(|| (proposal.uid == live.uid).then_some(unproven)).unwrap_or_default();
+            if left.is_empty() {
+                continue;
+            }
+
+            // Git may have been ahead of the cluster, unless it had the values of another proposal.
+            let previous =
+                proposal.replaced.settings().filter(|one| !proposals.iter().any(|other| other.values.has(one)));
+            let known = live.template.settings().chain(previous).chain(present.standing.values().settings()).collect();
+            let old = restrict_to_keys(&known, &left);
+            if old.settings().count() < left.settings().count() {
+                let message =
+                    format!("{reason}, and kapr cannot remove a key from a manifest: {}", format_values(&left));
+                return Err(CommandError::refused(message).hint(format!("git revert {}", proposal.commit)));
+            }
+
+            left.settings().for_each(|one| rejected.values.set(one));
+            old.settings().for_each(|one| rejected.old.set(one));
+            rejected.file = rejected.file.or_else(|| proposal.file_for(live));
+            rejected.reasons.push(reason);
+        }
+
+        if !rejected.old.is_empty()
+            && let Reading::Read(source) = Box::pin(self.reader.read(&present.reference, false)).await?
+        {
+            rejected.source = Some(source);
+        }
+        Ok(rejected)
     }
 }
