@@ -13,7 +13,7 @@ use super::session::{Session, print, write_stderr};
 use super::ui::progress;
 use super::validated_values::{Present, recommendation_of};
 use crate::core::exit::Exit;
-use crate::core::model::resources::{ContainerResources, entries, format_values, from_entries, value_of};
+use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::run::policy::PolicyPatch;
@@ -168,11 +168,10 @@ fn standing_values(mut present: Present, manifests: &[&str], applied: Option<&st
             unseen_raises(&present.record, &replaced_in(manifests), own.containers()),
             replaced_in(applied.as_slice()),
         );
-        let raises = entries(&raises).filter(|(name, key, value)| value_of(&old, name, *key) != Some(*value));
-        let raises = from_entries(raises);
+        let raises: ContainerResources = raises.settings().filter(|raise| !old.has(raise)).collect();
         if !raises.is_empty() {
             present.warn([format!("the manifest keeps {}, which no run has seen", format_values(&raises))]);
-            let template = from_entries(entries(&live.template).chain(entries(&raises)));
+            let template = live.template.settings().chain(raises.settings()).collect();
             let released = WorkloadView { template, ..live.clone() };
             present.standing = Standing::of(&present.record, Some(&released), present.pods.iter());
         }

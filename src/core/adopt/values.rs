@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::core::journal::{Record, RecordedPod, Run, RunStarted, Stage, outcome_name};
 use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{ContainerResources, Setting, contains_values, entries, from_entries, value_of};
+use crate::core::model::resources::{ContainerResources, Setting, contains_values};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::drop_injected;
@@ -140,8 +140,8 @@ impl AdoptableValues {
         let pods = pods.collect::<Vec<_>>();
         let plan = plan(workload, pods.iter().copied(), &self.values, &Policy::default(), server_minor);
         let reopened = record.run.as_ref().filter(|_| self.new_run.is_none());
-        let others =
-            from_entries(entries(&self.values).filter(|(name, key, _)| value_of(&self.target, name, *key).is_none()));
+        let others: ContainerResources =
+            self.values.settings().filter(|one| self.target.amount(&one.slot).is_none()).collect();
         let can_get_values = |pod: &&&PodView| {
             reopened.and_then(|run| run.pods.get(&pod.uid)).is_none_or(RecordedPod::was_restored_by_adoption)
                 && pod.created_at.is_some_and(|at| at.as_second() >= self.since.as_second())

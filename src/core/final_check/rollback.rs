@@ -7,7 +7,7 @@ use crate::core::journal::{PodDisposition, RecordedPod, Run, most_frequent};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod_health::restart_counts;
 use crate::core::model::resize;
-use crate::core::model::resources::{ContainerResources, ResourceKey, value_of};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
 use crate::core::run::outcome::RunOutcome;
 
@@ -81,7 +81,7 @@ impl<'a> ChangedValues<'a> {
     fn keeps_some_on_purpose(&self, pod: &PodView) -> bool {
         let is_put_back = |change @ (name, key, _, old): Change<'_>| {
             let Some(container) = pod.containers.get(name.as_str()) else { return false };
-            let earlier = [old, value_of(&self.run.started.template, name, key)];
+            let earlier = [old, self.run.started.template.get(name).and_then(|values| values.get(key))];
             self.template.contains_key(name) && !has(pod, change) && earlier.contains(&container.desired.get(key))
         };
         matches!(self.run.outcome(), Some(RunOutcome::RolledBack { .. })) && self.usual_changes(pod).any(is_put_back)

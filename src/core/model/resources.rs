@@ -363,22 +363,6 @@ impl<'a> IntoIterator for &'a mut ContainerResources {
     }
 }
 
-/// Each value with its container and key.
-pub(crate) fn entries(values: &ContainerResources) -> impl Iterator<Item = (&String, ResourceKey, u64)> {
-    values.iter().flat_map(|(name, resources)| resources.present().map(move |(key, value)| (name, key, value)))
-}
-
-/// The inverse of [`entries`]. Of two values for one key, the later counts.
-pub(crate) fn from_entries<'a>(entries: impl Iterator<Item = (&'a String, ResourceKey, u64)>) -> ContainerResources {
-    let mut values = ContainerResources::new();
-    entries.for_each(|(name, key, value)| values.entry(name.clone()).or_default().set(key, Some(value)));
-    values
-}
-
-pub(crate) fn value_of(values: &ContainerResources, name: &str, key: ResourceKey) -> Option<u64> {
-    values.get(name)?.get(key)
-}
-
 /// Whether every target value is spelled out. For a pod template, see [`ContainerResources::gives_all`].
 pub(crate) fn contains_values(template: &ContainerResources, target: &ContainerResources) -> bool {
     target

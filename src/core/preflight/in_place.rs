@@ -9,7 +9,7 @@ use super::reversibility::irreversible_in_container;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{ContainerView, PodView, QosClass};
 use crate::core::model::pod_level;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, entries, from_entries};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting};
 
 /// Why a resize cannot apply a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -46,18 +46,18 @@ impl InPlace<'_> {
     /// the same revision.
     pub(crate) fn exclude(&self, values: &mut ContainerResources) -> BTreeMap<Obstacle, ContainerResources> {
         let mut excluded = BTreeMap::<Obstacle, ContainerResources>::new();
-        let added = from_entries(entries(values).filter(|(name, key, value)| self.is_added(name, *key, *value)));
+        let added: ContainerResources = values.settings().filter(|one| self.is_added(one)).collect();
         if !self.allow_one_way && !added.is_empty() {
-            let is_kept = |name: &String, key| added.get(name).is_none_or(|added| added.get(key).is_none());
-            *values = from_entries(entries(values).filter(|(name, key, _)| is_kept(name, *key)));
+            *values = values.settings().filter(|one| !added.has(one)).collect();
             excluded.insert(Obstacle::AddsKey, added);
         }
         // These go first, because they do not depend on the other values, which the class does.
         let (invalid, mut pairs): (Vec<_>, Vec<_>) =
             pairs(values).into_iter().partition(|pair| self.obstacle(pair) == Some(Obstacle::RequestAboveLimit));
         if !invalid.is_empty() {
-            excluded.insert(Obstacle::RequestAboveLimit, from_entries(invalid.iter().flat_map(entries)));
-            *values = from_entries(pairs.iter().flat_map(entries));
+            excluded
+                .insert(Obstacle::RequestAboveLimit, invalid.iter().flat_map(ContainerResources::settings).collect());
+            *values = pairs.iter().flat_map(ContainerResources::settings).collect();
         }
         if self.obstacle(values).is_none() {
             return excluded;
@@ -79,9 +79,10 @@ impl InPlace<'_> {
     }
 
     /// One such pod would stop the run. A `BestEffort` pod would not, because it is never eligible.
-    fn is_added(&self, name: &str, key: ResourceKey, value: u64) -> bool {
+    fn is_added(&self, value: &Setting) -> bool {
+        let name = &value.slot.container;
         let mut target = Resources::default();
-        target.set(key, Some(value));
+        target.set(value.slot.key, Some(value.amount));
         let pods = self.pods.iter().filter(|pod| pod.qos != QosClass::BestEffort);
         let mut containers = pods.filter_map(|pod| pod.containers.get(name));
         let can_lower_memory_limit = true;
@@ -90,9 +91,9 @@ impl InPlace<'_> {
     }
 
     fn raises_request(&self, values: &ContainerResources) -> bool {
-        entries(values).filter(|(_, key, _)| !key.is_limit()).any(|(name, key, value)| {
-            let mut containers = self.pods.iter().filter_map(|pod| pod.containers.get(name.as_str()));
-            containers.any(|view| view.desired.get(key) < Some(value))
+        values.settings().filter(|one| !one.slot.key.is_limit()).any(|request| {
+            let mut containers = self.pods.iter().filter_map(|pod| pod.containers.get(&request.slot.container));
+            containers.any(|view| view.desired.get(request.slot.key) < Some(request.amount))
         })
     }
 
@@ -119,15 +120,15 @@ impl InPlace<'_> {
 
 /// The values in parts of one container's request and limit for one resource, which only make sense together.
 fn pairs(values: &ContainerResources) -> Vec<ContainerResources> {
-    let pair = |container: &String, is_cpu: bool| {
-        from_entries(entries(values).filter(|(name, key, _)| *name == container && key.is_cpu() == is_cpu))
+    let pair = |container: &String, is_cpu: bool| -> ContainerResources {
+        values.settings().filter(|one| one.slot.container == *container && one.slot.key.is_cpu() == is_cpu).collect()
     };
     let all = values.keys().flat_map(|name| ResourceKey::REQUESTS.map(|key| pair(name, key.is_cpu())));
     all.filter(|pair| !pair.is_empty()).collect()
 }
 
 fn merged(left: &ContainerResources, right: &ContainerResources) -> ContainerResources {
-    from_entries(entries(left).chain(entries(right)))
+    left.settings().chain(right.settings()).collect()
 }
 
 #[cfg(test)]

@@ -16,9 +16,7 @@ use std::fmt;
 
 use crate::core::adopt::with_live_requests;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{
-    ContainerResources, ResourceKey, Resources, entries, format_values, from_entries, value_of,
-};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::TemplateResources;
 use crate::core::standing::Standing;
@@ -41,7 +39,7 @@ impl TemplateChange {
         target: &ContainerResources,
     ) -> Self {
         let undone = standing.restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
-        let kept = from_entries(entries(&standing.values()).chain(entries(target)));
+        let kept: ContainerResources = standing.values().settings().chain(target.settings()).collect();
         let mut values = ContainerResources::new();
         // An injected container is in no template.
         for (name, in_template) in &workload.template {
@@ -231,7 +229,7 @@ fn compare<T: Admitted>(object: Object, target: &ContainerResources, future: &T,
             if is_as_sent || future.is_temporary(name, key) {
                 continue;
             }
-            let is_new_value = value_of(target, name, key).is_some();
+            let is_new_value = target.get(name).is_some_and(|values| values.get(key).is_some());
             let is_changed = match &dry_runs.today {
                 _ if is_new_value => true,
                 Answer::Admitted(today) => today.value(name, key) != admitted,

@@ -4,10 +4,10 @@ use super::reconciler::Rollout;
 use super::result::current_template;
 use crate::core::adopt::with_live_requests;
 use crate::core::journal::RunSummary;
-use crate::core::model::resources::{ContainerResources, entries, from_entries};
+use crate::core::model::resources::ContainerResources;
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::RunOutcome;
-use crate::core::standing::{Facts, Standing, pod_has};
+use crate::core::standing::{Facts, Standing, is_on_pod};
 
 impl Rollout {
     /// Which values stand if the run ends with this outcome.
@@ -28,9 +28,10 @@ impl Rollout {
     /// The run's target, and the other values that stand with it and that the pods have.
     pub(super) fn kept_values(&self, observation: &Observation<'_>) -> ContainerResources {
         let standing = self.standing(&RunOutcome::ValidatedWithoutPersistence, observation).values();
-        let on_pods = entries(&standing)
-            .filter(|value| observation.pods.is_empty() || observation.pods.values().any(|pod| pod_has(pod, *value)));
-        from_entries(on_pods.chain(entries(&self.run.started.target)))
+        let on_pods = standing
+            .settings()
+            .filter(|value| observation.pods.is_empty() || observation.pods.values().any(|pod| is_on_pod(pod, value)));
+        on_pods.chain(self.run.started.target.settings()).collect()
     }
 
     /// What an adoption writes, and so what a new pod gets after it.

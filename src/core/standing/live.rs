@@ -16,7 +16,7 @@ use super::timeline::ValueTimelines;
 use super::{LapseReason, had_before, is_target_of};
 use crate::core::journal::{CompactedHistory, RunSummary};
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
+use crate::core::model::resources::{ContainerResources, Setting};
 use crate::core::model::template_revision::TemplateRevision;
 use crate::core::run::outcome::RunOutcome;
 
@@ -41,14 +41,10 @@ struct Neighbors<'a> {
     later: &'a [RunSummary],
 }
 
-/// Whether the pod's spec has this container, key and amount.
-pub(crate) fn pod_has(pod: &PodView, (name, key, amount): (&String, ResourceKey, u64)) -> bool {
-    pod.containers.get(name.as_str()).is_some_and(|container| container.desired.get(key) == Some(amount))
-}
-
 /// Whether the pod's spec has the value.
 pub(crate) fn is_on_pod(pod: &PodView, setting: &Setting) -> bool {
-    pod_has(pod, (&setting.slot.container, setting.slot.key, setting.amount))
+    let container = pod.containers.get(&setting.slot.container);
+    container.is_some_and(|container| container.desired.get(setting.slot.key) == Some(setting.amount))
 }
 
 impl Facts<'_> {

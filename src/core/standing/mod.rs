@@ -30,7 +30,7 @@ pub use self::lapse::{Lapse, LapseReason};
 pub use self::ledger::Restored;
 pub(crate) use self::ledger::runs_with_validated_values;
 use self::ledger::{Ledger, Rejected};
-pub(crate) use self::live::{Facts, is_on_pod, pod_has};
+pub(crate) use self::live::{Facts, is_on_pod};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::ProposalVerdict;
 pub(crate) use self::runs::{had_before, is_target_of};
