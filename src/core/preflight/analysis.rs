@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::reference::{Pods, Trace, trace};
 use super::start_decision::StartDecision;
 use super::{PreflightError, PreflightReport, RunSpec};
 use crate::core::analysis::auto;
@@ -12,6 +11,7 @@ use crate::core::journal::Reference;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
 use crate::core::standing::lowered;
+use crate::core::standing::timeline::retained::reference::{Pods, Trace, trace};
 use crate::core::usage::UsageRisk;
 
 const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";

@@ -15,7 +15,6 @@ pub(crate) mod oom_denials;
 pub(crate) mod operator;
 pub mod plan;
 pub(crate) mod recommender;
-mod reference;
 mod rescue;
 pub(crate) mod reversibility;
 pub(crate) mod runtime;

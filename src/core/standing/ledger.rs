@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::is_target_of;
-use super::runs::baselines;
+use super::timeline::retained::baselines;
 use crate::core::journal::RunSummary;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot, contains_values};
 use crate::core::run::outcome::RunOutcome;

@@ -11,8 +11,8 @@
 //! | 300m | | is overtaken |
 //! | any amount | run 2 has tried the same values, and denied them | is denied |
 
-use super::runs::is_baseline_of;
 use super::timeline::ValueTimelines;
+use super::timeline::retained::is_baseline_of;
 use super::{LapseReason, had_before, is_target_of};
 use crate::core::journal::{CompactedHistory, RunSummary};
 use crate::core::model::pod::PodView;

@@ -19,7 +19,6 @@ mod ledger;
 mod live;
 mod manifest;
 mod proposal;
-mod runs;
 pub(crate) mod source_history;
 pub mod timeline;
 
@@ -33,7 +32,7 @@ use self::ledger::{Ledger, Rejected};
 pub(crate) use self::live::{Facts, is_on_pod};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::ProposalVerdict;
-pub(crate) use self::runs::{had_before, is_target_of};
+pub(crate) use self::timeline::retained::{had_before, is_target_of};
 use self::timeline::{Cut, ValueTimelines, without_old_releases};
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;

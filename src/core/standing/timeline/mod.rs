@@ -22,6 +22,7 @@ mod holds;
 mod period;
 mod rejections;
 mod releases;
+pub(crate) mod retained;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
