@@ -10,6 +10,8 @@ use crate::core::model::pod::{ContainerState, ContainerView, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::name_list::name_list;
 use crate::core::standing::Direction;
+use crate::core::standing::timeline::retained::RetainedRuns;
+use crate::core::standing::timeline::retained::in_force::TimeInForce;
 use crate::core::time::elapsed;
 
 /// A crash-looping container runs between its crashes. It counts as recovered after running this long.
@@ -37,7 +39,8 @@ pub(crate) fn unhealthy_pods<'a>(
     pods: impl Iterator<Item = &'a PodView>,
     now: Timestamp,
 ) -> Vec<UnhealthyPod> {
-    let targets = values.iter().map(|(name, target)| (name, target, Period::of(runs, name))).collect::<Vec<_>>();
+    let targets =
+        values.iter().map(|(name, target)| (name, target, RetainedRuns(runs).time_in_force(name))).collect::<Vec<_>>();
     let recheck = |pod: &PodView| {
         let findings = targets.iter().filter_map(|(name, target, period)| {
             let container = pod.containers.get(name.as_str())?;
@@ -99,7 +102,7 @@ pub(crate) fn of_current_run<'a>(
 }
 
 /// Why the container is unhealthy, if it is. A termination outside `period` happened at other values and is ignored.
-fn crash_reason(container: &ContainerView, period: &Period<'_>, now: Timestamp) -> Option<&'static str> {
+fn crash_reason(container: &ContainerView, period: &TimeInForce<'_>, now: Timestamp) -> Option<&'static str> {
     let last_exit =
         container.last_termination().filter(|exit| exit.finished_at.is_none_or(|at| period.contains(at)))?;
     let crashed_again = container.restart_count >= 2 && last_exit.exit_code != 0;
@@ -112,45 +115,6 @@ fn crash_reason(container: &ContainerView, period: &Period<'_>, now: Timestamp) 
         ContainerState::Unknown => false,
     };
     if last_exit.is_oom_kill() { Some(OOM_KILLED) } else { is_looping.then_some("CrashLoopBackOff") }
-}
-
-/// The period in which a container has had its current values, in whole seconds like pod status.
-struct Period<'a> {
-    opening_run: Option<&'a RunStarted>,
-    since: i64,
-    /// The time ranges of runs that tried other values and were rolled back.
-    except: Vec<std::ops::RangeInclusive<i64>>,
-}
-
-impl<'a> Period<'a> {
-    fn of(runs: &'a [RunSummary], container: &str) -> Self {
-        let changes_any = |run: &RunSummary, keys: &[ResourceKey]| {
-            let value = |containers: &ContainerResources, key: ResourceKey| containers.get(container)?.get(key);
-            let is_changed = |key: &ResourceKey| {
-                value(&run.started.target, *key)
-                    .is_some_and(|new| run.baselines.iter().any(|(old, _)| value(old, *key) != Some(new)))
-            };
-            keys.iter().any(is_changed)
-        };
-        let not_rolled_back = || runs.iter().filter(|run| run.outcome.cause().is_none());
-        // The period begins with the last run that changed the container and was not rolled back. Prefer one that
-        // changed the memory limit: a later run that leaves it alone does not clear an OOM kill at that limit.
-        let opening_run = not_rolled_back()
-            .rfind(|run| changes_any(run, &[ResourceKey::LimitsMemory]))
-            .or_else(|| not_rolled_back().rfind(|run| changes_any(run, &ResourceKey::ALL)))
-            .or(runs.first());
-        let rolled_back =
-            runs.iter().filter(|run| run.outcome.cause().is_some() && changes_any(run, &ResourceKey::ALL));
-        Self {
-            opening_run: opening_run.filter(|run| run.outcome.cause().is_none()).map(|run| &run.started),
-            since: opening_run.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
-            except: rolled_back.map(|run| run.at.as_second()..=run.ended.as_second()).collect(),
-        }
-    }
-
-    fn contains(&self, at: Timestamp) -> bool {
-        at.as_second() >= self.since && !self.except.iter().any(|range| range.contains(&at.as_second()))
-    }
 }
 
 /// `2 pods have crashed at the validated values: web-1 (OOMKilled), web-2 (OOMKilled)`; `None` if there are none.

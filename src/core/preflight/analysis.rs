@@ -11,7 +11,8 @@ use crate::core::journal::Reference;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
 use crate::core::standing::lowered;
-use crate::core::standing::timeline::retained::reference::{Pods, Trace, trace};
+use crate::core::standing::timeline::retained::RetainedRuns;
+use crate::core::standing::timeline::retained::reference::{Pods, Trace};
 use crate::core::usage::UsageRisk;
 
 const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
@@ -113,7 +114,7 @@ impl PreflightReport {
         let window = spec.policy.analysis.lookback.saturating_add(spec.policy.analysis.collection_lag);
         let since = self.plan.eligible().filter_map(|(pod, _)| pod.created_at).min();
         let pods = Pods { values: self.current_values(), template: &self.workload.template, since };
-        trace(&self.record.summaries(self.at), pods, (self.at, window))
+        RetainedRuns(&self.record.summaries(self.at)).trace(pods, self.at, window)
     }
 
     /// Whether the run asks for an analysis of values that an aborted run has left on the pods without one.

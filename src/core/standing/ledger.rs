@@ -1,4 +1,7 @@
-//! What the runs of a record say about each request and limit, without regard to the cluster.
+//! Which amount to write for each request and limit, by the runs alone.
+//!
+//! The timelines cannot answer that. They follow the cluster, where a release or new pods end a period. A manifest may be
+//! ahead of the cluster or behind it, and must still get a validated value, and lose a rejected one.
 //!
 //! One request starts at 100m:
 //!
@@ -11,10 +14,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::is_target_of;
-use super::timeline::retained::baselines;
+use super::timeline::retained::{baselines, changes_no_pod, is_target_of};
 use crate::core::journal::RunSummary;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot, contains_values};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::run::outcome::RunOutcome;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -287,9 +289,8 @@ fn inherited(run: &RunSummary, earlier: &[RunSummary], slot: &Slot) -> Option<Va
 /// The amounts that an undone run has replaced in a slot, most frequent first.
 fn amounts_before(run: &RunSummary, fate: Fate, slot: &Slot) -> Vec<u64> {
     let mut amounts = baselines(run, slot).flatten().collect::<Vec<_>>();
-    let changes_no_pod = run.baselines.iter().all(|(old, _)| contains_values(old, &run.started.target));
     // Such a run only takes values into the template.
-    if run.baselines.is_empty() || (changes_no_pod && fate.has_passed()) {
+    if run.baselines.is_empty() || (changes_no_pod(run) && fate.has_passed()) {
         amounts.extend(run.started.template.given(slot));
     }
     amounts

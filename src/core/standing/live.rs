@@ -11,9 +11,9 @@
 //! | 300m | | is overtaken |
 //! | any amount | run 2 has tried the same values, and denied them | is denied |
 
+use super::LapseReason;
 use super::timeline::ValueTimelines;
-use super::timeline::retained::is_baseline_of;
-use super::{LapseReason, had_before, is_target_of};
+use super::timeline::retained::RetainedRuns;
 use crate::core::journal::{CompactedHistory, RunSummary};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting};
@@ -34,13 +34,6 @@ pub(crate) struct Facts<'a> {
     pub pods: &'a [&'a PodView],
 }
 
-/// One run among the others of its record.
-struct Neighbors<'a> {
-    earlier: &'a [RunSummary],
-    run: &'a RunSummary,
-    later: &'a [RunSummary],
-}
-
 /// Whether the pod's spec has the value.
 pub(crate) fn is_on_pod(pod: &PodView, setting: &Setting) -> bool {
     let container = pod.containers.get(&setting.slot.container);
@@ -57,8 +50,9 @@ impl Facts<'_> {
         restored: &ContainerResources,
         timelines: &ValueTimelines,
     ) -> Option<LapseReason> {
-        let runs = Neighbors::around(self.runs, number)?;
-        if let Some(denial) = self.history.denied.get(runs.run.started.revision.full()) {
+        let runs = RetainedRuns(self.runs);
+        let run = runs.get(number)?;
+        if let Some(denial) = self.history.denied.get(run.started.revision.full()) {
             return Some(LapseReason::Denied(Box::new(denial.clone())));
         }
         let is_workload_gone = self.template.is_empty();
@@ -69,7 +63,7 @@ impl Facts<'_> {
         }
         if let Some(amount) = self.template.amount(&value.slot) {
             let current = Setting { slot: value.slot.clone(), amount };
-            if !runs.predates_run(&current) {
+            if !runs.predates(&current, number) {
                 return Some(LapseReason::Overtaken([current].into_iter().collect()));
             }
         }
@@ -78,19 +72,20 @@ impl Facts<'_> {
         {
             return Some(LapseReason::Reverted);
         }
-        self.is_lost(value, &runs).then_some(LapseReason::Lost)
+        self.is_lost(value, run).then_some(LapseReason::Lost)
     }
 
     /// Whether the workload went on without a value that the template does not have.
-    fn is_lost(&self, value: &Setting, runs: &Neighbors<'_>) -> bool {
+    fn is_lost(&self, value: &Setting, run: &RunSummary) -> bool {
         let name = &value.slot.container;
         let has_container =
             self.template.contains_key(name) || self.pods.iter().any(|pod| pod.containers.get(name).is_some());
         if !has_container {
             return true;
         }
-        let has_moved_on = runs.later.iter().any(|run| run.is_validated() && self.has_taken_effect(run));
-        let is_superseded = matches!(runs.run.outcome, RunOutcome::Superseded { .. });
+        let mut later = RetainedRuns(self.runs).validated_after(run.started.run);
+        let has_moved_on = later.any(|run| self.has_taken_effect(run));
+        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
         (has_moved_on || is_superseded) && !self.is_on_a_pod(value)
     }
 
@@ -101,25 +96,5 @@ impl Facts<'_> {
 
     fn is_on_a_pod(&self, value: &Setting) -> bool {
         self.pods.iter().any(|pod| is_on_pod(pod, value))
-    }
-}
-
-impl<'a> Neighbors<'a> {
-    fn around(runs: &'a [RunSummary], number: u32) -> Option<Self> {
-        let index = runs.iter().rposition(|run| run.started.run == number)?;
-        Some(Self { earlier: &runs[..index], run: &runs[index], later: &runs[index + 1..] })
-    }
-
-    /// Whether this value of the template is older than the run. A manifest that was not updated yet brings it back.
-    fn predates_run(&self, value: &Setting) -> bool {
-        let started = &self.run.started;
-        let previous = self.earlier.last();
-        had_before(self.run, value)
-            // The run's start has taken back the adoption of the run that it supersedes.
-            || (started.supersedes.is_some() && previous.is_some_and(|run| had_before(run, value)))
-            // An older version did not record the template, which the pods had before one of the earlier runs.
-            || (started.template.is_empty() && self.earlier.iter().any(|run| is_baseline_of(run, value)))
-            // Up to 0.3.0, the run that adopts restored values repeats the template of the rolled-back one.
-            || previous.is_some_and(|run| run.outcome.cause().is_some() && is_target_of(run, value))
     }
 }

@@ -8,7 +8,7 @@
 //! | 30m | yes | no |
 //! | 300m | yes | yes |
 
-use super::{had_before, is_target_of};
+use super::timeline::retained::{RetainedRuns, had_before};
 use crate::core::journal::{Record, RunSummary};
 use crate::core::model::resources::{ContainerResources, Setting};
 
@@ -26,13 +26,14 @@ pub(crate) fn unseen_raises(
         return ContainerResources::new();
     }
     let is_raise = |setting: &Setting| values.amount(&setting.slot).is_some_and(|own| own < setting.amount);
-    let was_seen = |setting: &Setting| runs.iter().any(|run| had_before(run, setting) || is_target_of(run, setting));
-    manifest.settings().filter(|setting| is_raise(setting) && !was_seen(setting)).collect()
+    manifest.settings().filter(|setting| is_raise(setting) && !RetainedRuns(&runs).have_seen(setting)).collect()
 }
 
 /// The values of a manifest that the run did not start from, and that no run has tried.
 pub(crate) fn foreign_values(record: &Record, run: &RunSummary, manifest: &ContainerResources) -> ContainerResources {
     let runs = record.all_runs();
-    let was_tried = |setting: &Setting| runs.iter().any(|run| is_target_of(run, setting));
-    manifest.settings().filter(|setting| !had_before(run, setting) && !was_tried(setting)).collect()
+    manifest
+        .settings()
+        .filter(|setting| !had_before(run, setting) && !RetainedRuns(&runs).have_tried(setting))
+        .collect()
 }

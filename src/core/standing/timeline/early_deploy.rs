@@ -6,8 +6,9 @@
 use std::fmt;
 
 use super::period::SetBy;
-use crate::core::journal::{Record, RunSummary};
-use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_values};
+use super::retained::RetainedRuns;
+use crate::core::journal::Record;
+use crate::core::model::resources::{ContainerResources, Setting, format_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::standing::Standing;
 
@@ -26,18 +27,7 @@ fn unexplained(record: &Record, template: &ContainerResources, file: &ContainerR
         return ContainerResources::new();
     }
     let runs = record.all_runs();
-    file.settings().filter(|setting| !runs.iter().any(|run| explains(run, setting))).collect()
-}
-
-/// Whether the run has brought the value, or has started from it.
-fn explains(run: &RunSummary, setting: &Setting) -> bool {
-    let started = &run.started;
-    if !started.target.has(setting) {
-        return started.template.gives(setting);
-    }
-    let only_accepts = started.template.gives_all(&started.target)
-        && run.baselines.iter().all(|(old, _)| contains_values(old, &started.target));
-    !only_accepts
+    file.settings().filter(|setting| !RetainedRuns(&runs).account_for(setting)).collect()
 }
 
 /// Whether the templates before the current one cannot be read, or were pruned.

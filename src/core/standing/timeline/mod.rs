@@ -14,7 +14,7 @@
 //! `Rejection` of 200m, and a `Hold` until day 100. The hotfix adds a hold until day 120.
 //!
 //! The timelines are a fold over the runs, and then over the live workload. When the record drops a run, it stores the
-//! state of that fold, from which later readers continue.
+//! state of that fold, from which later readers continue. `retained` answers the questions that need whole runs.
 
 mod cuts;
 mod early_deploy;

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::core::journal::{Reference, RunSummary};
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use super::RetainedRuns;
+use crate::core::journal::Reference;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
 use crate::core::time::after;
 
 /// The result of following the pods' values back through the unvalidated runs.
@@ -28,39 +29,51 @@ pub(crate) struct Pods<'a> {
     pub since: Option<Timestamp>,
 }
 
-/// `runs` is oldest first. `window` is how far back a baseline reaches.
-pub(crate) fn trace(runs: &[RunSummary], pods: Pods<'_>, (now, window): (Timestamp, Duration)) -> Trace {
-    let mut trace = Trace { values: pods.values, reference: None };
-    // A validated run settles only its own keys.
-    let mut settled = BTreeSet::new();
-    for run in runs.iter().rev() {
-        let target = run.started.target.iter();
-        let target = target.flat_map(|(name, values)| values.present().map(move |(key, value)| (name, key, value)));
-        if run.validated_at().is_some() && run.outcome.cause().is_none() {
-            settled.extend(target.map(|(name, key, _)| (name, key)));
-            continue;
-        }
-        let Some((baseline, _)) = run.baselines.first() else { continue };
-        let (mut left, mut set_memory_limit) = (ContainerResources::new(), false);
-        for (name, key, value) in target.filter(|(name, key, _)| !settled.contains(&(*name, *key))) {
-            let of = |values: &ContainerResources| values.get(name).and_then(|resources| resources.get(key));
-            set_memory_limit |= key == ResourceKey::LimitsMemory;
-            let undo = |mut values: ContainerResources| {
-                if of(&values) == Some(value) && ![of(baseline), of(pods.template)].contains(&Some(value)) {
-                    left.entry(name.clone()).or_default().set(key, Some(value));
-                    values.entry(name.clone()).or_default().set(key, of(baseline));
+impl RetainedRuns<'_> {
+    /// `window` is how far back a baseline reaches.
+    pub(crate) fn trace(self, pods: Pods<'_>, now: Timestamp, window: Duration) -> Trace {
+        let mut trace = Trace { values: pods.values, reference: None };
+        // A validated run settles only its own slots.
+        let mut settled = BTreeSet::new();
+        for run in self.0.iter().rev() {
+            let target = run.started.target.settings();
+            if run.validated_at().is_some() && run.outcome.cause().is_none() {
+                settled.extend(target.map(|one| one.slot));
+                continue;
+            }
+            let Some((baseline, _)) = run.baselines.first() else { continue };
+
+            let mut left = ContainerResources::new();
+            let mut set_memory_limit = false;
+            for tried in target.filter(|one| !settled.contains(&one.slot)) {
+                set_memory_limit |= tried.slot.key == ResourceKey::LimitsMemory;
+                let is_on_pods = trace.values.iter().any(|values| values.has(&tried));
+                if is_on_pods && !baseline.has(&tried) && !pods.template.has(&tried) {
+                    trace.undo(&tried, baseline.amount(&tried.slot));
+                    left.set(tried);
                 }
-                values
-            };
-            trace.values = std::mem::take(&mut trace.values).into_iter().map(undo).collect();
+            }
+
+            let baseline_at = trace.reference.as_ref().map_or(now, |reference| reference.at);
+            let is_in_metrics = after(run.ended, window) > baseline_at && pods.since < Some(run.at);
+            if !left.is_empty() || is_in_metrics {
+                let reference = trace.reference.get_or_insert_default();
+                reference.at = run.at;
+                reference.set_memory_limit |= set_memory_limit;
+                reference.unvalidated.extend((!left.is_empty()).then_some(left));
+            }
         }
-        let baseline_at = trace.reference.as_ref().map_or(now, |reference| reference.at);
-        if !left.is_empty() || (after(run.ended, window) > baseline_at && pods.since < Some(run.at)) {
-            let reference = trace.reference.get_or_insert_default();
-            reference.at = run.at;
-            reference.set_memory_limit |= set_memory_limit;
-            reference.unvalidated.extend((!left.is_empty()).then_some(left));
+        trace
+    }
+}
+
+impl Trace {
+    fn undo(&mut self, tried: &Setting, old: Option<u64>) {
+        for mut values in std::mem::take(&mut self.values) {
+            if values.has(tried) {
+                values.entry(tried.slot.container.clone()).or_default().set(tried.slot.key, old);
+            }
+            self.values.insert(values);
         }
     }
-    trace
 }
