@@ -84,9 +84,11 @@ jobs:
       with: {path: built}
     - name: Package the archives and the image
       run: |
+        chmod +x built/linux_amd64/kubectl-kapr
+        built/linux_amd64/kubectl-kapr reference --dir generated
         for folder in built/*; do
           name=${folder##*/}
-          release/package "$folder"/kubectl-kapr* "${name%_*}" "${name#*_}" archives
+          release/package "$folder"/kubectl-kapr* "${name%_*}" "${name#*_}" archives generated/docs/man
         done
         release/image "${GITHUB_REF_NAME#v}" archives \
           amd64=built/linux_amd64/kubectl-kapr arm64=built/linux_arm64/kubectl-kapr

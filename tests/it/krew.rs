@@ -6,6 +6,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kapr::commands::help::reference::{self, ReferenceArgs};
 use serde_json::Value;
 
 const TEMPLATE: &str = "krew-manifest.yaml";
@@ -144,10 +145,15 @@ fn members(archive: &Path) -> Vec<Member> {
 
 /// Runs `release/package` on a fake binary and returns the archive's path.
 fn pack(os: &str, folder: &Path) -> PathBuf {
+    pack_with_pages(os, folder, None)
+}
+
+fn pack_with_pages(os: &str, folder: &Path, pages: Option<&Path>) -> PathBuf {
     let binary = folder.join("built");
     std::fs::write(&binary, "not really a program").unwrap();
     let output = Command::new(root().join("release/package"))
         .args([binary.as_os_str(), os.as_ref(), "amd64".as_ref(), folder.as_os_str()])
+        .args(pages)
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -171,6 +177,16 @@ fn the_archive_can_be_installed() {
         assert_eq!(listing, [("LICENSE", '0', 0o644), (bin, '0', 0o755)]);
         assert_eq!(members[1].content, b"not really a program");
     }
+}
+
+#[test]
+fn the_archive_has_the_generated_man_pages() {
+    let folder = tempfile::tempdir().unwrap();
+    reference::run(&ReferenceArgs { dir: folder.path().to_owned() }, kapr::commands::command()).unwrap();
+
+    let members = members(&pack_with_pages("linux", folder.path(), Some(&folder.path().join("docs/man"))));
+    let page = members.iter().find(|member| member.name == "man/man1/kubectl-kapr-rollout.1").unwrap();
+    assert!(String::from_utf8_lossy(&page.content).contains(".SH SYNOPSIS"));
 }
 
 #[test]

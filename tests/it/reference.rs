@@ -9,7 +9,9 @@ use regex::Regex;
 #[test]
 fn generated_files_are_fresh() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let stale = reference::stale(command(), root).unwrap();
+    let mut stale = reference::stale(command(), root).unwrap();
+    // Only the release archives have the man pages.
+    stale.retain(|path| !path.starts_with(root.join("docs/man")));
     let names = stale.iter().map(|path| path.strip_prefix(root).unwrap().display().to_string()).collect::<Vec<_>>();
     assert!(names.is_empty(), "out of date: {}\nrun `cargo run -- reference` and commit the result", names.join(", "));
 }
