@@ -17,12 +17,13 @@ use kapr::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, S
 use kapr::core::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
+use kapr::core::model::resize_errors::ResizePatchResult;
 use kapr::core::model::resources::{ContainerResources, Resources};
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::plan::plan;
 use kapr::core::rollout::{Rollout, reconcile};
-use kapr::core::run::observation::{Observation, ObservedWorkload, ResizePatchResult};
+use kapr::core::run::observation::{Observation, ObservedWorkload};
 use kapr::core::run::policy::Policy;
 use kapr::source::set;
 

@@ -35,12 +35,13 @@ use super::wire::convert::{pod_view, resize_patch};
 use super::wire::partial_pod::StringInterner;
 use super::wire::pods_api::PodsApi;
 use super::{ClusterError, FIELD_MANAGER, PodListing, ResizeResponse, WORKLOAD_MANAGER, WatchEvent, WriteMode};
+use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::run::effect::Resize;
-use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
 
 const SERVICES_TTL: Duration = Duration::from_mins(10);
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::core::model::pod::PodView;
-use crate::core::run::observation::ResizePatchResult;
+use crate::core::model::resize_errors::ResizePatchResult;
 
 pub(crate) mod adopt;
 pub(crate) mod cache;

@@ -20,7 +20,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::{Delivery, RecommenderOptions};
-use crate::core::status::owner_advice;
+use crate::core::suggestion::keeping::owner_advice;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::{
     Export, TemplateLayout, UnchangedContainers, accepts_partial_apply, component, field_manager, yaml,

@@ -5,14 +5,14 @@ use jiff::Timestamp;
 use super::adopt::AdoptableValues;
 use super::adopt::options::AdoptOptions;
 use super::control::{ControlAction, ControlError, ControlIntent};
-use super::evidence::scope::Gap;
 use super::final_check::FinalCheck;
 use super::journal::{Entry, Record, RunStarted, Takeover};
 use super::model::workload::WorkloadRef;
 use super::outcome::{Goal, Outcome};
 use super::preflight::error::PreflightError;
 use super::preflight::first_entries;
-use super::run::outcome::RunResult;
+use crate::core::evidence::caveat::Gap;
+use crate::core::run::result::RunResult;
 
 #[derive(Clone, Debug)]
 pub enum RunIntent {

@@ -114,6 +114,42 @@ fn split_identity(holder: &str) -> Option<(&str, &str)> {
     process.rsplit_once(':')
 }
 
+/// The holder of a workload's lease.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LeaseHolder {
+    Vacant,
+    /// `expired_age` is set if the last renewal is older than the lease duration by the local clock. The holder may have
+    /// died.
+    Held {
+        identity: String,
+        since: Option<Timestamp>,
+        renewed: Option<Timestamp>,
+        expired_age: Option<Duration>,
+    },
+    /// The lease could not be read.
+    Unknown(String),
+}
+
+impl LeaseHolder {
+    pub fn of(lease: Option<LeaseView>, now: Timestamp) -> Self {
+        let expired_age = lease.as_ref().and_then(|lease| lease.expired_age(now));
+        let Some(LeaseView { holder: Some(identity), acquired_at, renewed_at, .. }) = lease else {
+            return Self::Vacant;
+        };
+        Self::Held { identity, since: acquired_at, renewed: renewed_at, expired_age }
+    }
+
+    /// Whether the holder appears to be alive.
+    pub(crate) const fn is_alive(&self) -> bool {
+        matches!(self, Self::Held { expired_age: None, .. })
+    }
+
+    /// Whether the holder appears to be alive, or the lease is unreadable.
+    pub(crate) const fn may_be_alive(&self) -> bool {
+        matches!(self, Self::Held { expired_age: None, .. } | Self::Unknown(_))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

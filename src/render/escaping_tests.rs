@@ -15,16 +15,16 @@ use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::text;
 use super::{Streams, plan, reporter};
 use crate::core::journal::{Append, CompactedHistory, Record};
+use crate::core::lease::LeaseHolder;
 use crate::core::model::pod::PodView;
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::DryRunResult;
 use crate::core::run::cause::Cause;
 use crate::core::run::event::Event;
-use crate::core::run::observation::ResizePatchResult;
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::run::wait_reason::WaitReason;
 use crate::core::startup::StartupFailure;
-use crate::core::status::LeaseHolder;
 use crate::core::status::history::history_entries;
 use crate::core::testing;
 

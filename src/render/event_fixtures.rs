@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Reporter;
+use crate::core::level::Level;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
@@ -15,8 +16,10 @@ use crate::core::model::steps::{Share, Steps};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::cause::Cause;
-use crate::core::run::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
-use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
+use crate::core::run::event::{Event, IneligiblePod, PodEvent, Started};
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::run::pod_state::PodState;
+use crate::core::run::result::{PodResult, RunResult};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::suggestion::Suggestion;
 

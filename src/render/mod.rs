@@ -273,7 +273,7 @@ mod tests {
     fn no_notice_follows_the_json_result() {
         let buffer = SharedBuffer::default();
         let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())));
-        let notice = Event::Notice { level: crate::core::run::event::Level::Info, message: "stopping".to_owned() };
+        let notice = Event::Notice { level: crate::core::level::Level::Info, message: "stopping".to_owned() };
         let mut script = event_fixtures::rolled_back();
         script.emit(notice.clone());
         event_fixtures::replay_events(&script, &mut reporter);

@@ -19,7 +19,7 @@ use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, Prefli
 use crate::core::preflight::runtime;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
 use crate::core::startup::trial_blocker::TrialBlocker;
-use crate::core::status::owner_advice;
+use crate::core::suggestion::keeping::owner_advice;
 use crate::core::suggestion::{Hint, Suggestion, command, hint};
 
 /// The maximum number of ineligibility reasons, or of Prometheus candidates, listed in the hints of one error.

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use super::event_fixtures::EventScript;
 use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
+use crate::core::lease::LeaseHolder;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
@@ -15,7 +16,7 @@ use crate::core::run::cause::Cause;
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::RunOutcome;
 use crate::core::run::policy::Policy;
-use crate::core::status::{LeaseHolder, Status, status};
+use crate::core::status::{Status, status};
 use crate::core::testing;
 use crate::core::time::after;
 

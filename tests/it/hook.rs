@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use kapr::core::eviction::conditions::Conditions;
-use kapr::core::eviction::objects::{EvictionView, Target, TargetPod};
+use kapr::core::eviction::objects::{EvictionView, TargetPod};
 use kapr::core::model::pod::PodUid;
+use kapr::core::model::pod::Target;
 use kapr::core::respond::task::HookOutcome;
 #[cfg(unix)]
 use kapr::hook::Command;

@@ -21,10 +21,11 @@ use crate::cluster::resources::pdbs::PdbList;
 use crate::cluster::{ClusterError, WriteMode, errors};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
-use crate::core::eviction::objects::{EvictionView, OwnerRef, RequestView, Target, TargetPod};
+use crate::core::eviction::objects::{EvictionView, OwnerRef, RequestView, TargetPod};
 use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::requester::{CONTROLLER_MANAGER, EVICTOR_MANAGER};
 use crate::core::eviction::write::{EvictionObjectRef, ResponderReport, Write};
+use crate::core::model::pod::Target;
 
 pub(super) const PAGE_SIZE: u32 = 500;
 

@@ -16,13 +16,14 @@ use crate::core::adopt::argo;
 use crate::core::eviction::conditions::{Condition, Conditions};
 use crate::core::eviction::objects::{
     ControllerRef, DriverWrite, EvictionView, Intent, Owner, OwnerRef, PodTermination, RequestView, Requester,
-    ResponderState, ResponderView, Target, TargetPod,
+    ResponderState, ResponderView, TargetPod,
 };
 use crate::core::eviction::order::{EVICTOR, Responder};
 use crate::core::eviction::requester::REQUESTER;
 use crate::core::eviction::surge::detachment::{DETACHED, Detachment};
 use crate::core::eviction::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, ResponderReport};
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod::Target;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};

@@ -3,9 +3,10 @@
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::commands::session::Session;
-use crate::core::eviction::objects::{RequestView, Target};
+use crate::core::eviction::objects::RequestView;
 use crate::core::eviction::selection::orphaned_requests;
 use crate::core::eviction::write::Write;
+use crate::core::model::pod::Target;
 
 /// Deletes this user's orphaned requests whose pod is gone. Requests for `targets` are left to the eviction itself.
 /// Errors are ignored; the next `evict` retries.

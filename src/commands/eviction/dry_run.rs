@@ -188,8 +188,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::core::eviction::objects::Target;
     use crate::core::model::pod::PodUid;
+    use crate::core::model::pod::Target;
 
     fn row(
         name: &str,

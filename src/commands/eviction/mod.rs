@@ -28,7 +28,7 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::request_name;
 use crate::core::exit::Exit;
-use crate::core::run::event::Level;
+use crate::core::level::Level;
 use crate::core::suggestion::Suggestion;
 use crate::engine::eviction::{EvictionRunner, EvictionSpec, NamespaceEviction, evict_all};
 use crate::error::CommandResult;

@@ -22,8 +22,9 @@ use crate::core::fleet::promotion::WaveGate;
 use crate::core::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, WorkloadOutcome,
 };
+use crate::core::level::Level;
 use crate::core::outcome::Outcome;
-use crate::core::run::event::{Event as RunEvent, Level};
+use crate::core::run::event::Event as RunEvent;
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{plural, sanitize};

@@ -8,13 +8,14 @@
 
 use serde_json::{Value, json};
 
+use super::TemplateResources;
 use super::canonical::{canonical, difference};
 use super::snapshot::{ReplicaSet, WorkloadSnapshot, without_resources};
 use super::step::{
     AdoptionStep, AdoptionWait, AdoptionWrite, copy_resources, delete_replica_set, finish, give_up_hold,
     release_for_rollout, with_resource_version,
 };
-use super::{Adoption, TemplateResources};
+use crate::core::journal::adoption::Adoption;
 
 /// The label that the controller puts on ReplicaSets and their pods.
 pub(crate) const HASH: &str = "rollouts-pod-template-hash";

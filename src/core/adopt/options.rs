@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{AdoptableValues, AdoptionState};
-use crate::core::evidence::scope::Gap;
+use super::AdoptableValues;
+use crate::core::evidence::caveat::Gap;
+use crate::core::journal::adoption::AdoptionState;
 use crate::core::journal::{Entry, Record};
 use crate::core::startup::{StartupCheck, StartupMode};
 

@@ -2,8 +2,9 @@
 
 use jiff::Timestamp;
 
+use super::argo;
 use super::snapshot::{WorkloadSnapshot, exact_template_digest};
-use super::{Adoption, argo};
+use crate::core::journal::adoption::Adoption;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::name_list::name_list;

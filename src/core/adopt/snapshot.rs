@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::argo;
 use super::canonical::canonical;
-use super::{Adoption, argo};
 use crate::core::digest::hex_digest;
+use crate::core::journal::adoption::Adoption;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::persist::{ResourceBlocks, TemplateResources};

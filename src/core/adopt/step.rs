@@ -12,8 +12,9 @@
 
 use serde_json::{Value, json};
 
+use super::argo;
 use super::snapshot::{HOLD_PARTITION, ReplicaSet, WorkloadSnapshot};
-use super::{Adoption, argo};
+use crate::core::journal::adoption::Adoption;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::persist::{ResourceBlocks, TemplateResources};

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::Adoption;
+use crate::core::journal::adoption::Adoption;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 

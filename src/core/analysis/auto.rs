@@ -10,7 +10,7 @@ use super::evaluators::{
 use super::http::HttpSource;
 use super::policy::{AnalysisPolicy, Chosen, ControlMode, EvaluatorSpec};
 use crate::core::evidence::caveat::{CPU_CONTENTION, GapReason, GapSubject};
-use crate::core::evidence::scope::{Gap, OptionalCheck};
+use crate::core::evidence::caveat::{Gap, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "auto";

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::objects::{EvictionView, RequestView, Target, TargetPod};
+use super::objects::{EvictionView, RequestView, TargetPod};
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod::Target;
 
 /// The observed objects, by target pod UID.
 #[derive(Clone, Debug, Default)]

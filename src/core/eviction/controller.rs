@@ -10,10 +10,11 @@ use jiff::Timestamp;
 use super::cache::EvictionObservation;
 use super::conditions::EvictionVerdict;
 use super::metadata::{new_metadata, updated_metadata};
-use super::objects::{EvictionView, Intent, RequestView, Requester, ResponderState, ResponderView, Target};
+use super::objects::{EvictionView, Intent, RequestView, Requester, ResponderState, ResponderView};
 use super::order::{EVICTOR, activation_order};
 use super::requester::other_driver_writes;
 use super::write::{EvictionAction, EvictionStatusPatch, Write};
+use crate::core::model::pod::Target;
 use crate::core::time::{after, elapsed};
 
 /// A responder that sends no heartbeat for this long is interrupted.

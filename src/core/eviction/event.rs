@@ -12,8 +12,8 @@ use super::mode::Mode;
 use super::objects::{ResponderState, ResponderView};
 use super::outcome::EvictResult;
 use super::pod_state::PodState;
+use crate::core::level::Level;
 use crate::core::model::pod::PodUid;
-use crate::core::run::event::Level;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]

@@ -6,10 +6,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::cache::EvictionObservation;
-use super::objects::{EvictionView, ResponderView, Target, TargetPod};
+use super::objects::{EvictionView, ResponderView, TargetPod};
 use super::order::EVICTOR;
 use super::write::{EvictionAction, ResponderReport, Write};
 use crate::core::backoff::Backoff;
+use crate::core::model::pod::Target;
 use crate::core::time::after;
 
 /// Maximum interval between heartbeats.

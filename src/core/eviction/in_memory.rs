@@ -7,9 +7,10 @@ use jiff::Timestamp;
 
 use super::cache::EvictionCache;
 use super::conditions::Conditions;
-use super::objects::{EvictionView, Intent, RequestView, Target};
+use super::objects::{EvictionView, Intent, RequestView};
 use super::requester::REQUESTER;
 use super::write::{EvictionMetadata, EvictionObjectRef, ResponderReport, Write};
+use crate::core::model::pod::Target;
 
 /// Applies the write to the cache. Returns `false` for a write that must go to the API server instead.
 pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {

@@ -9,16 +9,9 @@ use serde::Serialize;
 use super::conditions::Conditions;
 use super::order::Responder;
 use super::surge::detachment::Detachment;
-use crate::core::model::pod::PodUid;
+use crate::core::model::pod::Target;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-
-/// The target pod of an eviction. The UID is needed because names are reused.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub struct Target {
-    pub name: Box<str>,
-    pub uid: PodUid,
-}
 
 /// The pod fields that eviction needs.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,14 +2,15 @@
 
 use super::selection::is_off_target;
 use crate::core::journal::{Record, RunStarted, Stage};
+use crate::core::lease::LeaseHolder;
 use crate::core::lease::operator_of;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Resources, contains_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::stale_template_error;
-use crate::core::status::{LeaseHolder, persist_subcommand};
 use crate::core::suggestion::command;
+use crate::core::suggestion::keeping::persist_subcommand;
 
 /// Why `--off-target` cannot bring pods to the values of a run.
 #[derive(PartialEq, Debug)]

@@ -10,11 +10,12 @@ use jiff::Timestamp;
 use super::cache::EvictionObservation;
 use super::controller;
 use super::evictor::{EvictResponse, Evictor};
-use super::objects::{DriverWrite, EvictionView, Intent, RequestView, Target, TargetPod};
+use super::objects::{DriverWrite, EvictionView, Intent, RequestView, TargetPod};
 use super::outcome::PodEvictionOutcome;
 use super::status::EvictionAttempts;
 use super::write::{EvictionAction, Write};
 use crate::core::digest::hex_digest;
+use crate::core::model::pod::Target;
 use crate::core::time::{after, elapsed};
 
 /// kapr's value of `spec.requester`.

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::objects::{ControllerRef, RequestView, Target, TargetPod};
+use super::objects::{ControllerRef, RequestView, TargetPod};
 use super::requester::{REQUESTER, request_name};
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::Target;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadKind;
 use crate::core::time::elapsed;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::conditions::Conditions;
-use super::objects::{EvictionView, Intent, Owner, RequestView, Requester, ResponderView, Target};
+use super::objects::{EvictionView, Intent, Owner, RequestView, Requester, ResponderView};
+use crate::core::model::pod::Target;
 
 /// One request to the API server.
 #[derive(Clone, PartialEq, Eq, Debug)]

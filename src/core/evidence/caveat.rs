@@ -179,6 +179,43 @@ macro_rules! stored_as_text {
 }
 stored_as_text!(GapSubject, GapReason, Remark);
 
+/// The checks that depend on the workload and the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum OptionalCheck {
+    Metrics,
+    Startup,
+}
+
+/// A check, or a part of one, that cannot run.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Gap {
+    pub check: OptionalCheck,
+    #[serde(default, skip_serializing_if = "GapSubject::is_empty")]
+    pub subject: GapSubject,
+    pub reason: GapReason,
+}
+
+impl Gap {
+    pub(crate) fn whole(check: OptionalCheck, reason: GapReason) -> Self {
+        Self { check, subject: GapSubject::default(), reason }
+    }
+
+    pub(crate) fn of_metrics(part: &str, reason: GapReason) -> Self {
+        Self { check: OptionalCheck::Metrics, subject: GapSubject::one(part), reason }
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.check {
+            _ if !self.subject.is_empty() => write!(f, "cannot check {}: {}", self.subject, self.reason),
+            OptionalCheck::Metrics => write!(f, "cannot check metrics: {}", self.reason),
+            OptionalCheck::Startup => write!(f, "cannot check startup: {}", self.reason),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use rstest::rstest;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use super::caveat::OptionalCheck;
 use super::recheck::{self, UnhealthyPod};
-use super::scope::OptionalCheck;
 use crate::core::final_check::Problem;
 use crate::core::journal::{Record, Rescue, Run};
 use crate::core::model::resources::ContainerResources;

@@ -1,57 +1,20 @@
 //! What a run's checks covered: the evaluators that judged its pods, and what could not be checked.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use super::caveat::{CPU_CONTENTION, GapReason, GapSubject, MEMORY_CONTENTION, Remark};
+use super::caveat::{CPU_CONTENTION, GapReason, MEMORY_CONTENTION, Remark};
 use crate::core::analysis::auto::finds_more_than_crashes;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, memory_headroom};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
+use crate::core::evidence::caveat::{Gap, OptionalCheck};
 use crate::core::journal::{Run, RunStarted, RunSummary, StepRecord};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
 use crate::core::standing::lowered;
-
-/// The checks that depend on the workload and the cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum OptionalCheck {
-    Metrics,
-    Startup,
-}
-
-/// A check, or a part of one, that cannot run.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Gap {
-    pub check: OptionalCheck,
-    #[serde(default, skip_serializing_if = "GapSubject::is_empty")]
-    pub subject: GapSubject,
-    pub reason: GapReason,
-}
-
-impl Gap {
-    pub(crate) fn whole(check: OptionalCheck, reason: GapReason) -> Self {
-        Self { check, subject: GapSubject::default(), reason }
-    }
-
-    fn of_metrics(part: &str, reason: GapReason) -> Self {
-        Self { check: OptionalCheck::Metrics, subject: GapSubject::one(part), reason }
-    }
-}
-
-impl fmt::Display for Gap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.check {
-            _ if !self.subject.is_empty() => write!(f, "cannot check {}: {}", self.subject, self.reason),
-            OptionalCheck::Metrics => write!(f, "cannot check metrics: {}", self.reason),
-            OptionalCheck::Startup => write!(f, "cannot check startup: {}", self.reason),
-        }
-    }
-}
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]

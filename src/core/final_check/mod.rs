@@ -19,11 +19,11 @@ use super::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage,
 use super::model::pod::{ContainerView, PodView};
 use super::model::resize;
 use super::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
-use super::preflight::eligibility::has_older_template;
 use super::run::cause::Cause;
 use super::run::outcome::RunOutcome;
 use super::standing::{Standing, Todo};
 use super::time::elapsed;
+use crate::core::model::pod::has_older_template;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "state", rename_all_fields = "camelCase")]

@@ -10,8 +10,8 @@ use crate::core::journal::OomKill;
 use crate::core::model::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
 use crate::core::outcome::{Goal, Outcome};
-use crate::core::run::event::PodState;
-use crate::core::run::outcome::{PodResult, RunResult};
+use crate::core::run::pod_state::PodState;
+use crate::core::run::result::{PodResult, RunResult};
 use crate::core::suggestion::{Suggestion, command};
 
 impl RunResult {

@@ -19,8 +19,10 @@ use crate::core::preflight::plan::Plan;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::cause::Cause;
-use crate::core::run::event::{Event as RunEvent, PodState};
-use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use crate::core::run::event::Event as RunEvent;
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::run::pod_state::PodState;
+use crate::core::run::result::RunResult;
 use crate::core::suggestion::Suggestion;
 use crate::core::usage::{UsageHistory, UsageRisk};
 

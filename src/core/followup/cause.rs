@@ -15,9 +15,10 @@ use super::case::Case;
 use super::confirmation::percent;
 use super::symptoms::{Evidence, Share, decimal};
 use super::windows::length;
-use super::{BASELINE, CPU_MARGIN, Finding, Symptom};
+use super::{BASELINE, Finding, Symptom};
 use crate::core::model::resources::ResourceKey;
 use crate::core::time::elapsed;
+use crate::core::usage::follow_ups::CPU_MARGIN;
 use crate::core::usage::{MIN_HISTORY, Signal, Timeline, WHOLE};
 
 /// Usage is near a request from this percentage of it.

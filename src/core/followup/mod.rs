@@ -32,7 +32,6 @@ use jiff::Timestamp;
 use self::acceptance::{Acceptable, acceptable};
 use self::baseline::is_within_reach;
 use self::case::Case;
-pub(crate) use self::symptoms::{CPU_MARGIN, MEMORY_MARGIN};
 pub use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing};
 use self::windows::{OtherTimes, Sample, Sides, length};
 use super::analysis::pod_names::PodNames;

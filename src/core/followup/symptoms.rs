@@ -9,13 +9,8 @@ use super::windows::{Sample, Sides, daily_level, length, recurring_level, repeat
 use super::{Cut, Finding, Symptom};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::time::{after, elapsed};
+use crate::core::usage::follow_ups::{CPU_MARGIN, MEMORY_MARGIN};
 use crate::core::usage::{MIN_HISTORY, Timeline, WHOLE};
-
-/// The smallest rise of CPU pressure or throttling that counts. A quiet node has up to 6% of pressure.
-pub(crate) const CPU_MARGIN: u64 = WHOLE / 10;
-
-/// A pod with enough memory does not stall at all.
-pub(crate) const MEMORY_MARGIN: u64 = WHOLE / 100;
 
 /// A symptom is still going on if this many of the last minutes have it.
 const ONGOING_MINUTES: usize = 5;

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Record;
 use super::rescue::{OomKill, Rescue};
-use crate::core::adopt::Adoption;
 use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};
 use crate::core::analysis::gate::ServerTiming;
 use crate::core::analysis::measurement::Measurement;
-use crate::core::evidence::scope::Gap;
+use crate::core::evidence::caveat::Gap;
+use crate::core::journal::adoption::Adoption;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;

@@ -3,6 +3,7 @@
 //! Entries are written ahead of the actions they describe, so after a crash the record covers every pod that may have
 //! been touched. `store/` does the I/O.
 
+pub mod adoption;
 mod compacted;
 mod entry;
 mod persistence;

@@ -14,11 +14,11 @@ use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod}
 use super::pod::{PodDisposition, RecordedPod};
 use super::step::{Approval, StepRecord};
 use super::takeover::Takeover;
-use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::state::AnalysisState;
-use crate::core::evidence::scope::{Gap, OptionalCheck};
+use crate::core::evidence::caveat::{Gap, OptionalCheck};
+use crate::core::journal::adoption::AdoptionState;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::run::cause::Cause;

@@ -2,6 +2,7 @@
 
 pub mod add_on;
 pub(crate) mod containers;
+pub mod disruption_budget;
 pub mod duration_text;
 pub(crate) mod effective_resources;
 pub(crate) mod hpa;
@@ -19,7 +20,7 @@ pub(crate) mod qos;
 pub mod quantity;
 pub mod recommendation;
 pub mod resize;
-pub(crate) mod resize_errors;
+pub mod resize_errors;
 pub mod resources;
 pub mod revision;
 pub(crate) mod shared_block;

@@ -310,3 +310,15 @@ impl ContainerView {
         changes.present().any(|(key, _)| if key.is_cpu() { self.restarts_on.cpu } else { self.restarts_on.memory })
     }
 }
+
+/// The target pod of an eviction. The UID is needed because names are reused.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct Target {
+    pub name: Box<str>,
+    pub uid: PodUid,
+}
+
+/// Whether the pod is known to come from a template other than the current one.
+pub(crate) fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
+    matches!((current, pod.template_hash.as_deref()), (Some(current), Some(own)) if current != own)
+}

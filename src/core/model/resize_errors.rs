@@ -1,6 +1,7 @@
 //! Readable forms of the kubelet's and the API server's resize errors.
 
 use super::resources::ResourceKey;
+use std::time::Duration;
 
 /// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.
 pub(crate) fn shorten_capacity_error(message: &str) -> String {
@@ -55,6 +56,31 @@ fn shorten_shortfall(part: &str) -> Option<String> {
 pub(crate) fn format_shortfall(key: ResourceKey, (available, label): (u64, &str), requested: u64) -> String {
     let (available, requested) = key.display_pair(available, requested);
     format!("{available} {} {label}, {requested} requested", if key.is_cpu() { "CPU" } else { "memory" })
+}
+
+/// The API server's response to a resize patch. Only `Lost` has an unknown outcome.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ResizePatchResult {
+    /// 200. Proves only that the spec was updated.
+    Accepted,
+    /// 200, but admission mutated the values. `message` describes the change.
+    Mutated { message: String },
+    /// 403 with cause `NodeCapacity` (Kubernetes >= 1.36): equivalent to the kubelet's Infeasible.
+    NodeCapacity { message: String },
+    /// Rejected by a `ResourceQuota` or `LimitRange`.
+    NamespaceLimit { message: String },
+    /// 403 from an admission plugin, or 422 from validation.
+    Refused { message: String },
+    /// 403: no permission to patch `pods/resize`.
+    Forbidden { message: String },
+    /// 404, or 422 for a UID mismatch.
+    Gone,
+    /// 429: not applied. Send no patch for `wait`.
+    Throttled { message: String, wait: Duration },
+    /// A conflict, a webhook timeout or a connection failure: not applied, retryable.
+    Retryable { message: String },
+    /// The connection broke or timed out, so the patch may have been applied. The pod has been read again since.
+    Lost { message: String },
 }
 
 #[cfg(test)]

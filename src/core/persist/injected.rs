@@ -2,7 +2,7 @@
 
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::error::ValuesError;
+use crate::core::standing::lapse::ValuesError;
 
 /// Removes the containers that are `injected` at admission, which no template or manifest has. Returns the note that
 /// says so, if there were any.

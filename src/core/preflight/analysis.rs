@@ -6,7 +6,7 @@ use super::start_decision::StartDecision;
 use super::{PreflightError, PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::AnalysisPolicy;
-use crate::core::evidence::scope::Gap;
+use crate::core::evidence::caveat::Gap;
 use crate::core::journal::Reference;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;

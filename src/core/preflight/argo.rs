@@ -1,12 +1,13 @@
 //! Preflight and status rules that apply only to Argo Rollouts.
 
+use jiff::Timestamp;
+
 use super::error::PreflightError;
 use super::plan::Plan;
 use crate::core::journal::Record;
 use crate::core::model::ineligible::PodWarning;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::Persist;
-use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::RunOutcome;
 use crate::core::suggestion::{Program, Suggestion};
 
@@ -26,11 +27,14 @@ pub(crate) fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) 
 
 /// The `collisionCount` that repairs a Rollout's stale pod template hash, left by an adoption with an earlier kapr
 /// version. `None` unless a run is persisted: rolling an adoption back makes the hash correct again.
-pub(crate) fn required_collision_count(observation: &Observation<'_>, record: &Record) -> Option<i64> {
-    let ObservedWorkload::Present(workload) = observation.workload else { return None };
-    workload
+pub(crate) fn required_collision_count(
+    workload: Option<&WorkloadView>,
+    record: &Record,
+    now: Timestamp,
+) -> Option<i64> {
+    workload?
         .required_collision_count
-        .filter(|_| record.summaries(observation.now).iter().any(|run| run.outcome == RunOutcome::Persisted))
+        .filter(|_| record.summaries(now).iter().any(|run| run.outcome == RunOutcome::Persisted))
 }
 
 /// The command that sets `status.collisionCount`.

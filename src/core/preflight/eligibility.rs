@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::reversibility::forbids_memory_limit_decrease;
 use crate::core::did_you_mean::nearest;
 use crate::core::model::ineligible::{IneligibleReason, PodWarning, qos_class_name};
+use crate::core::model::pod::has_older_template;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, UnresizablePod};
 use crate::core::model::pod_health;
 use crate::core::model::pod_level;
@@ -175,11 +176,6 @@ fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), Inel
 /// running pods.
 fn vpa_acts_on_running_pods(mode: &str) -> bool {
     !matches!(mode, "Off" | "Initial")
-}
-
-/// Whether the pod is known to come from a template other than the current one.
-pub(crate) fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
-    matches!((current, pod.template_hash.as_deref()), (Some(current), Some(own)) if current != own)
 }
 
 /// Finds the container and checks that it can be resized.

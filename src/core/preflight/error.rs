@@ -18,7 +18,7 @@ use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
 use crate::core::review;
-use crate::core::standing::Lapse;
+use crate::core::standing::lapse::ValuesError;
 use crate::core::startup::trial_blocker::TrialBlocker;
 
 #[derive(Clone, PartialEq, Debug)]
@@ -94,15 +94,6 @@ pub enum PreflightError {
     EvictionFallback(EvictionFallbackError),
     /// From `--verify-startup`.
     StartupCheck(StartupCheckError),
-}
-
-/// Why a workload has no values to keep.
-#[derive(Clone, PartialEq, Debug)]
-pub enum ValuesError {
-    /// `lapse` is that of the last run, if there is one.
-    NoneStand { workload: WorkloadRef, lapse: Option<Box<Lapse>> },
-    /// The run changed only containers that are injected at admission, which `message` names.
-    OnlyInjected { message: String },
 }
 
 /// Why the values cannot be adopted into the pod template.

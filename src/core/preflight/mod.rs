@@ -37,7 +37,6 @@ use self::start_decision::{StartDecision, decide_start, denied_error};
 use super::analysis::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
 use super::evidence::preflight::{SafetyChecks, added_check, needs_startup_check};
-use super::evidence::scope::Gap;
 use super::journal::{Record, RunStarted};
 use super::model::operator_owner;
 use super::model::recommendation::Recommendation;
@@ -45,11 +44,13 @@ use super::model::revision::Revision;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use super::persist::{self, Persist, TemplateResources};
 use super::review::BranchValues;
-use super::run::observation::{DisruptionBudget, ResizePatchResult};
 use super::run::policy::Policy;
 use super::startup::StartupMode;
 use super::usage::UsageHistory;
+use crate::core::evidence::caveat::Gap;
+use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::resize_errors::ResizePatchResult;
 
 /// A recommendation with resolved settings: flags override the file, and the file overrides the defaults.
 #[derive(Clone, Debug)]

@@ -12,6 +12,7 @@ use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::FinalCheck;
 use crate::core::followup::{FollowUp, Held};
 use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
+use crate::core::lease::LeaseHolder;
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::resources::{self, ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
@@ -19,8 +20,9 @@ use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::timeline::ValueTimelines;
 use crate::core::standing::{Standing, Todo};
+use crate::core::status::admission_objection;
 use crate::core::status::history::{HistoryEntry, history_entries};
-use crate::core::status::{LeaseHolder, admission_objection, persist_subcommand};
+use crate::core::suggestion::keeping::persist_subcommand;
 use crate::core::suggestion::{Suggestion, command};
 
 /// The inputs for one workload's report.

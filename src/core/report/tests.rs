@@ -10,13 +10,13 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
 };
+use crate::core::lease::LeaseHolder;
 use crate::core::model::pod::{ContainerRole, PodPhase, PodUid, PodView};
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::RunOutcome;
-use crate::core::status::LeaseHolder;
 use crate::core::testing;
 
 const OLD: &str = "requests.cpu=400m,requests.memory=1Gi";

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use crate::core::eviction::objects::Target;
-use crate::core::run::event::Level;
+use crate::core::level::Level;
+use crate::core::model::pod::Target;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]

@@ -6,6 +6,7 @@ use super::Objection;
 use super::ResourceChange;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
 use crate::core::preflight::in_place::Obstacle;
+use crate::core::review::objection::Unvalidated;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {
@@ -19,14 +20,6 @@ pub(crate) enum Decision {
     /// It is in another namespace or cluster, is not named, or does not run yet.
     OutsideSelection,
     Refused(Objection),
-}
-
-/// Values that may not be merged before a canary.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Unvalidated {
-    New(ContainerResources),
-    /// The pods have an earlier edit, and must go back to these.
-    PutBack(ContainerResources),
 }
 
 /// A change that a resize cannot make.
@@ -99,18 +92,6 @@ impl fmt::Display for Decision {
             Self::CannotBeTested(untested) => untested.fmt(f),
             Self::OutsideSelection => f.write_str("the merge changes it, and it is not checked"),
             Self::Refused(objection) => objection.fmt(f),
-        }
-    }
-}
-
-impl fmt::Display for Unvalidated {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::New(values) => write!(f, "no run has validated {}", format_values(values)),
-            Self::PutBack(values) => {
-                let values = format_values(values);
-                write!(f, "its pods have values that the branch no longer has, and must go back to {values}")
-            }
         }
     }
 }

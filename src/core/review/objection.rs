@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use super::Unvalidated;
 use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Slot, format_values};
 use crate::core::model::workload::WorkloadRef;
@@ -184,5 +183,25 @@ impl fmt::Display for StaleValue {
             show(self.deployed),
             show(self.template)
         )
+    }
+}
+
+/// Values that may not be merged before a canary.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Unvalidated {
+    New(ContainerResources),
+    /// The pods have an earlier edit, and must go back to these.
+    PutBack(ContainerResources),
+}
+
+impl fmt::Display for Unvalidated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::New(values) => write!(f, "no run has validated {}", format_values(values)),
+            Self::PutBack(values) => {
+                let values = format_values(values);
+                write!(f, "its pods have values that the branch no longer has, and must go back to {values}")
+            }
+        }
     }
 }

@@ -9,10 +9,11 @@ use super::pods::evictions;
 use super::pods::patches::PatchBlockers;
 use super::pods::state::{PodGoal, PodProgress, SERVER_REQUEST_TIMEOUT};
 use super::reconciler::{ProcessState, Rollout};
-use crate::core::adopt::AdoptionState;
 use crate::core::journal::Stage;
-use crate::core::run::event::PodState;
-use crate::core::run::observation::{DisruptionBudget, Observation};
+use crate::core::journal::adoption::AdoptionState;
+use crate::core::model::disruption_budget::DisruptionBudget;
+use crate::core::run::observation::Observation;
+use crate::core::run::pod_state::PodState;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::time::after;
 

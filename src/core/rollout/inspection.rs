@@ -17,9 +17,11 @@ use super::result::{pod_result, result};
 use crate::core::journal::{PodDisposition, Record, RecordedPod, Run, Stage, StepRecord};
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::run::event::{PodEvent, PodState};
+use crate::core::run::event::PodEvent;
 use crate::core::run::observation::Observation;
-use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
+use crate::core::run::outcome::{Conclusion, RunOutcome};
+use crate::core::run::pod_state::PodState;
+use crate::core::run::result::{PodResult, RunResult};
 use crate::core::run::wait_reason::WaitingOn;
 use crate::core::time::{ConnectedInstant, elapsed};
 

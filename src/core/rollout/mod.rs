@@ -10,7 +10,7 @@ mod current_wait;
 mod early_check;
 pub(crate) mod health;
 pub(crate) mod inspection;
-mod next;
+pub(crate) mod next;
 mod persist;
 pub(crate) mod pods;
 mod progress;

@@ -3,14 +3,19 @@
 use super::pods::selection;
 use super::reconciler::Rollout;
 use crate::core::evidence::oom::with_memory_limit;
+use crate::core::journal::Run;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
+use crate::core::model::pod::PodView;
+use crate::core::model::resize;
+use crate::core::model::resources::Setting;
 use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
 use crate::core::run::cause::Cause;
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::standing::Todo;
-use crate::core::status;
+use crate::core::suggestion::keeping;
 use crate::core::suggestion::{Suggestion, command, from_git, merge_branch};
+use std::collections::BTreeSet;
 
 pub(super) fn next_commands(
     rollout: &Rollout,
@@ -44,7 +49,7 @@ pub(super) fn next_commands(
             vec![persist_command(rollout, managed_by), command("status"), command("rollback")]
         }
         Conclusion::Ended(RunOutcome::RollbackIncomplete { .. }) => {
-            let evict = status::evict_deferred(&rollout.run, observation);
+            let evict = evict_deferred(&rollout.run, observation);
             evict.into_iter().chain([command("status"), command("rollback")]).collect()
         }
         Conclusion::Ended(RunOutcome::Aborted { .. }) => vec![command("status"), command("rollback")],
@@ -100,7 +105,7 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
         return merge_branch(&workload.namespace);
     }
     let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
-    match status::persist_subcommand(workload, managed_by) {
+    match keeping::persist_subcommand(workload, managed_by) {
         // `adopt` refuses while the pods beyond the last step lack the values.
         "adopt" if has_pods_beyond_steps => command("rollout", workload)
             .with_flags(&format_set_flags(&run.started.target))
@@ -134,8 +139,8 @@ fn after_rollback(
         // In-place resize is impossible, so only new pods can get the values.
         vec![with_values("export", &run.started.target), history]
     } else if *todo == Todo::Restore && run.unrestored_template.is_empty() {
-        let subcommands = status::restore_subcommands(workload, deployer.map(|deployer| deployer.tool)).into_iter();
-        subcommands.map(|subcommand| status::suggestion(subcommand, workload, deployer)).chain([history]).collect()
+        let subcommands = keeping::restore_subcommands(workload, deployer.map(|deployer| deployer.tool)).into_iter();
+        subcommands.map(|subcommand| keeping::suggestion(subcommand, workload, deployer)).chain([history]).collect()
     } else if cause.denies_revision() {
         // The same values would fail again, so suggest planning others first.
         let plan = command("plan", workload).with_flags(&placeholder_flags(rollout, cause));
@@ -161,4 +166,23 @@ fn placeholder_flags(rollout: &Rollout, cause: &Cause) -> String {
         format!(" --set {name}={}", keys.join(","))
     };
     rollout.run.started.target.iter().map(set_flag).collect()
+}
+
+/// The eviction of the pods whose full node defers their rollback. `None` while the template has a value of the run,
+/// because their replacements would get it too.
+pub(crate) fn evict_deferred(run: &Run, observation: &Observation<'_>) -> Option<Suggestion> {
+    let workload = observation.workload.view()?;
+    let target = &run.started.target;
+    let was_changed = |setting: &Setting| run.pods.values().any(|pod| !pod.baseline.has(setting));
+    if target.settings().filter(was_changed).any(|setting| workload.template.gives(&setting)) {
+        return None;
+    }
+    let is_deferred = |pod: &&PodView| {
+        let is_waiting = pod.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Deferred");
+        is_waiting && pod.is_live() && resize::reports_values(pod, target)
+    };
+    let names = observation.pods.values().filter(is_deferred).map(|pod| &pod.name).collect::<BTreeSet<_>>();
+    let evict = Suggestion::kapr("evict").in_namespace(&workload.reference.namespace);
+    let evict = names.into_iter().fold(evict, |evict, name| evict.operand(format!("pod/{name}")));
+    evict.has_operands().then_some(evict)
 }

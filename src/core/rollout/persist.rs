@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use super::reconciler::{PendingOutput, Rollout};
 use super::result::current_template;
 use crate::core::journal::Entry;
+use crate::core::level::Level;
 use crate::core::model::pod::PodView;
 use crate::core::persist::{Persist, PersistOutcome, PersistRequest};
-use crate::core::run::event::{Event, Level};
+use crate::core::run::event::Event;
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::RunOutcome;
 

@@ -8,10 +8,10 @@ use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
-use crate::core::adopt::AdoptionState;
 use crate::core::control::ControlAction;
 use crate::core::evidence::Checks;
 use crate::core::evidence::scope::CheckScope;
+use crate::core::journal::adoption::AdoptionState;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::PodUid;
@@ -21,13 +21,15 @@ use crate::core::persist::Persist;
 use crate::core::preflight::eligibility;
 use crate::core::run::cause::Cause;
 use crate::core::run::effect::Effect;
-use crate::core::run::event::{Event, PodState};
+use crate::core::run::event::Event;
 use crate::core::run::observation::{Observation, ObservedWorkload};
-use crate::core::run::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::run::pod_state::PodState;
 use crate::core::run::policy::OnDeferred;
+use crate::core::run::result::{OldValues, PodResult, RunResult};
 use crate::core::standing::lowered;
 use crate::core::startup::{StartupCheck, preflight};
-use crate::core::status;
+use crate::core::suggestion::keeping;
 use crate::core::suggestion::{Verb, follow_up};
 
 /// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
@@ -64,7 +66,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let check_scope = CheckScope::of_run(&rollout.run);
     let (owner, mut next) =
         (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation));
-    next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb.to_string(), &command.flags));
+    next.retain(|command| owner.is_none() || !keeping::bypasses_operator(&command.verb.to_string(), &command.flags));
     if validated && let Some(raise) = further_raise(rollout, observation) {
         // It would lower the limit again.
         next.retain(|command| command.verb != Verb::Rollback);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::event::PodState;
+use super::pod_state::PodState;
 use crate::core::model::duration_text;
 use crate::core::model::resize_errors::{explain_resize_error, lacks_statistics, shorten_capacity_error};
 use crate::core::startup::StartupFailure;

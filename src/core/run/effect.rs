@@ -3,8 +3,8 @@
 
 use crate::core::adopt;
 use crate::core::analysis::evaluator::QuerySet;
-use crate::core::eviction::objects::Target;
 use crate::core::journal::Entry;
+use crate::core::model::pod::Target;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodUid, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::resources::{ContainerResources, Resources};

@@ -8,10 +8,11 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::cause::Cause;
-use super::outcome::RunResult;
-pub use super::pod_state::PodState;
+use super::pod_state::PodState;
+use super::result::RunResult;
 use super::wait_reason::WaitingOn;
 use crate::core::analysis::measurement::Measurement;
+use crate::core::level::Level;
 use crate::core::model::duration_text;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
@@ -75,16 +76,6 @@ pub enum Event {
     },
     /// The final event: the run ended or this process stopped.
     Result(Box<RunResult>),
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Level {
-    Info,
-    /// Information that is the same for many workloads, so that a command may say it once.
-    #[serde(rename = "info")]
-    Caveat,
-    Warning,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize)]

@@ -5,6 +5,7 @@ pub(crate) mod effect;
 pub mod event;
 pub mod observation;
 pub mod outcome;
-mod pod_state;
+pub mod pod_state;
 pub mod policy;
+pub mod result;
 pub mod wait_reason;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use jiff::Timestamp;
 
@@ -11,8 +10,10 @@ use super::wait_reason::{WaitReason, WaitingOn};
 use crate::core::adopt::AdoptionResponse;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::analysis::series::QueryResult;
+use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::PersistOutcome;
@@ -122,35 +123,6 @@ impl ObservedWorkload {
     }
 }
 
-/// The disruptions that the pods' `PodDisruptionBudget`s allow. Read only for resizes that restart a container.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum DisruptionBudget {
-    /// Not read yet, or stale.
-    Unknown,
-    /// No PDB selects the pods.
-    Unlimited,
-    /// Reading PDBs is forbidden, with the server's message.
-    Unreadable { message: String },
-    /// The PDB can never allow a disruption, because the pods' owner has no replica count. `message` comes from the
-    /// PDB's status.
-    AlwaysBlocks { name: String, message: String },
-    /// The strictest PDB allows this many more disruptions.
-    Limited { name: String, allowed: usize },
-}
-
-impl DisruptionBudget {
-    /// Why a restart will never be allowed, if that is the case.
-    pub(crate) fn permanent_block(&self) -> Option<String> {
-        match self {
-            Self::Unreadable { message } => Some(format!("its PodDisruptionBudgets cannot be read: {message}")),
-            Self::AlwaysBlocks { name, message } => Some(format!(
-                "PodDisruptionBudget {name} never allows a disruption: {message}; set minAvailable to an integer"
-            )),
-            Self::Unknown | Self::Unlimited | Self::Limited { .. } => None,
-        }
-    }
-}
-
 /// A Prometheus query and its result.
 #[derive(Clone, PartialEq, Debug)]
 pub struct CompletedQuery {
@@ -164,29 +136,4 @@ pub struct QueryFailure {
     pub message: String,
     /// The error is not retryable.
     pub is_permanent: bool,
-}
-
-/// The API server's response to a resize patch. Only `Lost` has an unknown outcome.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ResizePatchResult {
-    /// 200. Proves only that the spec was updated.
-    Accepted,
-    /// 200, but admission mutated the values. `message` describes the change.
-    Mutated { message: String },
-    /// 403 with cause `NodeCapacity` (Kubernetes >= 1.36): equivalent to the kubelet's Infeasible.
-    NodeCapacity { message: String },
-    /// Rejected by a `ResourceQuota` or `LimitRange`.
-    NamespaceLimit { message: String },
-    /// 403 from an admission plugin, or 422 from validation.
-    Refused { message: String },
-    /// 403: no permission to patch `pods/resize`.
-    Forbidden { message: String },
-    /// 404, or 422 for a UID mismatch.
-    Gone,
-    /// 429: not applied. Send no patch for `wait`.
-    Throttled { message: String, wait: Duration },
-    /// A conflict, a webhook timeout or a connection failure: not applied, retryable.
-    Retryable { message: String },
-    /// The connection broke or timed out, so the patch may have been applied. The pod has been read again since.
-    Lost { message: String },
 }

@@ -7,6 +7,7 @@ use std::fmt;
 
 use crate::core::journal::Denial;
 use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::model::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Lapse {
@@ -57,4 +58,13 @@ impl fmt::Display for Lapse {
             LapseReason::Lost => write!(f, "neither the template nor a pod has the values of run {run} any more"),
         }
     }
+}
+
+/// Why a workload has no values to keep.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ValuesError {
+    /// `lapse` is that of the last run, if there is one.
+    NoneStand { workload: WorkloadRef, lapse: Option<Box<Lapse>> },
+    /// The run changed only containers that are injected at admission, which `message` names.
+    OnlyInjected { message: String },
 }

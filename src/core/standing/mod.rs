@@ -14,7 +14,7 @@
 //! the template and the pods.
 
 mod direction;
-mod lapse;
+pub mod lapse;
 mod ledger;
 mod live;
 mod manifest;
@@ -25,6 +25,7 @@ pub mod timeline;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use self::direction::{Direction, lowered, raised};
+use self::lapse::ValuesError;
 pub use self::lapse::{Lapse, LapseReason};
 pub use self::ledger::Restored;
 pub(crate) use self::ledger::runs_with_validated_values;
@@ -32,15 +33,13 @@ use self::ledger::{Ledger, Rejected};
 pub(crate) use self::live::{Facts, is_on_pod};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::ProposalVerdict;
-pub(crate) use self::timeline::retained::{had_before, is_target_of};
 use self::timeline::{Cut, ValueTimelines, without_old_releases};
 use super::journal::{Record, Run, RunSummary, Stage};
 use super::model::pod::PodView;
 use super::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use super::model::workload::{WorkloadRef, WorkloadView};
-use super::preflight::eligibility::has_older_template;
-use super::preflight::error::ValuesError;
 use super::run::outcome::RunOutcome;
+use crate::core::model::pod::has_older_template;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Standing {

@@ -4,14 +4,14 @@ use serde_json::Value;
 
 use super::trial_blocker::TrialBlocker;
 use super::{StartupMode, trial};
+use crate::core::evidence::caveat::{Gap, OptionalCheck};
 use crate::core::evidence::caveat::{GapReason, GapSubject};
-use crate::core::evidence::scope::{Gap, OptionalCheck};
+use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::TemplateResources;
 use crate::core::preflight::error::{PreflightError, StartupCheckError};
-use crate::core::run::observation::DisruptionBudget;
 
 pub const NOT_TESTED: &str =
     "startup was not tested with the lower limit; --verify-startup checks that a new pod can start with it";

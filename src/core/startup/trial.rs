@@ -5,8 +5,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::eviction::objects::Target;
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::Target;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::TemplateResources;

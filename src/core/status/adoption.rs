@@ -1,7 +1,6 @@
 //! Whether `adopt` or `rollout` would be refused, so that `status` suggests only commands that work.
 
-use super::suggestions::MERGE_BRANCH;
-use super::{Status, suggestion};
+use super::Status;
 use crate::core::adopt::preflight::check_workload;
 use crate::core::adopt::{AdoptableValues, WorkloadSnapshot};
 use crate::core::journal::Record;
@@ -11,6 +10,8 @@ use crate::core::preflight::plan::plan;
 use crate::core::run::observation::Observation;
 use crate::core::run::policy::Policy;
 use crate::core::standing::{Standing, Todo};
+use crate::core::suggestion::keeping::MERGE_BRANCH;
+use crate::core::suggestion::keeping::suggestion;
 use crate::core::suggestion::{Suggestion, from_git};
 
 #[derive(Clone, PartialEq, Debug)]

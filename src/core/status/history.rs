@@ -2,8 +2,9 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{LeaseHolder, state_name};
+use super::state_name;
 use crate::core::journal::{Record, Run, RunSummary, outcome_name};
+use crate::core::lease::LeaseHolder;
 use crate::core::run::cause::Cause;
 
 /// A finished or active run.

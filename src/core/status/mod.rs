@@ -9,33 +9,31 @@ pub(crate) mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
 
-pub(crate) use self::suggestions::{
-    admission_objection, bypasses_operator, evict_deferred, next_subcommands, owner_advice, persist_subcommand,
-    recorded_subcommands, restore_subcommands, suggestion,
-};
+pub(crate) use self::suggestions::{admission_objection, next_subcommands, recorded_subcommands};
 use super::evidence::recheck::UnhealthyPod;
 use super::evidence::{CheckResult, Checks};
 use super::exit::Exit;
 use super::final_check::{FinalCheck, Problem};
 use super::journal::{Record, Run, Stage, outcome_name};
-use super::lease::LeaseView;
 use super::model::managed_by::Deployer;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
 use super::model::workload::WorkloadRef;
 use super::preflight::argo;
 use super::rollout::inspection::{RunInspection, inspect_run};
-use super::run::event::{PodEvent, PodState};
+use super::rollout::next::evict_deferred;
+use super::run::event::PodEvent;
 use super::run::observation::{Observation, ObservedWorkload};
 use super::run::outcome::{RunOutcome, StopReason};
 use super::standing::Standing;
 use super::suggestion::Suggestion;
+use crate::core::lease::LeaseHolder;
+use crate::core::run::pod_state::PodState;
 
 /// A snapshot of a workload.
 #[derive(Clone, PartialEq, Debug)]
@@ -82,22 +80,6 @@ pub struct Status {
     pub required_collision_count: Option<i64>,
     /// Why `adopt` would be refused, if that is known.
     pub adoption_blocker: Option<AdoptionBlocker>,
-}
-
-/// The holder of a workload's lease.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LeaseHolder {
-    Vacant,
-    /// `expired_age` is set if the last renewal is older than the lease duration by the local clock. The holder may have
-    /// died.
-    Held {
-        identity: String,
-        since: Option<Timestamp>,
-        renewed: Option<Timestamp>,
-        expired_age: Option<Duration>,
-    },
-    /// The lease could not be read.
-    Unknown(String),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -147,26 +129,6 @@ impl PodStatus {
 
     pub fn state(&self) -> Option<PodState> {
         self.in_run.as_ref().map(|pod| pod.state)
-    }
-}
-
-impl LeaseHolder {
-    pub fn of(lease: Option<LeaseView>, now: Timestamp) -> Self {
-        let expired_age = lease.as_ref().and_then(|lease| lease.expired_age(now));
-        let Some(LeaseView { holder: Some(identity), acquired_at, renewed_at, .. }) = lease else {
-            return Self::Vacant;
-        };
-        Self::Held { identity, since: acquired_at, renewed: renewed_at, expired_age }
-    }
-
-    /// Whether the holder appears to be alive.
-    pub(crate) const fn is_alive(&self) -> bool {
-        matches!(self, Self::Held { expired_age: None, .. })
-    }
-
-    /// Whether the holder appears to be alive, or the lease is unreadable.
-    pub(crate) const fn may_be_alive(&self) -> bool {
-        matches!(self, Self::Held { expired_age: None, .. } | Self::Unknown(_))
     }
 }
 
@@ -257,7 +219,7 @@ pub fn status(
         standing,
         subcommands,
         eviction: run.filter(|run| was_rolled_back(run)).and_then(|run| evict_deferred(run, observation)),
-        required_collision_count: argo::required_collision_count(observation, &record),
+        required_collision_count: argo::required_collision_count(observation.workload.view(), &record, observation.now),
         unhealthy: final_check.crashed().to_vec(),
         final_check,
         is_unpaused: view.is_none_or(|view| workload.kind.has_replica_sets() && !view.is_paused),

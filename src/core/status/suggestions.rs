@@ -1,80 +1,16 @@
 //! Which subcommand (verb) to run next on a workload.
 
-use std::collections::BTreeSet;
-
-use super::LeaseHolder;
 use crate::core::evidence::recheck::objecting;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{Record, Run, Stage};
-use crate::core::model::managed_by::{Deployer, ManagedBy};
-use crate::core::model::pod::PodView;
-use crate::core::model::resize;
-use crate::core::model::resources::{Setting, contains_values};
+use crate::core::lease::LeaseHolder;
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::run::observation::Observation;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::standing::{LapseReason, Standing, Todo};
-use crate::core::suggestion::{Suggestion, command, merge_branch};
-
-/// Keeps the values of a run that has taken them from a branch: git has them already, and the merge deploys them.
-pub(super) const MERGE_BRANCH: &str = "adopt --from git";
-
-/// The subcommand that persists values which exist only on the running pods.
-pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
-    let kind = workload.kind;
-    match managed_by {
-        None if kind.rolls_out_template() => "adopt",
-        // A workload with an immutable template is recreated from its manifest.
-        Some(_) if kind.rolls_out_template() || kind.has_immutable_template() => "commit",
-        Some(_) | None => "export",
-    }
-}
-
-/// Whether the subcommand with these flags writes values where an operator would overwrite them, or not read them.
-pub(crate) fn bypasses_operator(subcommand: &str, flags: &str) -> bool {
-    matches!(subcommand, "adopt" | "commit" | MERGE_BRANCH) || flags.contains("--persist=adopt")
-}
-
-/// What to do in place of such a subcommand.
-pub(crate) fn owner_advice(owner: &str) -> String {
-    format!("to keep the values, set them in {owner}, which controls the template")
-}
-
-/// The subcommands that take rolled-back values out of the template and the manifest.
-pub(crate) fn restore_subcommands(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> Vec<&'static str> {
-    let first = persist_subcommand(workload, managed_by);
-    let second = workload.kind.rolls_out_template().then_some(if managed_by.is_some() { "adopt" } else { "commit" });
-    std::iter::once(first).chain(second).collect()
-}
-
-/// The eviction of the pods whose full node defers their rollback. `None` while the template has a value of the run,
-/// because their replacements would get it too.
-pub(crate) fn evict_deferred(run: &Run, observation: &Observation<'_>) -> Option<Suggestion> {
-    let workload = observation.workload.view()?;
-    let target = &run.started.target;
-    let was_changed = |setting: &Setting| run.pods.values().any(|pod| !pod.baseline.has(setting));
-    if target.settings().filter(was_changed).any(|setting| workload.template.gives(&setting)) {
-        return None;
-    }
-    let is_deferred = |pod: &&PodView| {
-        let is_waiting = pod.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Deferred");
-        is_waiting && pod.is_live() && resize::reports_values(pod, target)
-    };
-    let names = observation.pods.values().filter(is_deferred).map(|pod| &pod.name).collect::<BTreeSet<_>>();
-    let evict = Suggestion::kapr("evict").in_namespace(&workload.reference.namespace);
-    let evict = names.into_iter().fold(evict, |evict, name| evict.operand(format!("pod/{name}")));
-    evict.has_operands().then_some(evict)
-}
-
-/// A subcommand for the workload. Where a tool manages the manifest, `adopt` needs that tool's deploy command.
-pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, deployer: Option<&Deployer>) -> Suggestion {
-    if subcommand == MERGE_BRANCH {
-        return merge_branch(&workload.namespace);
-    }
-    let command = command(subcommand, workload).managed_by(deployer.map(|deployer| deployer.tool));
-    command.deploying_with(deployer.filter(|_| subcommand == "adopt"))
-}
+use crate::core::suggestion::keeping::{MERGE_BRANCH, bypasses_operator, persist_subcommand, restore_subcommands};
 
 /// Admission's recorded objection to the values that are left to keep. The last of their runs has asked about all.
 pub(crate) fn admission_objection(record: &Record, standing: &Standing) -> Option<String> {

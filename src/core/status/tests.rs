@@ -1,7 +1,10 @@
 //! Tests of workload status without a run, and of lease holders.
 
+use std::time::Duration;
+
 use super::*;
 use crate::core::lease::LEASE_DURATION;
+use crate::core::lease::LeaseView;
 use crate::core::model::workload::{RelatedWorkload, WorkloadKind, WorkloadView};
 use crate::core::testing;
 use crate::core::time::after;

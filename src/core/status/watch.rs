@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use crate::core::journal::{PodDisposition, Run, Stage, StepRecord};
+use crate::core::level::Level;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::rollout::inspection::RunInspection;
-use crate::core::run::event::{Event, Level, PodEvent, PodState, Started};
+use crate::core::run::event::{Event, PodEvent, Started};
 use crate::core::run::outcome::StopReason;
+use crate::core::run::pod_state::PodState;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 
 /// Turns snapshots of a run into events. Its fields hold what has been reported so far.
@@ -217,8 +219,9 @@ mod tests {
     use crate::core::model::revision::Revision;
     use crate::core::model::workload::WorkloadKind;
     use crate::core::outcome::{Goal, Outcome};
-    use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+    use crate::core::run::outcome::{Conclusion, RunOutcome};
     use crate::core::run::policy::Policy;
+    use crate::core::run::result::RunResult;
     use crate::core::testing;
 
     fn at(second: i64) -> Timestamp {

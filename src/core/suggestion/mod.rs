@@ -3,6 +3,7 @@
 //! They have no connection flags, which only the command layer knows. `Display` and JSON omit them, and
 //! `render::connection_flags` supplies them when text is written for a person.
 
+pub mod keeping;
 mod verb;
 
 use std::fmt::{self, Write as _};

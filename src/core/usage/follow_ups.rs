@@ -1,8 +1,8 @@
 //! The queries that only some results call for. They are too expensive to send for every workload.
 
+use super::WHOLE;
 use super::measured::ContainerUsage;
 use super::{HEAVY_THROTTLING, Incident, Signal, UsageQuery, UsageTarget, WorkloadUsage};
-use crate::core::followup::{CPU_MARGIN, MEMORY_MARGIN};
 use crate::core::model::resources::ResourceKey;
 
 /// With starts in fewer of the intervals than this, in percent, they hardly move the CPU percentile.
@@ -95,3 +95,9 @@ fn for_symptoms(target: &UsageTarget, usage: &WorkloadUsage) -> Vec<UsageQuery> 
     ];
     queries.into_iter().filter(|(_, is_needed)| *is_needed).map(|(query, _)| query).collect()
 }
+
+/// The smallest rise of CPU pressure or throttling that counts. A quiet node has up to 6% of pressure.
+pub(crate) const CPU_MARGIN: u64 = WHOLE / 10;
+
+/// A pod with enough memory does not stall at all.
+pub(crate) const MEMORY_MARGIN: u64 = WHOLE / 100;

@@ -5,7 +5,7 @@
 //! percentiles of a workload's pods, and `patterns` finds what a percentile hides.
 
 mod clusters;
-mod follow_ups;
+pub(crate) mod follow_ups;
 mod history;
 mod levels;
 mod measured;

@@ -16,10 +16,10 @@ use crate::clock::Clock;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::adopt::{
-    Adoption, AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionResponse, AdoptionStep, AdoptionTask,
-    AdoptionWait, AdoptionWrite, WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption,
-    plan_undo,
+    AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionResponse, AdoptionStep, AdoptionTask, AdoptionWait,
+    AdoptionWrite, WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
 };
+use crate::core::journal::adoption::Adoption;
 use crate::core::time::elapsed;
 
 /// How long to wait for a controller. It normally reacts within a second.

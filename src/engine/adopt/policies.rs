@@ -3,7 +3,8 @@
 use super::AdoptionExecutor;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::AdmissionRejection;
-use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, PolicyAction};
+use crate::core::adopt::{AdoptionOutcome, AdoptionRequest, PolicyAction};
+use crate::core::journal::adoption::Adoption;
 use crate::core::persist::PolicyType;
 use crate::core::suggestion::command;
 use crate::engine::persist::{self, retry};

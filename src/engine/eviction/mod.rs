@@ -20,11 +20,11 @@ use tokio::time::Instant;
 use crate::clock::Clock;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
-use crate::core::eviction::objects::Target;
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::surge::detachment::DeploymentId;
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod::Target;
 
 /// Receives the events of one `evict` call.
 pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);

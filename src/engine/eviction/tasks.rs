@@ -12,12 +12,12 @@ use crate::clock::Clock;
 use crate::cluster::eviction::Lifecycle;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
-use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::REQUESTER;
 use crate::core::eviction::write::Write;
 use crate::core::exit::SIGTERM;
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod::Target;
 use crate::engine::rollout::request::PodEvictor;
 
 /// Retry interval for discovering the lifecycle API.

@@ -34,7 +34,9 @@ use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle, WriteMode};
 use crate::core::analysis::auto;
 use crate::core::eviction::mode::Mode;
 use crate::core::journal::{Append, Record, Run};
+use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::pod::PodView;
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::capacity::preemption::{RESIZE_PREEMPTION_SINCE, RollbackCapacity, rollback_changes};
 use crate::core::preflight::capacity::surge;
@@ -47,7 +49,6 @@ use crate::core::preflight::{
     DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, restart_blocked,
 };
 use crate::core::run::effect::Resize;
-use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
 use crate::core::startup::StartupMode;
 use crate::metrics::PrometheusClients;
 use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};

@@ -7,7 +7,7 @@ use crate::cluster::resources::pod_config;
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::EvaluatorSpec;
 use crate::core::evidence::caveat::GapReason;
-use crate::core::evidence::scope::{Gap, OptionalCheck};
+use crate::core::evidence::caveat::{Gap, OptionalCheck};
 use crate::core::model::pod::PodView;
 use crate::core::model::steps::Steps;
 use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};

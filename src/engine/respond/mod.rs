@@ -14,10 +14,10 @@ use crate::clock::Clock;
 use crate::cluster::eviction::assignments::{Assignment, KubeAssignments};
 use crate::cluster::{KubeLifecycle, WatchEvent};
 use crate::core::eviction::objects::EvictionView;
+use crate::core::level::Level;
 use crate::core::model::pod::PodUid;
 use crate::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
 use crate::core::respond::task::is_active_responder;
-use crate::core::run::event::Level;
 use crate::hook::Hook;
 
 /// Receives responder events.

@@ -12,9 +12,9 @@ use crate::cluster::eviction::assignments::Assignment;
 use crate::cluster::eviction::{Lifecycle as _, LifecycleWriteResult, TargetPodFilter};
 use crate::core::eviction::objects::{EvictionView, TargetPod};
 use crate::core::eviction::write::{EvictionObjectRef, ResponderReport};
+use crate::core::level::Level;
 use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState};
 use crate::core::respond::task::{HookOutcome, ResponderAction, ResponderTask};
-use crate::core::run::event::Level;
 use crate::core::time::elapsed;
 use crate::hook::{Hook, HookInput, HookLine, HookResult};
 

@@ -15,10 +15,12 @@ use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
 use crate::core::adopt::Adoptable;
+use crate::core::level::Level;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::outcome::{Goal, Outcome};
-use crate::core::run::event::{Event, Level};
-use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+use crate::core::run::event::Event;
+use crate::core::run::outcome::{Conclusion, RunOutcome};
+use crate::core::run::result::RunResult;
 use crate::core::run::wait_reason::WaitReason;
 use crate::core::suggestion::{Suggestion, Verb, command, deploy_command};
 

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::evidence::scope::{CheckScope, Gap, OptionalCheck, PlannedChecks};
+use crate::core::evidence::caveat::{Gap, OptionalCheck};
+use crate::core::evidence::scope::{CheckScope, PlannedChecks};
 use crate::core::evidence::{CheckResult, Checks};
 use crate::core::exit::Exit;
 use crate::core::fleet::{FleetItem, FleetTotals};

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted};
-use crate::core::run::event::{Event as RunEvent, Level};
+use crate::core::level::Level;
+use crate::core::run::event::Event as RunEvent;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;

@@ -121,7 +121,8 @@ fn abridged(mut lines: Vec<String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::evidence::scope::{Gap, OptionalCheck, PlannedChecks};
+    use crate::core::evidence::caveat::{Gap, OptionalCheck};
+    use crate::core::evidence::scope::PlannedChecks;
     use crate::core::fleet::WorkloadOutcome;
     use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 

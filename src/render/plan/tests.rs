@@ -4,9 +4,9 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::model::pod::PodPhase;
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::DryRunResult;
-use crate::core::run::observation::ResizePatchResult;
 use crate::core::testing;
 use crate::render::record_fixtures;
 

@@ -1,8 +1,8 @@
 //! Messages and hints for a workload that has no values to keep.
 
 use crate::core::model::resources::format_set_flags;
-use crate::core::preflight::error::ValuesError;
 use crate::core::standing::LapseReason;
+use crate::core::standing::lapse::ValuesError;
 use crate::core::suggestion::{Hint, command, hint};
 
 pub(super) fn message(error: &ValuesError) -> String {

@@ -10,12 +10,12 @@ use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOut
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::Entry;
+use crate::core::lease::LeaseHolder;
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::report::{LiveWorkload, Prices, ReportInputs, RunReport};
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::RunOutcome;
-use crate::core::status::LeaseHolder;
 use crate::core::usage::UsageHistory;
 use crate::render::record_fixtures::{self, RecordBuilder};
 

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use super::caveats::{Caveats, Detail};
 use super::wording;
-use crate::core::evidence::scope::{CheckScope, OptionalCheck};
+use crate::core::evidence::caveat::OptionalCheck;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::evidence::{CheckResult, Checks};
 use crate::core::fleet::FleetMember;
 use crate::core::preflight::PreflightReport;
-use crate::core::run::outcome::{Conclusion, RunResult, StopReason};
+use crate::core::run::outcome::{Conclusion, StopReason};
+use crate::core::run::result::RunResult;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::render::term::text;
 

@@ -10,7 +10,8 @@ use jiff::Timestamp;
 use super::state_style::{self, DisplayPriority, STATE_ORDER, StateCounts, StateStyle};
 use super::view_model::{Row, RunHeader, RunViewModel, StepPhase, StepRow};
 use super::wording;
-use crate::core::run::event::{Level, PodState};
+use crate::core::level::Level;
+use crate::core::run::pod_state::PodState;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 

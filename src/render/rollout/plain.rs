@@ -11,9 +11,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::view_model::RunViewModel;
 use super::wording;
+use crate::core::level::Level;
 use crate::core::model::steps::Share;
-use crate::core::run::event::{Event, Level, PodEvent, PodState, Started};
-use crate::core::run::outcome::RunResult;
+use crate::core::run::event::{Event, PodEvent, Started};
+use crate::core::run::pod_state::PodState;
+use crate::core::run::result::RunResult;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::analysis::measurement;

@@ -12,11 +12,13 @@ use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, Resourc
 use crate::core::model::steps::{Share, describe_uncovered};
 use crate::core::outcome::Outcome;
 use crate::core::run::cause::Cause;
-use crate::core::run::event::{IneligiblePod, PodState, Started};
-use crate::core::run::outcome::{Conclusion, OldValues, RunOutcome, RunResult, StopReason};
+use crate::core::run::event::{IneligiblePod, Started};
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::run::pod_state::PodState;
+use crate::core::run::result::{OldValues, RunResult};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::status::history::HistoryEntry;
-use crate::core::status::owner_advice;
+use crate::core::suggestion::keeping::owner_advice;
 use crate::core::suggestion::{FROM_GIT, Suggestion, Verb};
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;

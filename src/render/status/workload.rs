@@ -12,15 +12,15 @@ use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::Problem;
 use crate::core::followup::FollowUp;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
+use crate::core::lease::LeaseHolder;
 use crate::core::lease::format_holder;
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::preflight::argo::repair_command;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::standing::Todo;
 use crate::core::status::adoption::AdoptionBlocker;
-use crate::core::status::{
-    LeaseHolder, PodStatus, Status, admission_objection, owner_advice, state_name, state_since, step_of,
-};
+use crate::core::status::{PodStatus, Status, admission_objection, state_name, state_since, step_of};
+use crate::core::suggestion::keeping::owner_advice;
 use crate::core::suggestion::{Suggestion, Verb, command, hint};
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::followup;

@@ -355,7 +355,7 @@ mod tests {
                 name: EventScript::name(pod),
                 node: None,
                 step: 0,
-                state: crate::core::run::event::PodState::Ready,
+                state: crate::core::run::pod_state::PodState::Ready,
                 message: String::new(),
                 restoring: false,
             };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kapr::core::journal::{Append, CompactedHistory, Record};
-use kapr::core::status::LeaseHolder;
+use kapr::core::lease::LeaseHolder;
 use kapr::core::status::history::history_entries;
 use serde_json::Value;
 

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::persist::Persist;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::core::run::policy::Policy;
+use kapr::core::run::result::RunResult;
 use kapr::core::startup::StartupMode;
 use kapr::sandbox::{Behavior, ClusterSnapshot};
 use rstest::rstest;

@@ -9,8 +9,9 @@ use std::time::Duration;
 use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
 use kapr::core::run::event::Event;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::core::run::policy::Policy;
+use kapr::core::run::result::RunResult;
 use rstest::rstest;
 use serde_json::{Value, json};
 

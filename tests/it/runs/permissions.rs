@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use kapr::cluster::rbac::{RbacFeature, permissions_for};
 use kapr::core::exit::Exit;
-use kapr::core::run::event::PodState;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::run::pod_state::PodState;
 use kapr::core::run::policy::Policy;
+use kapr::core::run::result::RunResult;
 use kapr::sandbox::{DenyRule, Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use rstest::rstest;
 

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use kapr::core::journal::Entry;
 use kapr::core::persist::Persist;
 use kapr::core::run::outcome::StopReason;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::core::run::outcome::{Conclusion, RunOutcome};
 use kapr::core::run::policy::Policy;
+use kapr::core::run::result::RunResult;
 use kapr::sandbox::DenyRule;
 use serde_json::{Value, json};
 

@@ -14,10 +14,11 @@ use kapr::cluster::{ClusterError, KubeLifecycle};
 use kapr::core::eviction::budget::BudgetView;
 use kapr::core::eviction::event::Event;
 use kapr::core::eviction::mode::Mode;
-use kapr::core::eviction::objects::{EvictionView, OwnerRef, RequestView, Target, TargetPod};
+use kapr::core::eviction::objects::{EvictionView, OwnerRef, RequestView, TargetPod};
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
 use kapr::core::eviction::owner::OwnerView;
 use kapr::core::eviction::write::Write;
+use kapr::core::model::pod::Target;
 use kapr::engine::eviction::{EvictionRunner, EvictionSpec};
 use tokio::sync::{Notify, mpsc};
 

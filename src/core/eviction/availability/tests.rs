@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::eviction::objects::Target;
 use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::tests::harness;
+use crate::core::model::pod::Target;
 
 impl Availability {
     fn set_desired(&mut self, controller: &ControllerRef, replicas: Option<usize>) {

@@ -9,11 +9,12 @@ use crate::core::eviction::cache::EvictionCache;
 use crate::core::eviction::controller::relevant_eviction;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::in_memory;
-use crate::core::eviction::objects::{EvictionView, PodTermination, ResponderState, Target, TargetPod};
+use crate::core::eviction::objects::{EvictionView, PodTermination, ResponderState, TargetPod};
 use crate::core::eviction::order::Responder;
 use crate::core::eviction::requester::{DesiredEviction, PodEviction};
 use crate::core::eviction::write::{ResponderReport, Write};
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod::Target;
 use crate::core::time::after;
 
 // Responder names.

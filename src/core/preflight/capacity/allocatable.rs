@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::name_list::name_list;
 use crate::core::preflight::plan::PodPlan;
 use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
-use crate::core::run::observation::ResizePatchResult;
 use crate::core::run::policy::OnInfeasible;
 
 impl PreflightReport {

@@ -5,8 +5,8 @@ use std::fmt;
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::Persist;
-use crate::core::status::owner_advice;
 use crate::core::suggestion::command;
+use crate::core::suggestion::keeping::owner_advice;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeAutoscaler {

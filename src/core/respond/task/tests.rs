@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::core::eviction::conditions::{Condition, Conditions};
-use crate::core::eviction::objects::Target;
 use crate::core::eviction::order::Responder;
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod::Target;
 
 const ME: &str = "acme.io/x";
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{block_values, not_persisted_warning};
-use crate::core::adopt::AdoptionState;
+use crate::core::journal::adoption::AdoptionState;
 use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::contains_values;

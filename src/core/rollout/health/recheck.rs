@@ -2,9 +2,9 @@
 //! `resume`.
 
 use super::recovery;
-use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck::{describe, objecting, unhealthy_pods};
 use crate::core::final_check::health::Eviction;
+use crate::core::journal::adoption::AdoptionState;
 use crate::core::model::pod::PodView;
 use crate::core::rollout::adopt::NewPods;
 use crate::core::rollout::pods::state::PodProgress;

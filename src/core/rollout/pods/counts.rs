@@ -7,7 +7,7 @@ use super::state::{PodGoal, PodProgress, TrackedRunPod};
 use crate::core::journal::{PodDisposition, Run, Stage};
 use crate::core::model::pod::PodUid;
 use crate::core::model::resize::ResizeState;
-use crate::core::run::event::PodState;
+use crate::core::run::pod_state::PodState;
 use crate::core::time::ConnectedInstant;
 
 #[derive(Clone, PartialEq, Debug, Default)]

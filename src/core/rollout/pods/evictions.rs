@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::state::{RequestedEviction, SpecMatches, TrackedRunPod};
 use crate::core::eviction::availability::UnavailablePods;
-use crate::core::eviction::objects::Target;
 use crate::core::journal::{PodDisposition, Run};
+use crate::core::model::pod::Target;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::WorkloadView;
 use crate::core::run::cause::Cause;

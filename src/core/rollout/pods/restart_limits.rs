@@ -7,8 +7,9 @@ use super::evictions;
 use super::patches::PatchBlockers;
 use super::state::{PodProgress, TrackedRunPod};
 use crate::core::journal::Run;
+use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::run::observation::{DisruptionBudget, Observation};
+use crate::core::run::observation::Observation;
 use crate::core::startup::StartupCheck;
 
 /// The restarts that each limit still allows.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::core::backoff::Backoff;
 use crate::core::journal::{ExclusionReason, PodDisposition};
 use crate::core::model::resize::ResizeState;
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::rollout::health::readiness::ReadinessLosses;
 use crate::core::run::cause::Cause;
-use crate::core::run::event::PodState;
-use crate::core::run::observation::ResizePatchResult;
+use crate::core::run::pod_state::PodState;
 use crate::core::time::ConnectedInstant;
 
 const PATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(15) };

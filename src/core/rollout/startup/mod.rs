@@ -6,13 +6,14 @@ mod trial;
 use std::time::Duration;
 
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::adopt::AdoptionState;
+use crate::core::journal::adoption::AdoptionState;
 use crate::core::journal::{Entry, Stage};
+use crate::core::level::Level;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, contains_values, format_values, restrict_to_keys};
 use crate::core::rollout::progress::Progress;
 use crate::core::run::cause::Cause;
-use crate::core::run::event::{Event, Level};
+use crate::core::run::event::Event;
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::RunOutcome;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};

@@ -2,9 +2,9 @@
 //! not start, the run is rolled back.
 
 use super::{notice, values_mismatch};
-use crate::core::eviction::objects::Target;
 use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::Target;
 use crate::core::model::resize;
 use crate::core::model::stable_hash::stable_order;
 use crate::core::rollout::pods::selection;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{POLL_INTERVAL, notice, values_mismatch};
-use crate::core::adopt::AdoptionState;
+use crate::core::journal::adoption::AdoptionState;
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::ContainerResources;
 use crate::core::rollout::progress::Progress;

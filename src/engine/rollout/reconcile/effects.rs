@@ -11,10 +11,11 @@ use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost
 use crate::cluster::{ClusterError, ResizeResponse, WriteMode};
 use crate::core::adopt::AdoptionRequest;
 use crate::core::journal::{Entry, Run};
+use crate::core::level::Level;
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::persist::PersistRequest;
 use crate::core::run::effect::{Effect, Resize};
-use crate::core::run::event::{Event, Level};
-use crate::core::run::observation::ResizePatchResult;
+use crate::core::run::event::Event;
 use crate::core::run::outcome::StopReason;
 use crate::core::run::wait_reason::WaitingOn;
 use crate::core::startup::trial;

@@ -9,7 +9,7 @@ use super::{
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, WatchEvent};
 use crate::core::lease::format_holder;
-use crate::core::run::observation::ResizePatchResult;
+use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::run::outcome::StopReason;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, RenewResult};

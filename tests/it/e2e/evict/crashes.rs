@@ -7,9 +7,9 @@ use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
 use kapr::core::eviction::mode::Mode;
-use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::Outcome;
 use kapr::core::model::pod::PodUid;
+use kapr::core::model::pod::Target;
 use rstest::rstest;
 
 use super::fixtures::{comparable, pod};

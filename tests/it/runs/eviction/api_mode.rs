@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kapr::clock::Clock as _;
 use kapr::core::eviction::mode::Mode;
-use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::{EvictResult, Outcome};
+use kapr::core::model::pod::Target;
 use kapr::sandbox::{Fault, Phase, StatusError};
 use rstest::rstest;
 use serde_json::json;

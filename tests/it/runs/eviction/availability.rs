@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kapr::core::eviction::mode::Mode;
-use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::EvictResult;
+use kapr::core::model::pod::Target;
 use kapr::sandbox::{NodeConfig, SandboxConfig};
 use rstest::rstest;
 use serde_json::{Value, json};

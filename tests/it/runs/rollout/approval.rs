@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use kapr::core::exit::Exit;
 use kapr::core::journal::Append;
-use kapr::core::run::outcome::RunResult;
 use kapr::core::run::policy::{Pause, Policy};
+use kapr::core::run::result::RunResult;
 use kapr::core::status::state_name;
 use kapr::sandbox::{Behavior, SandboxConfig};
 use rstest::rstest;

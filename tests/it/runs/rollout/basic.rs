@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kapr::core::run::cause::Cause;
-use kapr::core::run::event::PodState;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::run::pod_state::PodState;
 use kapr::core::run::policy::Policy;
 use kapr::sandbox::{NodeConfig, SandboxConfig, Version};
 

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use kapr::core::control::ControlError;
 use kapr::core::intent::Declined;
 use kapr::core::run::cause::Cause;
-use kapr::core::run::event::{Event, PodState};
+use kapr::core::run::event::Event;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::run::pod_state::PodState;
 use kapr::core::run::policy::Policy;
 use kapr::core::run::wait_reason::WaitReason;
 use kapr::engine::RunError;
@@ -33,7 +34,7 @@ fn deployment_path() -> String {
     "/apis/apps/v1/namespaces/shop/deployments/web".to_owned()
 }
 
-async fn rollout(harness: &RunHarness) -> kapr::core::run::outcome::RunResult {
+async fn rollout(harness: &RunHarness) -> kapr::core::run::result::RunResult {
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap()
 }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use kapr::core::final_check::{FinalCheck, Problem};
 use kapr::core::outcome::{Goal, Outcome};
-use kapr::core::run::outcome::{RunResult, StopReason};
+use kapr::core::run::outcome::StopReason;
 use kapr::core::run::policy::Policy;
+use kapr::core::run::result::RunResult;
 use kapr::sandbox::{Fault, LoggedRequest, Phase};
 use rstest::rstest;
 use tokio::time::Instant;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use kapr::core::run::cause::Cause;
-use kapr::core::run::event::PodState;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::run::pod_state::PodState;
 use kapr::core::run::policy::Policy;
+use kapr::core::run::result::RunResult;
 use kapr::engine::{LeaseError, RunError};
 use rstest::rstest;
 use tokio::time::Instant;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::core::journal::{PodDisposition, RecordedPod, Run, Stage};
 use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::pod::has_older_template;
 use crate::core::model::pod::{ContainerView, PodPhase, PodUid, PodView};
 use crate::core::model::pod_health;
 use crate::core::model::resize::{self, ResizeState};
@@ -163,9 +164,7 @@ impl PodReconciler<'_> {
             SpecMatches::Other
         };
         let old_template = match self.workload {
-            ObservedWorkload::Present(workload) => {
-                eligibility::has_older_template(view, workload.template_hash.as_deref())
-            }
+            ObservedWorkload::Present(workload) => has_older_template(view, workload.template_hash.as_deref()),
             ObservedWorkload::Gone(_) => true,
         };
         // An earlier resize may still be in progress beside an Infeasible one.

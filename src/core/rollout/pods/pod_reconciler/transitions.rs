@@ -14,7 +14,7 @@ use crate::core::rollout::pods::state::{
     NODE_NOT_READY, PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state,
 };
 use crate::core::run::cause::Cause;
-use crate::core::run::event::PodState;
+use crate::core::run::pod_state::PodState;
 use crate::core::run::policy::{OnDeferred, OnInfeasible};
 use crate::core::time::{ConnectedInstant, Deadlines};
 

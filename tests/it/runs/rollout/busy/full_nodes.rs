@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kapr::core::run::event::{Event, PodState};
-use kapr::core::run::outcome::RunResult;
+use kapr::core::run::event::Event;
+use kapr::core::run::pod_state::PodState;
 use kapr::core::run::policy::{OnDeferred, Policy};
+use kapr::core::run::result::RunResult;
 use kapr::core::run::wait_reason::WaitReason;
 use kapr::sandbox::{Fault, NodeConfig, Phase, SandboxConfig};
 use tokio::time::Instant;
