@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use jiff::Timestamp;
-use kapr::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
 use kapr::core::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
@@ -22,9 +21,10 @@ use kapr::core::model::resources::{ContainerResources, Resources};
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::plan::plan;
-use kapr::core::rollout::{Rollout, reconcile};
-use kapr::core::run::observation::{Observation, ObservedWorkload};
-use kapr::core::run::policy::Policy;
+use kapr::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::machine::{Rollout, reconcile};
+use kapr::core::rollout::observation::{Observation, ObservedWorkload};
 use kapr::source::set;
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];

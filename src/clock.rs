@@ -47,7 +47,7 @@ impl TokioClock {
 
 impl Clock for TokioClock {
     fn now(&self) -> Timestamp {
-        crate::core::time::after(self.start, self.start_instant.elapsed())
+        crate::core::base::time::after(self.start, self.start_instant.elapsed())
     }
 }
 

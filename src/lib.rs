@@ -26,7 +26,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use crate::commands::environment::ProcessEnvironment;
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 
 /// The main thread has only 1 MiB on Windows, and a debug build needs three. Unused pages cost no memory.
 const STACK_SIZE: usize = 16 << 20;

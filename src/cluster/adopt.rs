@@ -14,8 +14,8 @@ use super::resources::workloads;
 use super::wire::convert::pod_view;
 use super::wire::pods_api::PodsApi;
 use super::{ClusterError, KubeCluster, errors};
-use crate::core::adopt::{AdoptionWrite, ReplicaSet, WorkloadSnapshot};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::adopt::{AdoptionWrite, ReplicaSet, WorkloadSnapshot};
 
 /// The result of a write.
 #[derive(Clone, PartialEq, Debug)]

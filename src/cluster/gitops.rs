@@ -12,7 +12,7 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMe
 use serde_json::{Value, json};
 
 use super::client::connection::Connection;
-use crate::core::adopt::chart_keys::{InstalledRelease, RenderedObject};
+use crate::core::rollout::adopt::chart_keys::{InstalledRelease, RenderedObject};
 
 /// The largest decompressed release that is read.
 const MAX_RELEASE_BYTES: u64 = 64 << 20;

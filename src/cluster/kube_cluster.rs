@@ -41,7 +41,7 @@ use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::limit_range::LimitRanges;
-use crate::core::run::effect::Resize;
+use crate::core::rollout::effect::Resize;
 
 const SERVICES_TTL: Duration = Duration::from_mins(10);
 

@@ -14,7 +14,7 @@ use super::json_api::{
 };
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::{
+use crate::core::record::persist::{
     InstalledPolicy, PolicyManifest, PolicyType, Probe, TemplateResources, binding_manifest, policy_name,
 };
 

@@ -5,7 +5,7 @@ use super::WriteMode;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{Amounts, ResourceKey, Resources};
 use crate::core::preflight::limit_range::LimitRange;
-use crate::core::run::effect::Resize;
+use crate::core::rollout::effect::Resize;
 
 /// The first difference between the pod in the response and the requested values.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -16,8 +16,8 @@ use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, WriteMode, errors};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::startup::preflight::{TrialContext, claim_names};
-use crate::core::startup::trial::{
+use crate::core::preflight::startup::{TrialContext, claim_names};
+use crate::core::record::startup::trial::{
     Action, Request, Response, TRIAL, exceeds_quota, load_balancer_gate, manifest, pod_name,
 };
 

@@ -12,16 +12,16 @@ use super::status::history::{WorkloadRecord, read_workload_record};
 use super::ui::printer::{show, stdout_columns};
 use super::validated_values::Present;
 use crate::clock::Clock;
-use crate::core::exit::Exit;
-use crate::core::followup::acceptance::acceptable;
-use crate::core::journal::{Entry, Record};
+use crate::core::base::exit::Exit;
 use crate::core::model::resources::format_values;
 use crate::core::model::revision::{Revision, SHORT_LENGTH};
+use crate::core::model::suggestion::{command, hint};
 use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::standing::Standing;
-use crate::core::standing::timeline::ValueTimelines;
-use crate::core::suggestion::{command, hint};
+use crate::core::record::journal::{Entry, Record};
+use crate::core::record::standing::Standing;
+use crate::core::record::standing::timeline::ValueTimelines;
+use crate::core::status::followup::acceptance::acceptable;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::withdrawn::Liftable;
 use crate::render::status::{history, withdrawn};
@@ -213,10 +213,10 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::journal::Denial;
     use crate::core::model::resources::ContainerResources;
     use crate::core::model::workload::WorkloadKind;
-    use crate::core::run::cause::Cause;
+    use crate::core::record::journal::Denial;
+    use crate::core::record::run::cause::Cause;
 
     fn record(revisions: &[&str]) -> Record {
         let mut record = Record::default();

@@ -18,17 +18,17 @@ use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
-use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
-use crate::core::exit::Exit;
-use crate::core::final_check::rollback;
-use crate::core::intent::{Declined, RunIntent};
-use crate::core::journal::{Record, Run};
+use crate::core::base::exit::Exit;
 use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::ConsentFlags;
-use crate::core::standing::Standing;
-use crate::core::standing::timeline::EarlyDeploy;
+use crate::core::record::journal::{Record, Run};
+use crate::core::record::standing::Standing;
+use crate::core::record::standing::timeline::EarlyDeploy;
+use crate::core::rollout::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
+use crate::core::rollout::final_check::rollback;
+use crate::core::rollout::intent::{Declined, RunIntent};
 use crate::engine::RunRequest;
 use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
@@ -100,7 +100,7 @@ pub struct ControlArgs {
     #[arg(long)]
     pub supersede: bool,
     /// Stop after this long; the run can be resumed
-    #[arg(long, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long)]

@@ -15,12 +15,12 @@ use super::session::{Session, print, write_stderr};
 use super::status::history::read_workload_record;
 use super::ui::progress;
 use super::validated_values::{Present, drop_injected_sidecars};
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::revision::Revision;
+use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::{Delivery, RecommenderOptions};
-use crate::core::suggestion::keeping::owner_advice;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::{
     Export, TemplateLayout, UnchangedContainers, accepts_partial_apply, component, field_manager, yaml,

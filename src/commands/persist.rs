@@ -15,14 +15,14 @@ use super::validated_values::{Present, drop_injected_sidecars};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
-use crate::core::exit::Exit;
-use crate::core::journal::{Entry, Record};
+use crate::core::base::exit::Exit;
 use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::suggestion::command;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::{
+use crate::core::record::journal::{Entry, Record};
+use crate::core::record::persist::{
     self, InstalledPolicy, Persist, PersistDecision, PersistRequest, PolicyRole, TemplateResources,
 };
-use crate::core::suggestion::command;
 use crate::engine;
 use crate::error::{CommandError, CommandResult};
 use crate::render::persist::{self as persist_view, PersistView, PolicyWithRole};

@@ -16,10 +16,10 @@ use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::session::{Session, inform, notice, print};
 use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
-use crate::core::exit::Exit;
+use crate::core::analysis::usage::UsageHistory;
+use crate::core::base::exit::Exit;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::usage::UsageHistory;
 use crate::engine::preflight::{PreflightDepth, PreflightFailure};
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::validate_address;
@@ -44,7 +44,7 @@ pub struct PlanArgs {
     #[arg(long, help_heading = DEFAULT_HEADING)]
     pub exit_code: bool,
     /// Compare the new values with the usage over this period; requires Prometheus
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub history: Option<Duration>,
     #[command(flatten)]
     pub fleet: FleetArgs,

@@ -5,7 +5,7 @@ use clap::Args;
 use super::args::recommendation::RecommendationArgs;
 use super::session::print;
 use super::ui::progress;
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::core::model::revision::{Revision, canonical};
 use crate::error::CommandResult;
 use crate::render::term::mode::Mode;

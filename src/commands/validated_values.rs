@@ -5,15 +5,15 @@ use super::args::recommendation::injected;
 use super::session::{Session, warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
-use crate::core::evidence::recheck::{self, UnhealthyPod};
-use crate::core::journal::{Record, RunSummary};
 use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::drop_injected;
 use crate::core::preflight::recommender;
-use crate::core::standing::Standing;
+use crate::core::record::evidence::recheck::{self, UnhealthyPod};
+use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::persist::drop_injected;
+use crate::core::record::standing::Standing;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 
 /// A workload with its record, as it is now.

@@ -12,40 +12,15 @@
     clippy::unwrap_used
 )]
 
-pub mod adopt;
 pub mod analysis;
-pub(crate) mod backoff;
-pub mod control;
-pub(crate) mod did_you_mean;
-pub(crate) mod digest;
+pub mod base;
 pub mod eviction;
-pub mod evidence;
-pub mod exit;
-pub mod final_check;
-pub mod fleet;
-pub mod followup;
-pub mod intent;
-pub mod journal;
-pub mod lease;
-pub mod level;
 pub mod model;
-pub(crate) mod name_list;
-pub mod outcome;
-pub mod persist;
 pub mod preflight;
-pub(crate) mod quote;
 pub(crate) mod recommend;
-pub(crate) mod report;
-pub mod respond;
+pub mod record;
 pub mod review;
 pub mod rollout;
-pub mod run;
-pub mod standing;
-pub mod startup;
 pub mod status;
-pub mod suggestion;
 #[cfg(test)]
 pub(crate) mod testing;
-pub(crate) mod time;
-pub(crate) mod url;
-pub mod usage;

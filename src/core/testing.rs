@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::journal::{Record, RunStarted, RunSummary};
 use super::model::hpa::{Hpa, UtilizationTarget};
 use super::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
@@ -15,9 +14,10 @@ use super::model::revision::Revision;
 use super::model::workload::{ConflictingController, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
-use super::run::outcome::RunOutcome;
-use super::run::policy::Policy;
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
+use crate::core::record::journal::{Record, RunStarted, RunSummary};
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
 pub(crate) fn parse_resources(text: &str) -> Resources {
@@ -210,7 +210,7 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         usage_history: Vec::new(),
         persist: None,
         next_pod: super::preflight::next_pod::NextPod::default(),
-        safety: super::evidence::preflight::SafetyChecks::default(),
+        safety: crate::core::preflight::safety::SafetyChecks::default(),
         analysis_check: Ok(None),
         resolved_analysis: None,
         notices: Vec::new(),

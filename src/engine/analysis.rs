@@ -4,7 +4,7 @@ use futures::future::join_all;
 
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::analysis::series::QueryResult;
-use crate::core::run::observation::{CompletedQuery, QueryFailure};
+use crate::core::rollout::observation::{CompletedQuery, QueryFailure};
 use crate::metrics::Metrics;
 
 /// Runs the queries concurrently and returns the results in the same order.

@@ -6,10 +6,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::clock::Clock;
 use crate::cluster::{ClusterError, KubeCluster};
-use crate::core::final_check::FinalCheck;
-use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::Record;
+use crate::core::rollout::final_check::FinalCheck;
 use crate::store::RecordOwner;
 
 /// How long the end of a run retries failed reads.

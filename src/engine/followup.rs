@@ -8,12 +8,12 @@ use super::usage::QueryProgress;
 use crate::cluster::resources::keda;
 use crate::core::analysis::selector::SelectorScope;
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::followup::{ChangedWorkload, Purpose};
-use crate::core::journal::Record;
+use crate::core::analysis::usage::WorkloadUsage;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
-use crate::core::usage::WorkloadUsage;
+use crate::core::record::journal::Record;
+use crate::core::status::followup::{ChangedWorkload, Purpose};
 
 impl PreflightRunner<'_> {
     /// Reads the HPAs only if a request was lowered.

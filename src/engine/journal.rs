@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::core::journal::{Append, CompactedHistory, Entry, Record, Stage};
-use crate::core::run::outcome::RunOutcome;
+use crate::core::record::journal::{Append, CompactedHistory, Entry, Record, Stage};
+use crate::core::record::run::outcome::RunOutcome;
 use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
 
 /// The delay before retrying a write with an unknown outcome.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::clock::DualInstant;
-use crate::core::lease::{
+use crate::core::model::workload::WorkloadRef;
+use crate::core::record::lease::{
     LEASE_DURATION, LeaseLiveness, LeaseView, LeaseWatch, RENEW_DEADLINE, RENEW_INTERVAL, format_holder,
 };
-use crate::core::model::workload::WorkloadRef;
 use crate::store::{LeaseClaim, RecordOwner, Store, StoreError};
 
 /// The identity of this process.
@@ -266,8 +266,8 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
-    use crate::core::journal::{Append, CompactedHistory};
     use crate::core::model::workload::WorkloadKind;
+    use crate::core::record::journal::{Append, CompactedHistory};
     use crate::store::{StoredRecord, Version};
 
     /// A store with only a lease: its holder and version.

@@ -35,7 +35,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::cluster::ClusterError;
-use crate::core::run::event::Event;
+use crate::core::rollout::event::Event;
 use crate::store::StoreError;
 
 /// Sleeps until the deadline, or forever if there is none.

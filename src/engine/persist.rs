@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionFuture, AdmissionRejection, PolicyClient};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::{
+use crate::core::record::persist::{
     self, InstalledPolicy, PersistDecision, PersistOutcome, PersistRequest, PolicyBlocks, PolicyManifest, PolicyRole,
     PolicyType, Probe, TemplateResources,
 };

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::cluster::WatchEvent;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::WorkloadView;
-use crate::core::run::observation::ObservedWorkload;
+use crate::core::rollout::observation::ObservedWorkload;
 
 /// The workload, its pods, and the health of the pod watch.
 #[derive(Debug)]

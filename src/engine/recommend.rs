@@ -9,8 +9,7 @@ use super::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
 use crate::cluster::ClusterError;
 use crate::cluster::resources::nodes::NodeCapacityCache;
 use crate::cluster::resources::{keda, other_pods, pod_config};
-use crate::core::followup::{ChangedWorkload, CheckedCut};
-use crate::core::journal::Record;
+use crate::core::analysis::usage::WorkloadUsage;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::resources::Amounts;
@@ -22,8 +21,9 @@ use crate::core::recommend::{
     Candidate, Constraints, NodeFill, NoteKind, Options, SkipReason, WorkloadRecommendation, is_short_lived,
     requests_of,
 };
-use crate::core::standing::timeline::has_recent_cut;
-use crate::core::usage::WorkloadUsage;
+use crate::core::record::journal::Record;
+use crate::core::record::standing::timeline::has_recent_cut;
+use crate::core::status::followup::{ChangedWorkload, CheckedCut};
 use crate::store::StoreError;
 
 /// The number of a workload's pod templates whose heap settings are read.

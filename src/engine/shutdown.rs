@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::sleep_until_deadline;
-use crate::core::run::outcome::StopReason;
+use crate::core::record::run::outcome::StopReason;
 
 type Request = Option<(Instant, StopReason)>;
 

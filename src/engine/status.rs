@@ -14,12 +14,11 @@ use super::EngineError;
 use super::pod_cache::PodCache;
 use crate::clock::Clock;
 use crate::cluster::{ClusterError, KubeCluster};
-use crate::core::journal::Record;
-use crate::core::lease::LeaseHolder;
-use crate::core::lease::LeaseView;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::run::observation::{Observation, ObservedWorkload};
+use crate::core::record::journal::Record;
+use crate::core::record::lease::{LeaseHolder, LeaseView};
+use crate::core::rollout::observation::{Observation, ObservedWorkload};
 use crate::core::status::{Status, status};
 use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
 

@@ -14,10 +14,10 @@ use super::preflight::PreflightRunner;
 use crate::core::analysis::selector::SelectorScope;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::analysis::usage::{Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
-use crate::core::usage::{Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus};
 
 /// The limit on concurrent history queries, each of which may scan weeks of data.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::group::ProcessGroup;
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult, KubeconfigSource};
-use crate::core::respond::task::HookOutcome;
+use crate::core::eviction::respond::task::HookOutcome;
 use crate::program;
 
 /// `EX_TEMPFAIL` from sysexits.h.

@@ -5,7 +5,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult};
-use crate::core::respond::task::HookOutcome;
+use crate::core::eviction::respond::task::HookOutcome;
 use crate::http_client;
 
 #[derive(Debug, thiserror::Error)]

@@ -15,7 +15,7 @@ pub use self::command::Command;
 pub use self::http::Endpoint;
 pub use self::kubeconfig::{Kubeconfig, KubeconfigSource};
 use crate::core::eviction::objects::{EvictionView, TargetPod};
-use crate::core::respond::task::HookOutcome;
+use crate::core::eviction::respond::task::HookOutcome;
 
 /// The work that a responder does for a pod.
 pub trait Hook: Send + Sync {

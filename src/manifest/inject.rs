@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use super::edit::{self, Edit, Writer, apply};
 use super::tree::{Node, parse};
 use super::workloads::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
+use crate::core::base::quote::quote;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{Holder, TeamAnnotations, TeamSettings};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::RecommenderOptions;
-use crate::core::quote::quote;
 use crate::source::diagnostic::InputError;
 
 /// A recommendation to inject.

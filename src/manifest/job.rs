@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::export::yaml;
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 
 /// A Job that runs `rollout` in the cluster, once per recommendation.
 #[derive(Clone, Debug)]

@@ -16,8 +16,8 @@ use super::edit::{
 use super::embedded::EmbeddedYaml;
 use super::layout::Layout;
 use super::tree::{Document, Node, Quotes, Value, parse};
+use crate::core::base::quote::quote;
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::core::quote::quote;
 use crate::source::diagnostic::InputError;
 use crate::source::text::documents;
 

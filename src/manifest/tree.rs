@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Options, Parser, ScalarStyle, Span, StructureStyle};
 
-use crate::core::quote::escape_unprintable;
+use crate::core::base::quote::escape_unprintable;
 use crate::source::diagnostic::{InputError, SourceSpan};
 use crate::source::text::{Document as TextDocument, documents};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::edit::reject_alias;
 use super::tree::{Document, Node};
-use crate::core::did_you_mean::nearest;
+use crate::core::base::did_you_mean::nearest;
+use crate::core::base::quote::quote;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::quote::quote;
 use crate::source::diagnostic::InputError;
 
 /// A workload in a document.

@@ -23,7 +23,7 @@ use super::parse::{self, Body, ParseOptions};
 use super::queue::QueryQueue;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::LabelNames;
-use crate::core::time::elapsed;
+use crate::core::base::time::elapsed;
 
 /// The path of the query API, without the transport's prefix.
 pub(super) const QUERY_PATH: &str = "/api/v1/query";

@@ -12,7 +12,7 @@ use std::{fs, io};
 use reqwest::Url;
 
 use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
-use crate::core::digest::hex_digest;
+use crate::core::base::digest::hex_digest;
 
 /// A local file or secret, and the server that it would be sent to.
 #[derive(Clone, PartialEq, Eq, Debug)]

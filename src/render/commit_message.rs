@@ -6,14 +6,14 @@ use super::fleet::requests_delta_text;
 use super::rollout::caveats::Detail;
 use super::rollout::checks;
 use super::term::text;
-use crate::core::evidence::Checks;
-use crate::core::evidence::recheck::UnhealthyPod;
-use crate::core::evidence::scope::CheckScope;
-use crate::core::fleet::RequestsDelta;
-use crate::core::journal::{RunStarted, RunSummary};
+use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::name_list::name_list;
+use crate::core::record::evidence::Checks;
+use crate::core::record::evidence::recheck::UnhealthyPod;
+use crate::core::record::evidence::scope::CheckScope;
+use crate::core::record::journal::{RunStarted, RunSummary};
+use crate::core::rollout::fleet::RequestsDelta;
 
 /// The conventional width of a commit message.
 const COLUMNS: usize = 72;
@@ -234,7 +234,7 @@ impl CommitEvidence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::run::outcome::RunOutcome;
+    use crate::core::record::run::outcome::RunOutcome;
     use crate::render::record_fixtures::{self, RecordBuilder};
 
     const REVISION_DIGIT: char = '3';

@@ -6,7 +6,7 @@
 //! commands in them are recognized by their text.
 
 use super::term::text::{sanitize, shell_quote};
-use crate::core::suggestion::{Hint, Program, Suggestion};
+use crate::core::model::suggestion::{Hint, Program, Suggestion};
 
 /// The label of [`ConnectionFlags::without_git`].
 pub(crate) const WITHOUT_GIT: &str = "without git";
@@ -145,8 +145,8 @@ mod tests {
 
     use super::*;
     use crate::core::model::managed_by::{Deployer, ManagedBy};
-    use crate::core::suggestion::deploy_command;
-    use crate::core::suggestion::{Suggestion, hint};
+    use crate::core::model::suggestion::deploy_command;
+    use crate::core::model::suggestion::{Suggestion, hint};
 
     fn flags(context: Option<&str>, others: &[(&'static str, &str)]) -> ConnectionFlags {
         let others = others.iter().map(|(flag, value)| (*flag, (*value).to_owned()));

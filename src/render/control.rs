@@ -6,11 +6,11 @@ use super::term::text::plural;
 use crate::core::model::resources::format_values;
 use std::collections::BTreeSet;
 
-use crate::core::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
-use crate::core::fleet::approval::Incomplete;
-use crate::core::journal::Run;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::suggestion::{Hint, command, hint};
+use crate::core::record::journal::Run;
+use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
+use crate::core::rollout::fleet::approval::Incomplete;
 use crate::render::rollout::change::key_label;
 
 const fn label_of(action: ControlAction) -> &'static str {
@@ -173,9 +173,9 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::control::tests::record;
-    use crate::core::journal::Entry;
-    use crate::core::run::cause::Cause;
+    use crate::core::record::journal::Entry;
+    use crate::core::record::run::cause::Cause;
+    use crate::core::rollout::control::tests::record;
     use crate::render::record_fixtures::workload;
 
     /// The prompt without its title.

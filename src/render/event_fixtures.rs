@@ -7,21 +7,21 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Reporter;
-use crate::core::level::Level;
+use crate::core::base::level::Level;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::steps::{Share, Steps};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::outcome::{Goal, Outcome};
-use crate::core::run::cause::Cause;
-use crate::core::run::event::{Event, IneligiblePod, PodEvent, Started};
-use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use crate::core::run::pod_state::PodState;
-use crate::core::run::result::{PodResult, RunResult};
-use crate::core::run::wait_reason::{WaitReason, WaitingOn};
-use crate::core::suggestion::Suggestion;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::event::{Event, IneligiblePod, PodEvent, Started};
+use crate::core::rollout::outcome::{Goal, Outcome};
+use crate::core::rollout::run_result::{PodResult, RunResult};
+use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 
 /// Builds a sequence of timestamped events.
 pub(crate) struct EventScript {
@@ -188,8 +188,8 @@ impl EventScript {
             pods,
             new_pod_values: template(),
             old_values: Vec::new(),
-            checks: crate::core::evidence::Checks::default(),
-            check_scope: crate::core::evidence::scope::CheckScope::default(),
+            checks: crate::core::record::evidence::Checks::default(),
+            check_scope: crate::core::record::evidence::scope::CheckScope::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,

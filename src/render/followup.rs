@@ -6,8 +6,8 @@ use super::connection_flags::ConnectionFlags;
 use super::rollout::change::key_label;
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
-use crate::core::followup::{Attention, Basis, CheckedCut, Cut, CutVerdict, FollowUp, Held};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::status::followup::{Attention, Basis, CheckedCut, Cut, CutVerdict, FollowUp, Held};
 
 const COLUMNS: &[Column] = &[
     Column::non_empty("CONTEXT"),

@@ -47,7 +47,7 @@ use self::rollout::view_model::RunViewModel;
 use self::term::live::{Live, LiveView, SizeFn};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
-use crate::core::run::event::Event;
+use crate::core::rollout::event::Event;
 
 /// A consumer of events, by default those of a run. Write errors are deferred to `finish`.
 pub trait Reporter<E = Event>: Send {
@@ -273,7 +273,7 @@ mod tests {
     fn no_notice_follows_the_json_result() {
         let buffer = SharedBuffer::default();
         let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())));
-        let notice = Event::Notice { level: crate::core::level::Level::Info, message: "stopping".to_owned() };
+        let notice = Event::Notice { level: crate::core::base::level::Level::Info, message: "stopping".to_owned() };
         let mut script = event_fixtures::rolled_back();
         script.emit(notice.clone());
         event_fixtures::replay_events(&script, &mut reporter);

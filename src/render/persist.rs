@@ -7,11 +7,11 @@ use super::rollout::wording;
 use super::term::page::Page;
 use super::term::table::{Column, Table, TruncateAt};
 use super::term::text;
-use crate::core::journal::{Record, Stage, outcome_name};
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
-use crate::core::suggestion::command;
+use crate::core::record::journal::{Record, Stage, outcome_name};
+use crate::core::record::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
 use crate::render::connection_flags::ConnectionFlags;
 
 /// An installed policy and its role.

@@ -6,21 +6,21 @@ mod values;
 
 use std::fmt;
 
-use crate::core::evidence::recheck;
-use crate::core::journal::Denial;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::ResourceSource;
 use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
 use crate::core::model::revision::Revision;
+use crate::core::model::suggestion::keeping::owner_advice;
+use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::argo;
 use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, PreflightError, StartupCheckError};
 use crate::core::preflight::runtime;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
-use crate::core::startup::trial_blocker::TrialBlocker;
-use crate::core::suggestion::keeping::owner_advice;
-use crate::core::suggestion::{Hint, Suggestion, command, hint};
+use crate::core::record::evidence::recheck;
+use crate::core::record::journal::Denial;
+use crate::core::record::startup::trial_blocker::TrialBlocker;
 
 /// The maximum number of ineligibility reasons, or of Prometheus candidates, listed in the hints of one error.
 const MAX_LISTED: usize = 5;
@@ -417,7 +417,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::run::cause::Cause;
+    use crate::core::record::run::cause::Cause;
     use crate::core::testing::{containers, run_started, workload};
 
     /// Only new pods get exclusive CPUs, so a retry cannot help under the static CPU manager policy.

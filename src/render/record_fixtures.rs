@@ -6,19 +6,21 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::event_fixtures::EventScript;
-use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
-use crate::core::lease::LeaseHolder;
+use crate::core::base::time::after;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::run::cause::Cause;
-use crate::core::run::observation::{Observation, ObservedWorkload};
-use crate::core::run::outcome::RunOutcome;
-use crate::core::run::policy::Policy;
+use crate::core::record::journal::{
+    Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod,
+};
+use crate::core::record::lease::LeaseHolder;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
+use crate::core::rollout::observation::{Observation, ObservedWorkload};
 use crate::core::status::{Status, status};
 use crate::core::testing;
-use crate::core::time::after;
 
 pub(crate) const DEFERRED_MESSAGE: &str =
     "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";

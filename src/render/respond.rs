@@ -9,8 +9,8 @@ use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams, TeeReporter};
-use crate::core::level::Level;
-use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState, ResponderTotals};
+use crate::core::base::level::Level;
+use crate::core::eviction::respond::event::{Event, ResponderTaskEvent, ResponderTaskState, ResponderTotals};
 
 /// The maximum number of pods named in the result line.
 const MAX_NAMES: usize = 10;

@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
-use crate::core::journal::RunSummary;
+use crate::core::base::name_list::name_list;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::name_list::name_list;
-use crate::core::review::{Checkout, Decision, MAX_FIELDS, Review};
+use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::record::journal::RunSummary;
+use crate::core::review::{Decision, MAX_FIELDS, Review};
 
 const COLUMNS: &[Column] =
     &[Column::non_empty("CONTEXT"), Column::new("OBJECT"), Column::new("DECISION"), Column::new("MERGE RESTARTS IT")];

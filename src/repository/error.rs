@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::consumers::{Consumer, Usage};
 use super::json;
+use crate::core::base::name_list::name_list;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::name_list::name_list;
 use crate::source::diagnostic::{Diagnostic, InputError};
 
 /// The most names that a message lists.

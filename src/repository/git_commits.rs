@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::git::{Git, GitError, split_nul};
-use crate::core::review::Upstream;
+use crate::core::preflight::branch::checkout::Upstream;
 
 /// Matches a line that may set a request or limit, as a pattern for `git diff -G`.
 const RESOURCE_LINE: &str = "-G[cC][pP][uU]|[mM]emory";

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::core::quote::{escape_unprintable, is_unprintable};
+use crate::core::base::quote::{escape_unprintable, is_unprintable};
 
 /// A span in a text. Lines and columns start at 1 and count characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -119,7 +119,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::core::quote::quote;
+    use crate::core::base::quote::quote;
 
     fn diagnostic(content: &str, line: usize, column: usize, width: usize) -> String {
         InputError::at(SourceSpan { line, column, width }, "wrong").in_source("web.yaml", content).to_string()

@@ -12,12 +12,12 @@ use super::diagnostic::{Diagnostic, InputError, SourceSpan};
 use super::text::{Document, documents};
 use super::vpa::{self, VpaObject};
 use super::{LoadedRecommendation, Origin, SourceContents, quantity};
-use crate::core::did_you_mean::nearest;
+use crate::core::base::did_you_mean::nearest;
+use crate::core::base::quote::quote;
 use crate::core::model::recommendation::{MAX_CONTAINERS, Recommendation, RecommendationError};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::quote::quote;
-use crate::core::run::policy::PolicyPatch;
+use crate::core::record::run::policy::PolicyPatch;
 
 pub(crate) const API_VERSION: &str = "kapr.dev/v1alpha1";
 pub const KIND: &str = "Recommendation";

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::url::display_name;
 use super::{SourceError, text};
-use crate::core::quote::escape_unprintable;
+use crate::core::base::quote::escape_unprintable;
 
 /// Maximum input size. It fits a KRR report of 50,000 annotated workloads, and keeps an endless pipe or a wrong file
 /// from exhausting memory.

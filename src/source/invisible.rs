@@ -1,6 +1,6 @@
 //! Causes of a parse error that an editor does not show: no-break spaces and CR-only line ends.
 
-use crate::core::quote::NO_BREAK_SPACES;
+use crate::core::base::quote::NO_BREAK_SPACES;
 
 pub(super) const CR_ONLY: &str = "the file has CR-only line ends: save it with LF or CRLF";
 

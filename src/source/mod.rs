@@ -23,12 +23,12 @@ use serde::Serialize;
 use self::diagnostic::{Diagnostic, InputError};
 pub use self::files::Notice;
 pub(crate) use self::url::{UrlError, is_url};
+use crate::core::base::name_list::name_list;
+use crate::core::base::quote::escape_unprintable;
 use crate::core::model::recommendation::{Recommendation, RecommendationError};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::name_list::name_list;
 use crate::core::preflight::recommender::RecommenderOptions;
-use crate::core::quote::escape_unprintable;
-use crate::core::run::policy::PolicyPatch;
+use crate::core::record::run::policy::PolicyPatch;
 
 /// A recommendation loaded from a source.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,9 +1,9 @@
 //! `--set CONTAINER=KEY=QUANTITY[,KEY=QUANTITY…]`: a recommendation from flags.
 
 use super::quantity;
-use crate::core::did_you_mean::nearest;
+use crate::core::base::did_you_mean::nearest;
+use crate::core::base::quote::quote;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::quote::quote;
 
 /// An invalid `--set` value. Columns refer to the flag's value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -13,8 +13,8 @@ use serde_saphyr::{
 
 use super::diagnostic::{InputError, SourceSpan};
 use super::invisible;
-use crate::core::did_you_mean::nearest;
-use crate::core::quote::{escape_unprintable, quote};
+use crate::core::base::did_you_mean::nearest;
+use crate::core::base::quote::{escape_unprintable, quote};
 
 /// Maximum nesting depth, well above that of a recommendation in a list.
 const MAX_DEPTH: usize = 64;

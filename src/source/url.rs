@@ -6,8 +6,8 @@ use reqwest::{Client, Response, Url, header, redirect};
 
 use super::SourceError;
 use super::files::{MAX_BYTES, decode};
-use crate::core::quote::escape_unprintable;
-use crate::core::url::{split_scheme, without_credentials};
+use crate::core::base::quote::escape_unprintable;
+use crate::core::base::url::{split_scheme, without_credentials};
 
 /// Timeout for the whole download.
 const TIMEOUT: Duration = Duration::from_secs(30);

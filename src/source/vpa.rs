@@ -9,12 +9,12 @@ use serde_saphyr::Spanned;
 use super::diagnostic::InputError;
 use super::text::Document;
 use super::{LoadedRecommendation, Origin, UnusableEntry, quantity};
+use crate::core::base::quote::quote;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
-use crate::core::quote::quote;
-use crate::core::run::policy::PolicyPatch;
+use crate::core::record::run::policy::PolicyPatch;
 
 /// The prefix of every `apiVersion` of the VPA.
 pub(crate) const API_VERSION_PREFIX: &str = "autoscaling.k8s.io/";

@@ -23,11 +23,11 @@ use crate::cluster::cache::ttl_cache::TtlCache;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::errors;
-use crate::core::digest::{MAX_NAME_LEN, fit_object_name};
-use crate::core::journal::{Append, CompactedHistory, Record};
-use crate::core::lease::LeaseView;
+use crate::core::base::digest::{MAX_NAME_LEN, fit_object_name};
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::record::journal::{Append, CompactedHistory, Record};
+use crate::core::record::lease::LeaseView;
 
 /// Set on every kapr object, so that `status -A` needs only one list.
 const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "kubectl-kapr");

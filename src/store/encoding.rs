@@ -9,7 +9,7 @@ use flate2::write::GzEncoder;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::core::journal::{Append, CompactedHistory, JournalError, Record, SCHEMA};
+use crate::core::record::journal::{Append, CompactedHistory, JournalError, Record, SCHEMA};
 
 /// The key for the compacted history and the deny-list.
 pub(crate) const COMPACTED_KEY: &str = "folded";
@@ -86,7 +86,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::core::journal::{Entry, SCHEMA};
+    use crate::core::record::journal::{Entry, SCHEMA};
 
     fn append(schema: u32) -> Append {
         let revision = "ab".repeat(32).try_into().unwrap();

@@ -1,4 +1,4 @@
-//! A workload's Lease, written by compare-and-swap. `core/lease.rs` interprets it.
+//! A workload's Lease, written by compare-and-swap. `core/record/lease.rs` interprets it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::configmap::{KubeStore, UID_ANNOTATION, metadata, object_name, read_error, write_error};
 use super::{LeaseClaim, RecordOwner, StoreError};
 use crate::cluster::error_class::ApiErrorClass;
-use crate::core::lease::{LEASE_DURATION, LeaseView};
+use crate::core::record::lease::{LEASE_DURATION, LeaseView};
 
 fn write_api(store: &KubeStore, owner: &RecordOwner) -> Api<Lease> {
     Api::namespaced(store.write.clone(), &owner.workload.namespace)

@@ -1,8 +1,8 @@
 //! Storage of a workload's record and lease. This layer does not interpret entries.
 
-use crate::core::journal::{Append, CompactedHistory, Record};
-use crate::core::lease::LeaseView;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::record::journal::{Append, CompactedHistory, Record};
+use crate::core::record::lease::LeaseView;
 
 mod configmap;
 mod encoding;

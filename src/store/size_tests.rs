@@ -6,16 +6,16 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::encoding::pack;
-use crate::core::digest::hex_digest;
-use crate::core::journal::{
-    Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
-};
+use crate::core::base::digest::hex_digest;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::run::policy::Policy;
+use crate::core::record::journal::{
+    Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
+};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
 use crate::core::testing;
 
 const PODS: usize = 10_000;

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use kapr::core::eviction::conditions::Conditions;
 use kapr::core::eviction::objects::{EvictionView, TargetPod};
-use kapr::core::model::pod::PodUid;
-use kapr::core::model::pod::Target;
-use kapr::core::respond::task::HookOutcome;
+use kapr::core::eviction::respond::task::HookOutcome;
+use kapr::core::model::pod::{PodUid, Target};
 #[cfg(unix)]
 use kapr::hook::Command;
 use kapr::hook::{Endpoint, Hook, HookInput, HookResult};

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kapr::core::run::policy::Policy;
+use kapr::core::record::run::policy::Policy;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kapr::core::model::workload::WorkloadKind;
-use kapr::core::persist::Persist;
-use kapr::core::run::policy::{OnDeferred, OnInfeasible, Policy};
-use kapr::core::startup::StartupMode;
+use kapr::core::record::persist::Persist;
+use kapr::core::record::run::policy::{OnDeferred, OnInfeasible, Policy};
+use kapr::core::record::startup::StartupMode;
 use kapr::sandbox::SeededRng;
 
 use crate::scenario::{

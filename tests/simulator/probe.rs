@@ -4,7 +4,7 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use kapr::core::persist::Persist;
+use kapr::core::record::persist::Persist;
 use kapr::sandbox::{ClusterSnapshot, Sandbox};
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use kapr::core::model::workload::WorkloadKind;
-use kapr::core::run::policy::Policy;
-use kapr::core::startup::StartupMode;
+use kapr::core::record::run::policy::Policy;
+use kapr::core::record::startup::StartupMode;
 use serde::{Deserialize, Serialize};
 
 use crate::environment::initial_resources;

@@ -48,7 +48,7 @@ impl Checker {
         };
         let mode =
             self.scenario.policy.verify_startup.or(self.scenario.adopt_flags().and_then(|flags| flags.verify_startup));
-        let problem = if mode != Some(kapr::core::startup::StartupMode::Pod) {
+        let problem = if mode != Some(kapr::core::record::startup::StartupMode::Pod) {
             "was not requested"
         } else if any(&pod["status"]["conditions"], |condition| {
             condition["type"] == "Ready" && condition["status"] == "True"

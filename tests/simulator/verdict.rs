@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use kapr::core::run::policy::OnDeferred;
+use kapr::core::record::run::policy::OnDeferred;
 
 use crate::case::Case;
 use crate::invariants::{Invariant, Violation};

@@ -12,7 +12,7 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 
 use crate::cluster::{ClusterError, WatchEvent, errors};
-use crate::core::backoff::Backoff;
+use crate::core::base::backoff::Backoff;
 
 /// Backoff after a failed list or watch. The cap is low because `evict` must see the controllers' progress within 5 s,
 /// or it treats them as stalled.

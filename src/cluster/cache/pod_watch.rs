@@ -16,7 +16,7 @@ use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::wire::watch_events::{Event, Events};
 use crate::cluster::{ClusterError, PodListing, WatchEvent};
-use crate::core::backoff::Backoff;
+use crate::core::base::backoff::Backoff;
 
 /// Retry backoff. It starts short, because a restarting API server is back within seconds.
 const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(5) };

@@ -15,7 +15,7 @@ use super::kubeconfig::MergedKubeconfig;
 use super::options::ConnectOptions;
 use super::{credentials, kubeconfig, proxy, tls};
 use crate::cluster::errors;
-use crate::core::url;
+use crate::core::base::url;
 
 /// The resolved server and user.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::request_path::resource_path;
-use crate::core::backoff::Backoff;
+use crate::core::base::backoff::Backoff;
 
 /// Maximum number of in-flight requests per process, excluding watches.
 const MAX_IN_FLIGHT: usize = 100;

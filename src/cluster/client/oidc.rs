@@ -17,7 +17,7 @@ use super::kubeconfig::tokens::StoredTokens;
 use super::middleware::Hook;
 use super::tls;
 use crate::cluster::errors;
-use crate::core::url::without_credentials;
+use crate::core::base::url::without_credentials;
 use crate::http_client;
 
 type ProviderConfig = HashMap<String, String>;

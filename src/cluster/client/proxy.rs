@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 
 use super::environment::Environment;
 use super::error::ConnectError;
-use crate::core::url::without_credentials;
+use crate::core::base::url::without_credentials;
 
 /// The proxy for `server`, or `None` for a direct connection.
 ///

@@ -11,8 +11,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::convert;
-use super::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
-use super::{owners, partial_pod};
+use super::{Lifecycle, LifecycleWriteResult, TargetPodFilter, owners, partial_pod};
 use crate::cluster::WatchEvent;
 use crate::cluster::cache::list_watch::{list, watch_objects};
 use crate::cluster::client::connection::Connection;

@@ -12,7 +12,6 @@ use serde_json::{Map, Value, json};
 use super::partial_pod::Pod;
 use crate::cluster::wire::annotations::{MIRROR, boosted, protections};
 use crate::cluster::wire::partial_pod::{ContainerStatus, PartialResources};
-use crate::core::adopt::argo;
 use crate::core::eviction::conditions::{Condition, Conditions};
 use crate::core::eviction::objects::{
     ControllerRef, DriverWrite, EvictionView, Intent, Owner, OwnerRef, PodTermination, RequestView, Requester,
@@ -22,11 +21,11 @@ use crate::core::eviction::order::{EVICTOR, Responder};
 use crate::core::eviction::requester::REQUESTER;
 use crate::core::eviction::surge::detachment::{DETACHED, Detachment};
 use crate::core::eviction::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, ResponderReport};
-use crate::core::model::pod::PodUid;
-use crate::core::model::pod::Target;
+use crate::core::model::pod::{PodUid, Target};
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::rollout::adopt::argo;
 
 const API_VERSION: &str = "lifecycle.k8s.io/v1alpha1";
 

@@ -11,7 +11,7 @@ use kube::Api;
 use kube::api::PostParams;
 
 use super::errors::OperationError;
-use crate::core::digest::hex_digest;
+use crate::core::base::digest::hex_digest;
 
 /// The feature that needs a permission. Each has its own `ClusterRole` in `docs/rbac.yaml`, because their risks differ:
 /// eviction can delete any pod in the namespace, and persistence can mutate any object in the cluster.

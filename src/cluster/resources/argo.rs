@@ -9,9 +9,9 @@ use super::workloads::{ReplicaSetInfo, list_replica_sets, read_error, view, with
 use crate::cluster::ClusterError;
 use crate::cluster::json_api::get_resolved_workload;
 use crate::cluster::wire::partial_workload::PartialWorkload;
-use crate::core::adopt::argo::MIN_COLLISION_COUNT;
-use crate::core::adopt::quote_quantities;
 use crate::core::model::workload::{UpdateScope, WorkloadRef, WorkloadView};
+use crate::core::rollout::adopt::argo::MIN_COLLISION_COUNT;
+use crate::core::rollout::adopt::quote_quantities;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

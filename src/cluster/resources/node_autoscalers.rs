@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, Client};
 use serde_json::Value;
 
+use crate::core::base::time::elapsed;
 use crate::core::preflight::capacity::node_autoscaler::NodeAutoscaler;
-use crate::core::time::elapsed;
 
 /// Labels of nodes created by Karpenter. Older versions use the second.
 const KARPENTER_LABELS: [&str; 2] = ["karpenter.sh/nodepool", "karpenter.sh/provisioner-name"];

@@ -15,7 +15,6 @@ use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
 use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resource};
-use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
 use crate::core::model::add_on::AddOn;
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::OperatorOwner;
@@ -23,7 +22,8 @@ use crate::core::model::team_settings::{Holder, TeamAnnotations};
 use crate::core::model::workload::{
     ConflictingController, RelatedWorkload, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView,
 };
-use crate::core::persist::REVISION;
+use crate::core::record::persist::REVISION;
+use crate::core::rollout::adopt::argo::HASH as ROLLOUT_HASH;
 
 /// Workloads per list request. Decoded, each takes about 17 kB, mostly for its managed fields.
 pub(crate) const PAGE_SIZE: u32 = 100;

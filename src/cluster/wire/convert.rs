@@ -17,7 +17,7 @@ use crate::core::model::pod::{
 };
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
-use crate::core::run::effect::Resize;
+use crate::core::rollout::effect::Resize;
 
 /// Labels that identify a pod's template revision.
 const HASH_LABELS: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];

@@ -28,20 +28,19 @@ use super::ui::confirm::confirm;
 use super::ui::progress;
 use super::ui::screen::Screen;
 use crate::clock::Clock as _;
-use crate::core::adopt::options::AdoptOptions;
-use crate::core::adopt::{Adoptable, preflight};
-use crate::core::exit::Exit;
-use crate::core::fleet::Parallel;
-use crate::core::intent::RunIntent;
-use crate::core::lease::LeaseHolder;
-use crate::core::lease::format_holder;
+use crate::core::base::exit::Exit;
+use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::outcome::Outcome;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::preflight::error::PreflightError;
-use crate::core::startup::StartupMode;
-use crate::core::startup::preflight::description;
-use crate::core::suggestion::{command, hint};
+use crate::core::preflight::startup::description;
+use crate::core::record::lease::{LeaseHolder, format_holder};
+use crate::core::record::startup::StartupMode;
+use crate::core::rollout::adopt::options::AdoptOptions;
+use crate::core::rollout::adopt::{Adoptable, preflight};
+use crate::core::rollout::fleet::Parallel;
+use crate::core::rollout::intent::RunIntent;
+use crate::core::rollout::outcome::Outcome;
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
@@ -96,7 +95,7 @@ pub struct AdoptArgs {
     #[arg(long, conflicts_with = "command")]
     pub hold: bool,
     /// Maximum time to hold the workloads
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::core::run::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub hold_timeout: Duration,
     /// Check that a new pod can start with the values
     ///

@@ -2,9 +2,9 @@
 
 use crate::commands::session::{print, stderr_columns, write_stderr_verbatim};
 use crate::commands::ui::printer::stdout_columns;
-use crate::core::adopt::summary::worst_exit;
-use crate::core::exit::Exit;
-use crate::core::outcome::Outcome;
+use crate::core::base::exit::Exit;
+use crate::core::rollout::adopt::summary::worst_exit;
+use crate::core::rollout::outcome::Outcome;
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{Row, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;

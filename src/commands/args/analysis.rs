@@ -11,7 +11,7 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::policy::{
     Aggregation, AnalysisPatch, ControlMode, EvaluatorSpec, OnInconclusive, PromqlCheck,
 };
-use crate::core::run::policy::{parse_duration, parse_timeout};
+use crate::core::record::run::policy::{parse_duration, parse_timeout};
 
 // Each flag is a field of `spec.policy.analysis` in the recommendation file.
 #[derive(Args, Clone, Debug, Default)]

@@ -7,7 +7,7 @@ use clap::{Arg, Command};
 
 use crate::commands::help::suggestions::with_joined_values;
 use crate::core::analysis::secrets::REDACTED;
-use crate::core::url::without_credentials;
+use crate::core::base::url::without_credentials;
 use crate::render::term::text::shell_quote;
 
 #[derive(Default)]

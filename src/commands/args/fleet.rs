@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::core::fleet::{MaxFailed, Parallel, Waves};
+use crate::core::rollout::fleet::{MaxFailed, Parallel, Waves};
 
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Many workloads at once")]

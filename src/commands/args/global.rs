@@ -12,7 +12,7 @@ use clap_complete::ArgValueCandidates;
 use crate::cluster::FIELD_MANAGER;
 use crate::cluster::client::connection::{ConnectOptions, Impersonation};
 use crate::commands::completion::candidates;
-use crate::core::url::without_credentials;
+use crate::core::base::url::without_credentials;
 use crate::render::connection_flags::{ConnectionFlags, INSECURE_SKIP_TLS_VERIFY};
 use crate::render::term::mode::{ColorFlag, ProgressFlag};
 use crate::repository::git::is_in_work_tree;
@@ -339,7 +339,7 @@ impl FromStr for RequestTimeout {
             Err(_) => humantime::parse_duration(text)
                 .map_err(|_| "expected a duration with a unit, such as 10s, 2m or 1h (0 means no timeout)")?,
         };
-        let duration = crate::core::run::policy::within_a_year(duration)?;
+        let duration = crate::core::record::run::policy::within_a_year(duration)?;
         Ok(Self(Some(duration).filter(|duration| !duration.is_zero())))
     }
 }
@@ -350,7 +350,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::suggestion::Suggestion;
+    use crate::core::model::suggestion::Suggestion;
 
     #[derive(Parser, Debug)]
     struct Cli {

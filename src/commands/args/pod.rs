@@ -9,8 +9,8 @@ use super::global::{KubeFlags, OutputFlags};
 use super::workload::require_valid_name;
 use crate::cluster::resources::owners::{self, PodOwner};
 use crate::commands::session::Session;
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 
 /// The error of workload arguments that name pods.

@@ -8,9 +8,9 @@ use clap::builder::{PossibleValue, TypedValueParser};
 use super::analysis::AnalysisFlags;
 use super::global::{DEFAULT_HEADING, choice};
 use crate::core::model::steps::Steps;
-use crate::core::persist::Persist;
-use crate::core::run::policy::{OnDeferred, OnInfeasible, Pause, PolicyPatch, parse_duration, parse_timeout};
-use crate::core::startup::StartupMode;
+use crate::core::record::persist::Persist;
+use crate::core::record::run::policy::{OnDeferred, OnInfeasible, Pause, PolicyPatch, parse_duration, parse_timeout};
+use crate::core::record::startup::StartupMode;
 
 // Each flag is a field of `spec.policy` in the recommendation file.
 #[derive(Args, Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args};
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::report::Prices;
+use crate::core::status::report::Prices;
 
 #[derive(Args, Clone, Debug, Default)]
 #[command(group = ArgGroup::new("price").args(["cpu_price", "memory_price"]).multiple(true))]

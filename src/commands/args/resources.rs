@@ -5,9 +5,9 @@ use regex::Regex;
 
 use crate::cluster::resources::names;
 use crate::commands::session::Session;
+use crate::core::base::quote::quote;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::quote::quote;
 use crate::error::{CommandError, CommandResult};
 use crate::source::quantity;
 

@@ -8,8 +8,8 @@ use super::fleet::FleetArgs;
 use super::global::DEFAULT_HEADING;
 use super::recommendation::RecommendationArgs;
 use crate::commands::branch::GitArgs;
-use crate::core::fleet::Parallel;
 use crate::core::preflight::RunSpec;
+use crate::core::rollout::fleet::Parallel;
 use crate::engine::preflight::PreflightDepth;
 
 /// Roll out a recommendation to the running pods of a workload as a canary
@@ -34,7 +34,7 @@ pub struct RolloutArgs {
     #[arg(long, help_heading = "Run options", value_name = "TEXT")]
     pub reason: Option<String>,
     /// Stop after this long; the run can be resumed
-    #[arg(long, help_heading = "Run options", value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
+    #[arg(long, help_heading = "Run options", value_name = "DURATION", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long, help_heading = DEFAULT_HEADING)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::core::review::{Checkout, Upstream};
+use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
 use crate::repository::committed::Synced;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::clock::Clock as _;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
-use crate::core::adopt::options::AdoptOptions;
-use crate::core::adopt::{Adoptable, never_held};
 use crate::core::review::{Decision, Gate, HoldObstacle, Review};
+use crate::core::rollout::adopt::options::AdoptOptions;
+use crate::core::rollout::adopt::{Adoptable, never_held};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::CommandResult;
 

@@ -7,7 +7,7 @@ use super::{GitArgs, Survey, workloads_in};
 use crate::commands::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::Checkout;
+use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::review::{Action, Gate, Passage};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;

@@ -5,8 +5,8 @@ use crate::cluster::client::connection::Connection;
 use crate::cluster::discovery::{namespace_exists, served_versions};
 use crate::cluster::errors::OperationError;
 use crate::cluster::rbac::{Permission, RbacFeature, missing_permissions, permissions_for};
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::preflight::error::PreflightError;
-use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::render::preflight;
 
 /// Checks that the namespace exists. With cluster-wide permissions, the permission checks pass even if it does not.

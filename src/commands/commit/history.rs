@@ -1,4 +1,4 @@
-//! What the history of a workload's source says about its runs. The earlier contents decide (`core::standing::source_history`).
+//! What the history of a workload's source says about its runs. The earlier contents decide (`core::record::standing::source_history`).
 //! The markers and trailers of commit messages only add to that, for commits that are older or no longer in the history.
 
 use jiff::Timestamp;
@@ -7,10 +7,10 @@ use super::choice::Chooser;
 use super::output::CommitItem;
 use super::proposal::Proposal;
 use crate::commands::validated_values::Present;
-use crate::core::journal::{RunStarted, RunSummary};
 use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_values, restrict_to_keys};
-use crate::core::standing::source_history::{SourceChange, SourceHistory};
-use crate::core::standing::{Restored, foreign_values};
+use crate::core::record::journal::{RunStarted, RunSummary};
+use crate::core::record::standing::source_history::{SourceChange, SourceHistory};
+use crate::core::record::standing::{Restored, foreign_values};
 use crate::error::CommandResult;
 use crate::render::commit_message::{run_marker, undo_marker};
 

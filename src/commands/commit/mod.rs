@@ -42,8 +42,8 @@ use super::ui::confirm::confirm_interruptibly;
 use super::ui::progress::during;
 use super::ui::signals;
 use crate::clock::Clock as _;
-use crate::core::exit::Exit;
-use crate::core::suggestion::{hint, new_branch};
+use crate::core::base::exit::Exit;
+use crate::core::model::suggestion::{hint, new_branch};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
 use crate::repository::git::Git;
@@ -97,7 +97,7 @@ pub struct CommitArgs {
     #[arg(long)]
     pub offline: bool,
     /// Timeout for each run of kubectl kustomize or helm
-    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::core::run::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub render_timeout: Duration,
     /// Print the changes as a diff without committing
     #[arg(long)]

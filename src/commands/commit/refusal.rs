@@ -3,7 +3,7 @@
 use super::CommitArgs;
 use super::output::CommitItem;
 use super::planner::Refusal;
-use crate::core::suggestion::keeping::owner_advice;
+use crate::core::model::suggestion::keeping::owner_advice;
 use crate::error::CommandError;
 use crate::render::term::text::shell_quote;
 use crate::repository::PlacementOptions;

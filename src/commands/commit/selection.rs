@@ -2,21 +2,20 @@
 
 use std::sync::Arc;
 
-use super::CommitArgs;
 use super::choice::{Choice, Chooser};
 use super::output::{CommitItem, Refused};
 use super::progress::Tally;
 use super::review::Proposed;
-use super::{admission, refusal};
+use super::{CommitArgs, admission, refusal};
 use crate::commands::args::workload::parse_all;
 use crate::commands::session::{Session, warn, write_stderr};
 use crate::commands::status::history::read_workload_record;
 use crate::commands::status::list_records;
 use crate::commands::validated_values::{Present, recommendation_of};
-use crate::core::adopt::with_live_requests;
-use crate::core::evidence::preflight::unhealthy_refusal;
-use crate::core::evidence::recheck;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::safety::unhealthy_refusal;
+use crate::core::record::evidence::recheck;
+use crate::core::record::persist::defaulting::with_live_requests;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{followers_text, unsynced_text};
 use crate::render::term::text::{sanitize, shell_quote};

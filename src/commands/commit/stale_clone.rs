@@ -3,7 +3,7 @@
 use super::choice::{Choice, Chooser, evidence};
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_values, restrict_to_keys};
-use crate::core::suggestion::{command, hint};
+use crate::core::model::suggestion::{command, hint};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::undo_marker;
 

@@ -10,7 +10,7 @@ use crate::commands::args::policy::PolicyFlags;
 use crate::commands::recommend::{self, RecommendArgs};
 use crate::commands::sandbox::{SHOP, SHOP_PODS};
 use crate::commands::session::write_stderr;
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::core::recommend::Margins;
 use crate::error::CommandResult;
 use crate::sandbox::{PROMETHEUS_SERVICE, SandboxConfig};

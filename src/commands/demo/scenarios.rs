@@ -2,8 +2,8 @@
 
 use clap::ValueEnum;
 
-use crate::core::exit::Exit;
-use crate::core::persist::Persist;
+use crate::core::base::exit::Exit;
+use crate::core::record::persist::Persist;
 use crate::sandbox::NodeConfig;
 
 #[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use super::{Environment, Stream};
 use crate::clock::Clock;
 use crate::cluster::client::environment::Transport;
-use crate::core::exit::SIGINT;
+use crate::core::base::exit::SIGINT;
 use crate::engine::ProcessIdentity;
 
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ impl Environment for ProcessEnvironment {
         use tokio::signal::unix::{SignalKind, signal};
 
         use crate::commands::ui::signals::SIGHUP;
-        use crate::core::exit::SIGTERM;
+        use crate::core::base::exit::SIGTERM;
         let listen = |number| {
             let mut listener = signal(SignalKind::from_raw(number))?;
             io::Result::Ok(stream::poll_fn(move |context| listener.poll_recv(context)).map(move |()| number))

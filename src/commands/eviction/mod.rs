@@ -23,13 +23,13 @@ use super::session::{Session, write_stderr};
 use super::ui::confirm::confirm;
 use super::ui::{progress, signals};
 use crate::cluster::KubeLifecycle;
+use crate::core::base::exit::Exit;
+use crate::core::base::level::Level;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::request_name;
-use crate::core::exit::Exit;
-use crate::core::level::Level;
-use crate::core::suggestion::Suggestion;
+use crate::core::model::suggestion::Suggestion;
 use crate::engine::eviction::{EvictionRunner, EvictionSpec, NamespaceEviction, evict_all};
 use crate::error::CommandResult;
 use crate::render::eviction::reporter;
@@ -93,7 +93,7 @@ pub struct EvictArgs {
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
     /// Withdraw pending evictions after this long
-    #[arg(long, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long)]

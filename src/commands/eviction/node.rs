@@ -10,7 +10,7 @@ use crate::commands::args::selector;
 use crate::commands::session::Session;
 use crate::core::eviction::selection;
 use crate::core::model::recommendation::is_valid_name;
-use crate::core::suggestion::{Suggestion, hint};
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
 
 const BARE_POD: &str = "it has no controller, so nothing would replace it; name it as pod/NAME to evict it";

@@ -15,11 +15,10 @@ use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
 use crate::core::eviction::surge::detachment::DeploymentId;
-use crate::core::lease::LeaseHolder;
-use crate::core::model::pod::PodUid;
-use crate::core::model::pod::Target;
+use crate::core::model::pod::{PodUid, Target};
+use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::suggestion::{Suggestion, command};
+use crate::core::record::lease::LeaseHolder;
 use crate::error::{CommandError, CommandResult};
 use crate::store::{RecordOwner, Store as _};
 

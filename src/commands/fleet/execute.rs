@@ -16,15 +16,15 @@ use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::commands::pipeline::{Preflight, Prepared, recheck};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
-use crate::core::exit::Exit;
-use crate::core::fleet::overlaps::Overlaps;
-use crate::core::fleet::promotion::WaveGate;
-use crate::core::fleet::{
+use crate::core::base::exit::Exit;
+use crate::core::base::level::Level;
+use crate::core::rollout::event::Event as RunEvent;
+use crate::core::rollout::fleet::overlaps::Overlaps;
+use crate::core::rollout::fleet::promotion::WaveGate;
+use crate::core::rollout::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, WorkloadOutcome,
 };
-use crate::core::level::Level;
-use crate::core::outcome::Outcome;
-use crate::core::run::event::Event as RunEvent;
+use crate::core::rollout::outcome::Outcome;
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{plural, sanitize};

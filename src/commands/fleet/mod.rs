@@ -19,13 +19,13 @@ use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::plan::PlanSummary;
 use super::session::{shared_flags, stderr_columns, write_stderr_verbatim};
 use super::ui::confirm::confirm;
-use crate::core::control::ControlAction;
-use crate::core::exit::Exit;
-use crate::core::fleet::promotion::WaveGate;
-use crate::core::fleet::{
+use crate::core::base::exit::Exit;
+use crate::core::preflight::RunSpec;
+use crate::core::rollout::control::ControlAction;
+use crate::core::rollout::fleet::promotion::WaveGate;
+use crate::core::rollout::fleet::{
     FleetMember, FleetScheduler, FleetStarted, MaxFailed, Parallel, RequestsDelta, ScheduleSlot, Waves,
 };
-use crate::core::preflight::RunSpec;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
 use crate::render::fleet::{self, PlanTable};

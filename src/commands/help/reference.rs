@@ -10,7 +10,7 @@ use clap::{Arg, Args, Command};
 
 use crate::cluster::rbac::reference_yaml;
 use crate::commands::completion;
-use crate::core::exit;
+use crate::core::base::exit;
 
 const MAN_DIR: &str = "docs/man";
 const COMPLETIONS_DIR: &str = "completions";

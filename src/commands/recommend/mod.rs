@@ -17,16 +17,16 @@ use super::ui::printer::show;
 use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::exit::Exit;
-use crate::core::followup::{CheckedCut, FollowUp, Purpose};
+use crate::core::base::exit::Exit;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::team_settings::parse_percent;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::recommend::{
     Candidate, MIN_HISTORY, Margins, NoteKind, Options, SkipReason, Totals, WorkloadRecommendation,
 };
-use crate::core::run::policy::parse_duration;
-use crate::core::suggestion::{Suggestion, hint};
+use crate::core::record::run::policy::parse_duration;
+use crate::core::status::followup::{CheckedCut, FollowUp, Purpose};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::{Export, yaml};

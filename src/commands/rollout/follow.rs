@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::commands::args::rollout::RolloutArgs;
 use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
 use crate::commands::session::Session;
-use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
-use crate::core::run::outcome::StopReason;
-use crate::core::run::policy::Pause;
+use crate::core::record::run::outcome::StopReason;
+use crate::core::record::run::policy::Pause;
+use crate::core::rollout::outcome::Outcome;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
 

@@ -13,7 +13,7 @@ use super::args::global::choice;
 use super::session::{print, write_stderr};
 use crate::commands::environment::{self, Stream};
 use crate::commands::ui::signals;
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::shell::Shell;
 use crate::sandbox::{Lifecycle, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, Version};

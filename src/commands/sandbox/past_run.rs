@@ -7,14 +7,14 @@ use super::embedded_error;
 use crate::clock::Clock as _;
 use crate::commands::args::global::{KubeFlags, OutputFlags};
 use crate::commands::session::Session;
-use crate::core::journal::{Entry, Generations, RunStarted, SelectedPod};
 use crate::core::model::pod::FIELD_MANAGER;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::run::outcome::RunOutcome;
-use crate::core::run::policy::Policy;
+use crate::core::record::journal::{Entry, Generations, RunStarted, SelectedPod};
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
 use crate::error::CommandResult;
 
 pub(super) const BILLING: &str = include_str!("billing.yaml");

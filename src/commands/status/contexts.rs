@@ -6,7 +6,7 @@ use crate::commands::args::fleet::ContextsArg;
 use crate::commands::args::global::{KubeFlags, OutputFlags};
 use crate::commands::pipeline::Clusters;
 use crate::commands::session::{Session, print};
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 
 pub(crate) async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {

@@ -6,8 +6,8 @@ use serde_json::json;
 use crate::cluster::ClusterError;
 use crate::cluster::eviction::nodes::detached_pods;
 use crate::commands::session::{Session, warn};
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::suggestion::{Suggestion, hint};
 use crate::render::format::document::Document;
 use crate::render::term::page::Page;
 

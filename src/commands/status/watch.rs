@@ -16,7 +16,7 @@ use crate::commands::session::{Session, print, warn, write_stderr};
 use crate::commands::ui::printer;
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::Status;
 use crate::core::status::watch::{RunWatcher, WatchedWorkload};

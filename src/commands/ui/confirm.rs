@@ -9,9 +9,9 @@ use super::signals;
 use crate::clock::Clock as _;
 use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, stderr_columns, write_stderr, write_stderr_verbatim};
-use crate::core::lease::{LeaseView, format_holder};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::core::record::lease::{LeaseView, format_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::prompt::Prompt;
 use crate::store::{RecordOwner, Store as _};
@@ -95,7 +95,7 @@ pub(crate) fn can_prompt() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::lease::LEASE_DURATION;
+    use crate::core::record::lease::LEASE_DURATION;
 
     #[test]
     fn the_prompt_describes_live_and_stale_holders() {

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use crate::commands::args::global::OutputFormat;
 use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, print};
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::format::document::Document;
 use crate::render::format::jsonpath;

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::clock::{Clock, CorrectedClock};
 use crate::commands::environment;
-use crate::core::run::event::Event;
+use crate::core::rollout::event::Event;
 use crate::render::{Reporter, TICK};
 
 pub struct Screen<E = Event> {

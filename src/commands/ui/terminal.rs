@@ -65,8 +65,8 @@ impl Write for Terminal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::run::event::Event;
-    use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+    use crate::core::rollout::event::Event;
+    use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
     use crate::render::term::live::Live;
     use crate::render::term::sink::Sink;
     use crate::render::{Reporter as _, TICK};

@@ -9,8 +9,7 @@ use super::evaluators::{
 };
 use super::http::HttpSource;
 use super::policy::{AnalysisPolicy, Chosen, ControlMode, EvaluatorSpec};
-use crate::core::evidence::caveat::{CPU_CONTENTION, GapReason, GapSubject};
-use crate::core::evidence::caveat::{Gap, OptionalCheck};
+use crate::core::analysis::caveat::{CPU_CONTENTION, Gap, GapReason, GapSubject, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "auto";

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::core::quote::quote;
+use crate::core::base::quote::quote;
 
 const SCALE: i64 = 1_000_000;
 

@@ -18,7 +18,7 @@ use super::sample::{PodSample, SampleState};
 use super::selector::SeriesSelector;
 use super::series::{Labels, QueryResult};
 use super::window::{SeriesIndex, Window};
-use crate::core::evidence::caveat::{GapReason, Remark};
+use crate::core::analysis::caveat::{GapReason, Remark};
 
 /// The registry of evaluators: name and constructor.
 const REGISTRY: &[(&str, EvaluatorConstructor)] = &[

@@ -15,7 +15,7 @@ use super::gate::ServerTiming;
 use super::measurement::{Measurement, MeasurementOutcome};
 use super::policy::AnalysisPolicy;
 use super::verdict::{InconclusiveReason, Verdict};
-use crate::core::time::{after, elapsed};
+use crate::core::base::time::{after, elapsed};
 
 /// Minimum interval before remeasuring after an inconclusive result or an error.
 const MIN_REMEASURE_INTERVAL: Duration = Duration::from_secs(10);

@@ -11,8 +11,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::policy::AnalysisPolicy;
+use crate::core::base::time::after;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
-use crate::core::time::after;
 
 /// Timing of the Prometheus server, measured in preflight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, serde::Deserialize)]

@@ -21,7 +21,7 @@ use super::series::QueryResult;
 use super::unit::Unit;
 use super::verdict::{AggregationRule, InconclusiveReason, Verdict, judge};
 use super::window::{SeriesIndex, Window};
-use crate::core::evidence::caveat::Remark;
+use crate::core::analysis::caveat::Remark;
 use crate::core::model::duration_text;
 
 /// Maximum pod samples stored per measurement, so that a measurement of 5,000 pods fits the record.

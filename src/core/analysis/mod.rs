@@ -8,6 +8,7 @@
 pub(crate) mod auto;
 mod baseline;
 pub(crate) mod blame;
+pub mod caveat;
 pub(crate) mod compare;
 pub mod decimal;
 pub(crate) mod early;
@@ -32,6 +33,7 @@ pub mod source;
 pub mod state;
 pub(crate) mod traffic;
 pub(crate) mod unit;
+pub mod usage;
 pub mod verdict;
 pub mod window;
 

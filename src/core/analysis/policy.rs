@@ -15,8 +15,8 @@ use super::evaluators::{
 };
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
+use crate::core::base::quote::quote;
 use crate::core::model::duration_text;
-use crate::core::quote::quote;
 
 const DEFAULT_THRESHOLD: Decimal = Decimal::percent(25);
 
@@ -189,7 +189,7 @@ pub struct AnalysisPolicy {
     /// The request metrics that `latency` and `errors` read. Set by preflight.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_metrics: Option<HttpMetrics>,
-    /// Stored beside the policy (`core/journal/settings.rs`).
+    /// Stored beside the policy (`core/record/journal/settings.rs`).
     #[serde(skip)]
     pub explicit: ExplicitDefaults,
     /// Stored beside the policy too.

@@ -14,9 +14,9 @@ use super::policy::AnalysisPolicy;
 use super::sample::SampleState;
 use super::series::{QueryResult, Series};
 use super::window::{SeriesIndex, Window, refresh_interval};
-use crate::core::evidence::caveat::GapReason;
+use crate::core::analysis::caveat::GapReason;
+use crate::core::base::time::elapsed;
 use crate::core::model::duration_text;
-use crate::core::time::elapsed;
 
 /// The largest clock skew that is tolerated.
 const MAX_SKEW: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@
 //! `resume` what is missing.
 
 use super::source::PrometheusSource;
-use crate::core::url::split_scheme;
+use crate::core::base::url::split_scheme;
 
 /// The placeholder for a secret, as in `kubectl config view`.
 pub(crate) const REDACTED: &str = "REDACTED";

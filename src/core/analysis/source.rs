@@ -8,7 +8,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::secrets::display_url;
-use crate::core::quote::quote;
+use crate::core::base::quote::quote;
 
 /// How to reach Prometheus or a compatible server (Thanos, Mimir, `VictoriaMetrics`).
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

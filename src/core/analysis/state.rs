@@ -14,8 +14,8 @@ use super::gate::{ServerTiming, SettleGate, settle_time};
 use super::measurement::{Measurement, MeasurementOutcome};
 use super::policy::{AnalysisPolicy, OnInconclusive};
 use super::selector::SeriesSelector;
-use crate::core::backoff::Backoff;
-use crate::core::time::after;
+use crate::core::base::backoff::Backoff;
+use crate::core::base::time::after;
 
 /// Consecutive errors before the analysis is inconclusive.
 pub(crate) const MAX_ERRORS: u32 = 4;

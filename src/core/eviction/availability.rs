@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use super::objects::{ControllerRef, OwnerRef, TargetPod};
 use super::owner::OwnerState;
 use super::surge::{NewPod, Replicas};
+use crate::core::base::time::after;
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::WorkloadKind;
-use crate::core::time::after;
 
 /// Added to `minReadySeconds`, because a condition's time is truncated to seconds.
 const TIME_PRECISION: Duration = Duration::from_secs(1);

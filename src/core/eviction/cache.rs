@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::objects::{EvictionView, RequestView, TargetPod};
-use crate::core::model::pod::PodUid;
-use crate::core::model::pod::Target;
+use crate::core::model::pod::{PodUid, Target};
 
 /// The observed objects, by target pod UID.
 #[derive(Clone, Debug, Default)]

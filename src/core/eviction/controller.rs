@@ -14,8 +14,8 @@ use super::objects::{EvictionView, Intent, RequestView, Requester, ResponderStat
 use super::order::{EVICTOR, activation_order};
 use super::requester::other_driver_writes;
 use super::write::{EvictionAction, EvictionStatusPatch, Write};
+use crate::core::base::time::{after, elapsed};
 use crate::core::model::pod::Target;
-use crate::core::time::{after, elapsed};
 
 /// A responder that sends no heartbeat for this long is interrupted.
 pub(crate) const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);

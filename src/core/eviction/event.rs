@@ -12,7 +12,7 @@ use super::mode::Mode;
 use super::objects::{ResponderState, ResponderView};
 use super::outcome::EvictResult;
 use super::pod_state::PodState;
-use crate::core::level::Level;
+use crate::core::base::level::Level;
 use crate::core::model::pod::PodUid;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

@@ -9,9 +9,9 @@ use super::cache::EvictionObservation;
 use super::objects::{EvictionView, ResponderView, TargetPod};
 use super::order::EVICTOR;
 use super::write::{EvictionAction, ResponderReport, Write};
-use crate::core::backoff::Backoff;
+use crate::core::base::backoff::Backoff;
+use crate::core::base::time::after;
 use crate::core::model::pod::Target;
-use crate::core::time::after;
 
 /// Maximum interval between heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);

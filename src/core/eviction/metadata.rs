@@ -6,7 +6,7 @@ use super::cache::{EvictionCache, EvictionObservation};
 use super::objects::{EvictionView, Owner, RequestView};
 use super::order::activation_order;
 use super::write::EvictionMetadata;
-use crate::core::digest::MAX_NAME_LEN;
+use crate::core::base::digest::MAX_NAME_LEN;
 use crate::core::model::pod::Target;
 
 // A label's key is the name of a requester or responder, and its value is one of these roles.

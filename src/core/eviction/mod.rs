@@ -23,6 +23,7 @@ pub(crate) mod pending;
 pub mod pod_state;
 pub(crate) mod replacements;
 pub(crate) mod requester;
+pub mod respond;
 pub(crate) mod selection;
 pub(crate) mod status;
 pub mod surge;

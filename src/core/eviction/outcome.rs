@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::mode::Mode;
 use super::objects::ResponderView;
 use super::pod_state::PodState;
-use crate::core::exit::Exit;
+use crate::core::base::exit::Exit;
 use crate::core::model::pod::PodUid;
 
 /// The outcome for one pod.

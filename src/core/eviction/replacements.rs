@@ -1,16 +1,15 @@
 //! Warnings and `--off-target` refusals for evictions whose replacement pods would lack a run's values.
 
 use super::selection::is_off_target;
-use crate::core::journal::{Record, RunStarted, Stage};
-use crate::core::lease::LeaseHolder;
-use crate::core::lease::operator_of;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Resources, contains_values};
+use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::keeping::persist_subcommand;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::stale_template_error;
-use crate::core::suggestion::command;
-use crate::core::suggestion::keeping::persist_subcommand;
+use crate::core::record::journal::{Record, RunStarted, Stage};
+use crate::core::record::lease::{LeaseHolder, operator_of};
 
 /// Why `--off-target` cannot bring pods to the values of a run.
 #[derive(PartialEq, Debug)]

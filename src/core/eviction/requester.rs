@@ -14,9 +14,9 @@ use super::objects::{DriverWrite, EvictionView, Intent, RequestView, TargetPod};
 use super::outcome::PodEvictionOutcome;
 use super::status::EvictionAttempts;
 use super::write::{EvictionAction, Write};
-use crate::core::digest::hex_digest;
+use crate::core::base::digest::hex_digest;
+use crate::core::base::time::{after, elapsed};
 use crate::core::model::pod::Target;
-use crate::core::time::{after, elapsed};
 
 /// kapr's value of `spec.requester`.
 pub(crate) const REQUESTER: &str = "kapr.dev/cli";

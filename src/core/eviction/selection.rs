@@ -7,11 +7,10 @@ use jiff::Timestamp;
 
 use super::objects::{ControllerRef, RequestView, TargetPod};
 use super::requester::{REQUESTER, request_name};
-use crate::core::model::pod::PodView;
-use crate::core::model::pod::Target;
+use crate::core::base::time::elapsed;
+use crate::core::model::pod::{PodView, Target};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadKind;
-use crate::core::time::elapsed;
 
 /// The requests that earlier processes of `operator` (`user@host`) left for pods that are not in `pods`.
 pub(crate) fn orphaned_requests<'a>(
@@ -131,10 +130,10 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::base::time::after;
     use crate::core::eviction::tests::harness::{EvictionHarness, pod, target};
     use crate::core::model::pod::PodUid;
     use crate::core::model::workload::WorkloadRef;
-    use crate::core::time::after;
 
     #[test]
     fn a_reused_name_resolves_to_an_interrupted_eviction_for_an_hour() {

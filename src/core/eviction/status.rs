@@ -11,7 +11,7 @@ use super::objects::{EvictionView, ResponderView, TargetPod};
 use super::order::EVICTOR;
 use super::pod_state::PodState;
 use super::requester::{DesiredEviction, PodEviction};
-use crate::core::time::after;
+use crate::core::base::time::after;
 
 /// Rejected eviction attempts, parsed from the evictor's status message.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serializer};
 
-use crate::core::quote::quote;
+use crate::core::base::quote::quote;
 
 /// Parses a duration without the one-year limit of `policy::parse_duration`.
 pub(crate) fn parse_unbounded(text: &str) -> Result<Duration, String> {

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::team_settings::{Holder, SETTINGS};
-use crate::core::did_you_mean::nearest;
-use crate::core::quote::shorten;
+use crate::core::base::did_you_mean::nearest;
+use crate::core::base::quote::shorten;
 
 const PREFIX: &str = "kapr.dev/";
 

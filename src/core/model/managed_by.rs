@@ -6,7 +6,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::recommendation::is_valid_name;
-use crate::core::digest::MAX_NAME_LEN;
+use crate::core::base::digest::MAX_NAME_LEN;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ManagedBy {

@@ -26,6 +26,7 @@ pub mod revision;
 pub(crate) mod shared_block;
 pub mod stable_hash;
 pub mod steps;
+pub mod suggestion;
 pub mod symptom;
 pub mod team_settings;
 pub mod template_revision;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::resources::{ContainerResources, ResourceKey, Resources};
 use super::workload::WorkloadRef;
-use crate::core::quote::quote;
+use crate::core::base::quote::quote;
 
 /// A validated recommendation. Only the keys that it sets are changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

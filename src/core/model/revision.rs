@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::recommendation::Recommendation;
 use super::workload::WorkloadRef;
-use crate::core::digest::hex_digest;
+use crate::core::base::digest::hex_digest;
 
 /// SHA-256 over the canonical text of a recommendation, as 64 hex digits.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

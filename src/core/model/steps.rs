@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::core::quote::quote;
+use crate::core::base::quote::quote;
 
 /// `25%` of the eligible pods, or `3` of them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

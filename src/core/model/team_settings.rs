@@ -14,7 +14,7 @@ use std::fmt;
 use super::ignored_key::{IgnoredKey, KeyKind, Place};
 use super::quantity::{Bytes, Millicores};
 use super::resources::{ContainerResources, ResourceKey, Resources, Setting};
-use crate::core::quote::{NO_BREAK_SPACES, quote};
+use crate::core::base::quote::{NO_BREAK_SPACES, quote};
 
 const MIB: u64 = 1 << 20;
 

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use super::start_decision::StartDecision;
 use super::{PreflightError, PreflightReport, RunSpec};
 use crate::core::analysis::auto;
+use crate::core::analysis::caveat::Gap;
 use crate::core::analysis::policy::AnalysisPolicy;
-use crate::core::evidence::caveat::Gap;
-use crate::core::journal::Reference;
+use crate::core::analysis::usage::UsageRisk;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::core::run::policy::Policy;
-use crate::core::standing::lowered;
-use crate::core::standing::timeline::retained::RetainedRuns;
-use crate::core::standing::timeline::retained::reference::{Pods, Trace};
-use crate::core::usage::UsageRisk;
+use crate::core::record::journal::Reference;
+use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::lowered;
+use crate::core::record::standing::timeline::retained::RetainedRuns;
+use crate::core::record::standing::timeline::retained::reference::{Pods, Trace};
 
 const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
 

@@ -4,12 +4,12 @@ use jiff::Timestamp;
 
 use super::error::PreflightError;
 use super::plan::Plan;
-use crate::core::journal::Record;
 use crate::core::model::ineligible::PodWarning;
+use crate::core::model::suggestion::{Program, Suggestion};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::Persist;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::suggestion::{Program, Suggestion};
+use crate::core::record::journal::Record;
+use crate::core::record::persist::Persist;
+use crate::core::record::run::outcome::RunOutcome;
 
 /// Refuses a run during an update: the stable pods are about to be replaced, and Argo Rollouts is analyzing the canary.
 pub(crate) fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<PreflightError> {

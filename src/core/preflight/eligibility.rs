@@ -5,17 +5,17 @@
 use std::sync::Arc;
 
 use super::reversibility::forbids_memory_limit_decrease;
-use crate::core::did_you_mean::nearest;
+use crate::core::base::did_you_mean::nearest;
 use crate::core::model::ineligible::{IneligibleReason, PodWarning, qos_class_name};
-use crate::core::model::pod::has_older_template;
-use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, UnresizablePod};
-use crate::core::model::pod_health;
-use crate::core::model::pod_level;
+use crate::core::model::pod::{
+    ContainerRole, ContainerState, ContainerView, PodPhase, PodView, UnresizablePod, has_older_template,
+};
 use crate::core::model::qos::qos_class;
 use crate::core::model::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
-use crate::core::run::policy::Policy;
+use crate::core::model::{pod_health, pod_level};
+use crate::core::record::run::policy::Policy;
 
 /// The inputs besides the pod and the target.
 #[derive(Clone, Debug, Default)]

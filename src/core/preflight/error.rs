@@ -8,18 +8,18 @@ use super::capacity::preemption::Preemption;
 use super::next_pod::AdmissionObjection;
 use super::reversibility::IrreversibleChange;
 use super::runtime;
-use crate::core::evidence::recheck::UnhealthyPod;
-use crate::core::journal::Denial;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::ResourceSource;
 use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::Persist;
-use crate::core::review;
-use crate::core::standing::lapse::ValuesError;
-use crate::core::startup::trial_blocker::TrialBlocker;
+use crate::core::preflight::branch::objection::Objection;
+use crate::core::record::evidence::recheck::UnhealthyPod;
+use crate::core::record::journal::Denial;
+use crate::core::record::persist::Persist;
+use crate::core::record::standing::lapse::ValuesError;
+use crate::core::record::startup::trial_blocker::TrialBlocker;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum PreflightError {
@@ -34,7 +34,7 @@ pub enum PreflightError {
     /// The revision failed on this workload before, and `allow` has not lifted the denial.
     Denied { workload: WorkloadRef, revision: Revision, denial: Box<Denial> },
     /// The branch of `--from git` is stale, or has rejected values.
-    Branch { workload: WorkloadRef, objection: review::Objection },
+    Branch { workload: WorkloadRef, objection: Objection },
     /// Every pod is ineligible. `reasons` has one (first pod, number of pods, reason) for each distinct reason.
     NoEligiblePods { workload: WorkloadRef, reasons: Vec<(Box<str>, usize, IneligibleReason)> },
     /// A change cannot be rolled back in place, and `--allow-one-way` is not set.

@@ -4,6 +4,7 @@
 mod analysis;
 pub(crate) mod argo;
 mod autoscaling;
+pub mod branch;
 pub mod capacity;
 pub mod consent;
 pub(crate) mod eligibility;
@@ -18,39 +19,41 @@ pub(crate) mod recommender;
 mod rescue;
 pub(crate) mod reversibility;
 pub(crate) mod runtime;
+pub(crate) mod safety;
 mod selection;
 pub(crate) mod start_decision;
+pub mod startup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
 
+use self::branch::values::BranchValues;
 use self::capacity::node_autoscaler::NodeAutoscaler;
 use self::capacity::preemption::{self, Preemption, unresolved_shortages};
 use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, rollback_capacity_warning};
 use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
 use self::next_pod::NextPod;
 use self::plan::Plan;
+use self::safety::{SafetyChecks, added_check, needs_startup_check};
 pub use self::start_decision::first_entries;
 use self::start_decision::{StartDecision, decide_start, denied_error};
 use super::analysis::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
-use super::evidence::preflight::{SafetyChecks, added_check, needs_startup_check};
-use super::journal::{Record, RunStarted};
 use super::model::operator_owner;
 use super::model::recommendation::Recommendation;
 use super::model::revision::Revision;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use super::persist::{self, Persist, TemplateResources};
-use super::review::BranchValues;
-use super::run::policy::Policy;
-use super::startup::StartupMode;
-use super::usage::UsageHistory;
-use crate::core::evidence::caveat::Gap;
+use crate::core::analysis::caveat::Gap;
+use crate::core::analysis::usage::UsageHistory;
 use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::record::journal::{Record, RunStarted};
+use crate::core::record::persist::{self, Persist, TemplateResources};
+use crate::core::record::run::policy::Policy;
+use crate::core::record::startup::StartupMode;
 
 /// A recommendation with resolved settings: flags override the file, and the file overrides the defaults.
 #[derive(Clone, Debug)]

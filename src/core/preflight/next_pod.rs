@@ -14,12 +14,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::core::adopt::with_live_requests;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
 use crate::core::model::workload::WorkloadView;
-use crate::core::persist::TemplateResources;
-use crate::core::standing::Standing;
+use crate::core::record::persist::TemplateResources;
+use crate::core::record::persist::defaulting::with_live_requests;
+use crate::core::record::standing::Standing;
 
 /// What keeping a workload's values changes in its template.
 #[derive(Clone, PartialEq, Eq, Debug)]

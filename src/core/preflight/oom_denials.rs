@@ -2,10 +2,10 @@
 //! revision.
 
 use crate::core::analysis::evaluators::memory_headroom;
-use crate::core::journal::{Denial, Record};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::core::run::cause::Cause;
-use crate::core::startup::StartupFailure;
+use crate::core::record::journal::{Denial, Record};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::startup::StartupFailure;
 
 /// One warning per container, for the highest limit at which it was OOM-killed. A denial of `target` itself is skipped,
 /// because it is reported as an error.

@@ -9,12 +9,11 @@ use super::eligibility::{self, Eligible};
 use super::reversibility::{IrreversibleChange, can_lower_memory_limit, irreversible_in_container};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
-use crate::core::model::pod_level;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, Resources};
-use crate::core::model::stable_hash;
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadView;
-use crate::core::run::policy::Policy;
+use crate::core::model::{pod_level, stable_hash};
+use crate::core::record::run::policy::Policy;
 
 /// The plan for one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]

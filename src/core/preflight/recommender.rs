@@ -11,11 +11,11 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{
     ContainerResources, ResourceKey, Resources, Setting, Slot, format_set_flags, format_values,
 };
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Maximums, Minimums};
 use crate::core::model::workload::WorkloadView;
-use crate::core::standing::lowered;
-use crate::core::standing::timeline::Hold;
-use crate::core::suggestion::{Hint, command, hint};
+use crate::core::record::standing::lowered;
+use crate::core::record::standing::timeline::Hold;
 
 /// How to adapt a recommender's output.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -329,7 +329,7 @@ mod tests {
     #[case::allowed("fail 200, allow 1", 150, true)]
     #[case::a_denied_raise("fail 2000", 150, true)]
     fn a_cut_as_deep_as_a_denied_one_is_left_out(#[case] events: &str, #[case] millicores: u64, #[case] is_kept: bool) {
-        let story = crate::core::standing::timeline::story::Story::of(events);
+        let story = crate::core::record::standing::timeline::story::Story::of(events);
         let inputs = FitInputs { denied_cuts: story.timelines().denied_cuts(story.now), ..inputs(&story.workload) };
         let recommended = containers(&[("app", &format!("requests.cpu={millicores}m,requests.memory=1Gi"))]);
         let mut notices = Vec::new();

@@ -6,14 +6,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::{PreflightReport, RunSpec};
-use crate::core::evidence::oom::kill_at_current_limit;
-use crate::core::journal::{Pace, Record, Rescue, Run};
+use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize::raises_memory_limit;
 use crate::core::model::resources::ResourceKey;
-use crate::core::run::policy::Policy;
-use crate::core::standing::{lowered, raised};
-use crate::core::time::elapsed;
+use crate::core::record::evidence::oom::kill_at_current_limit;
+use crate::core::record::journal::{Pace, Record, Rescue, Run};
+use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::{lowered, raised};
 
 const RECENT: Duration = Duration::from_hours(1);
 

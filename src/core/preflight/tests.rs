@@ -3,11 +3,11 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::journal::Denial;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::resources::ResourceKey;
-use crate::core::run::cause::Cause;
-use crate::core::run::policy::OnInfeasible;
+use crate::core::record::journal::Denial;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::policy::OnInfeasible;
 use crate::core::testing::{self, containers, parse_resources};
 
 /// The preflight of a workload with two pods, whose container `app` goes from `before` to `target`.
@@ -139,5 +139,5 @@ fn the_prompt_has_the_plans_warnings() {
 fn pods_that_no_step_selects_change_no_requests() {
     let one_pod = |spec: &mut RunSpec| spec.policy.steps = "1".parse().unwrap();
     let (preflight, _) = fixture(WorkloadKind::Deployment, "requests.cpu=100m", "requests.cpu=50m", one_pod);
-    assert_eq!(crate::core::fleet::RequestsDelta::of(&preflight.plan).millicores, -50);
+    assert_eq!(crate::core::rollout::fleet::RequestsDelta::of(&preflight.plan).millicores, -50);
 }

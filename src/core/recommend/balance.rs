@@ -13,11 +13,11 @@ use std::ops::AddAssign;
 use serde::Serialize;
 
 use super::{Candidate, ContainerRecommendation, Rule, requests_of};
-use crate::core::fleet::RequestsDelta;
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ResourceKey};
 use crate::core::preflight::plan::{Plan, PodPlan};
+use crate::core::rollout::fleet::RequestsDelta;
 
 /// A core costs about as much as this many bytes of memory. Used only for sorting.
 const BYTES_PER_CORE: i128 = 8 << 30;

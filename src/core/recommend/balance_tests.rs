@@ -5,11 +5,11 @@ use rstest::rstest;
 use super::proposal::MIB;
 use super::tests::{Fixture, usage};
 use super::{Capacity, Rule, Totals};
+use crate::core::analysis::usage::{LastWeek, UsageSummary};
 use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
 use crate::core::model::pod::ContainerRole;
 use crate::core::model::resources::ResourceKey;
 use crate::core::testing::parse_resources;
-use crate::core::usage::{LastWeek, UsageSummary};
 
 const EQUAL_MEMORY: &str = "requests.memory=1Gi,limits.memory=1Gi";
 const GUARANTEED: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi";

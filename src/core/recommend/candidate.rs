@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::{Margins, Options, SkipReason};
 use crate::core::analysis::pod_names::PodNames;
+use crate::core::analysis::usage::{MemoryThreshold, UsageQuery, UsageTarget};
 use crate::core::model::hpa::Hpa;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
@@ -17,7 +18,6 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::with_injected;
-use crate::core::usage::{MemoryThreshold, UsageQuery, UsageTarget};
 
 /// Like [`WorkloadRef`], for any kind.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

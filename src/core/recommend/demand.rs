@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::Rule;
 use super::proposal::{MIB, Proposal};
+use crate::core::analysis::usage::{LastWeek, UsageSummary, is_busier};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::min_gap;
-use crate::core::usage::{LastWeek, UsageSummary, is_busier};
 
 /// A smaller share of page cache in the working set, in percent, is ignored.
 const MIN_CACHE_PERCENT: u64 = 10;

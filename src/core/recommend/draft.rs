@@ -10,20 +10,20 @@ use super::proposal::Proposal;
 use super::result::Overcommit;
 use super::sizing::{Sizing, Unused};
 use super::{
-    Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, SkipReason, WorkloadRecommendation, autoscaler,
+    Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, Note, NoteKind, SkipReason, WorkloadRecommendation,
+    autoscaler,
 };
-use super::{Note, NoteKind};
-use crate::core::fleet::RequestsDelta;
-use crate::core::journal::Record;
+use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
 use crate::core::model::pod::ContainerView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
+use crate::core::model::suggestion::command;
 use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
-use crate::core::standing::{Standing, is_on_pod};
-use crate::core::suggestion::command;
-use crate::core::usage::{UsageSummary, WorkloadUsage};
+use crate::core::record::journal::Record;
+use crate::core::record::standing::{Standing, is_on_pod};
+use crate::core::rollout::fleet::RequestsDelta;
 
 pub(super) type Summaries = BTreeMap<String, UsageSummary>;
 

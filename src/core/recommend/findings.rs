@@ -1,15 +1,14 @@
 //! What the user should know about a container besides its values: risks, and notes on what a value leaves out.
 
-use super::ContainerRecommendation;
 use super::demand::{Demand, Starvation};
 use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
-use super::{Note, NoteKind};
+use super::{ContainerRecommendation, Note, NoteKind};
+use crate::core::analysis::usage::risks::{Risk, RiskKind, display_usage, is_notably_above};
+use crate::core::analysis::usage::{DailyThrottling, HotPod, Patterns, is_fully_covered, short_duration};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::core::usage::risks::{Risk, RiskKind, display_usage, is_notably_above};
-use crate::core::usage::{DailyThrottling, HotPod, Patterns, is_fully_covered, short_duration};
 
 /// A memory peak at or above this percentage of the limit is a risk.
 const NEAR_LIMIT_PERCENT: u64 = 90;

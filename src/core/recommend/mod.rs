@@ -38,11 +38,11 @@ pub(crate) use self::rule::Rule;
 pub(crate) use self::sizing::Margins;
 pub(crate) use self::skip::SkipReason;
 pub(crate) use self::totals::{FlagAdvice, Holding, Totals, requests_of};
-use super::followup::CheckedCut;
-use super::journal::Record;
 use super::preflight::limit_range::LimitRanges;
 use super::preflight::runtime::Heap;
-pub(crate) use super::usage::MIN_HISTORY;
+pub(crate) use crate::core::analysis::usage::MIN_HISTORY;
+use crate::core::record::journal::Record;
+use crate::core::status::followup::CheckedCut;
 
 /// The user's settings.
 #[derive(Clone, Copy, Debug, Default)]

@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 
 use super::sizing::MIN_HISTORY_FOR_DEEP_CUTS;
+use crate::core::base::time::after;
 use crate::core::model::resources::Slot;
+use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::standing::timeline::ValueTimelines;
-use crate::core::suggestion::command;
-use crate::core::time::after;
+use crate::core::record::standing::timeline::ValueTimelines;
 
 /// A value that is not lowered.
 #[derive(Clone, PartialEq, Eq, Debug)]

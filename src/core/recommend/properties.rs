@@ -5,13 +5,13 @@ use proptest::prelude::*;
 use super::proposal::MIB;
 use super::tests::{Fixture, SPAN};
 use super::{Capacity, ContainerRecommendation, Margins, Options, Rule};
+use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::hpa::{AverageValueTarget, Hpa};
 use crate::core::model::ineligible::PodWarning;
 use crate::core::model::pod::ContainerRole;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::testing::{self, parse_resources};
-use crate::core::usage::UsageSummary;
 
 /// Measured memory is rarely a whole number of Mi, so generated usage is this many bytes less.
 const BYTES_BELOW_WHOLE_MIB: u64 = 7;

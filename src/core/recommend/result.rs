@@ -9,7 +9,7 @@ use super::candidate::has_equal_memory;
 use super::demand::Demand;
 use super::replacement::{Inclusion, NotResizable};
 use super::{Alternatives, Balance, Candidate, Note, NoteKind, SkipReason, Subject, requests_of};
-use crate::core::fleet::RequestsDelta;
+use crate::core::analysis::usage::{UsageHistory, UsageSummary, WorkloadUsage};
 use crate::core::model::ineligible::PodWarning;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::new_pods::NewPods;
@@ -19,8 +19,8 @@ use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Re
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::runtime::heap_warnings;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::run::policy::Policy;
-use crate::core::usage::{UsageHistory, UsageSummary, WorkloadUsage};
+use crate::core::record::run::policy::Policy;
+use crate::core::rollout::fleet::RequestsDelta;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadRecommendation {

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use super::Options;
-use super::Rule;
 use super::balance::Basis;
 use super::bound::{self, Bound};
 use super::demand::{Demand, Usage};
@@ -12,13 +10,14 @@ use super::past_runs::HeldValue;
 use super::proposal::Proposal;
 use super::value_bounds::floor;
 use super::worth::Existing;
-use crate::core::followup::CheckedCut;
+use super::{Options, Rule};
+use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::team_settings::Origin;
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::runtime::Heap;
-use crate::core::usage::UsageSummary;
+use crate::core::status::followup::CheckedCut;
 
 /// With less data, the working days or a weekly peak may be missing. No memory limit is then lowered, and a request is
 /// at most halved.

@@ -4,10 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use super::MIN_HISTORY;
+use crate::core::analysis::usage::short_duration;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::{InvalidAnnotation, Origin};
 use crate::core::preflight::error::PreflightError;
-use crate::core::usage::short_duration;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum SkipReason {

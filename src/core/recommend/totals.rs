@@ -3,12 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::WorkloadRecommendation;
-use super::{Balance, Capacity, Flag, Rule};
-use crate::core::fleet::RequestsDelta;
+use super::{Balance, Capacity, Flag, Rule, WorkloadRecommendation};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{Amounts, ResourceKey, Resources};
-use crate::core::report::RequestsChange;
+use crate::core::rollout::fleet::RequestsDelta;
+use crate::core::status::report::RequestsChange;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Totals {

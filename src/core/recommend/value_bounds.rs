@@ -9,10 +9,10 @@ use super::sizing::{
     HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, MIN_HISTORY_FOR_DEEP_CUTS, RECENT_USAGE_IS_UNKNOWN, Sizing, TYPICAL_USAGE,
 };
 use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
+use crate::core::analysis::usage::{is_fully_covered, short_duration};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::Maximums;
 use crate::core::preflight::runtime::{Heap, safe_limit};
-use crate::core::usage::{is_fully_covered, short_duration};
 
 /// The value below which nothing is lowered. Idle usage says little about what a process needs to start or to serve a
 /// request.

@@ -7,11 +7,11 @@ use rstest::rstest;
 
 use super::proposal::MIB;
 use super::tests::{Fixture, usage};
+use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::Holder;
 use crate::core::review::tests::record;
 use crate::core::testing::{annotations, containers};
-use crate::core::usage::UsageSummary;
 
 const BURSTABLE: &str = "requests.cpu=1,requests.memory=1Gi,limits.memory=2Gi";
 const DAY: Duration = Duration::from_hours(24);

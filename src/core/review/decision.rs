@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-use super::Objection;
-use super::ResourceChange;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::preflight::branch::objection::{Objection, Unvalidated};
+use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::in_place::Obstacle;
-use crate::core::review::objection::Unvalidated;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {

@@ -2,17 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use super::{BranchValues, Checkout, Objection, RejectedValues, StaleValue, Untested};
-use crate::core::journal::Record;
+use super::Untested;
 use crate::core::model::new_pods::added_requests;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{Amounts, ContainerResources, Setting, Slot, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::preflight::branch::objection::{Objection, RejectedValues, StaleValue};
+use crate::core::preflight::branch::values::BranchValues;
 use crate::core::preflight::in_place::{InPlace, Obstacle};
-use crate::core::report::RequestsChange;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::standing::timeline::RejectionKind;
-use crate::core::standing::{Direction, Standing, lowered};
+use crate::core::record::journal::Record;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::timeline::RejectionKind;
+use crate::core::record::standing::{Direction, Standing, lowered};
+use crate::core::status::report::RequestsChange;
 
 /// The values of the branch and of the template are defaulted.
 pub(super) struct BranchFacts<'a> {

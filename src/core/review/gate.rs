@@ -1,9 +1,11 @@
 //! What each command does with the state of the checkout and with a decision. `tests/gate.rs` has the whole table.
 
-use super::{Checkout, Decision, Objection, Review, Untested};
-use crate::core::evidence::recheck;
+use super::{Decision, Review, Untested};
+use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, format_values};
-use crate::core::name_list::name_list;
+use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::preflight::branch::objection::Objection;
+use crate::core::record::evidence::recheck;
 
 /// The most fields that a warning lists.
 pub(crate) const MAX_FIELDS: usize = 3;

@@ -15,36 +15,29 @@
 //! | 50m | 50m | | `AlreadyDeployed`, before any canary |
 //! | 50m | 50m | 50m was rolled back | `Refused`: [`Objection::EmptyUndo`] |
 
-mod branch;
-mod checkout;
 mod decision;
 mod facts;
 mod gate;
-mod objection;
 mod own_runs;
-mod resource_change;
 
-use self::branch::defaulted;
-pub use self::branch::{BranchValues, OtherChange, UpstreamValues};
-pub use self::checkout::Checkout;
-pub(crate) use self::checkout::Upstream;
 pub(crate) use self::decision::{Decision, Untested};
 use self::facts::{BranchFacts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
-pub use self::objection::Unvalidated;
-pub use self::objection::{Objection, RejectedValues, StaleValue};
 pub(crate) use self::own_runs::{OwnRuns, Undo};
-pub use self::resource_change::ResourceChange;
-use super::evidence::recheck::UnhealthyPod;
-use super::journal::Record;
 use super::model::pod::PodView;
-use super::model::resources::{ContainerResources, Setting, contains_values};
+use super::model::resources::{ContainerResources, Setting, Slot, contains_values};
 use super::model::workload::WorkloadView;
 use super::preflight::in_place::Obstacle;
 use super::preflight::next_pod;
-use super::standing::{Standing, lowered};
-use crate::core::model::resources::Slot;
-use crate::core::report::RequestsChange;
+use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::preflight::branch::objection::{Objection, RejectedValues, Unvalidated};
+use crate::core::preflight::branch::resource_change::ResourceChange;
+use crate::core::preflight::branch::values::defaulted;
+use crate::core::preflight::branch::values::{BranchValues, OtherChange};
+use crate::core::record::evidence::recheck::UnhealthyPod;
+use crate::core::record::journal::Record;
+use crate::core::record::standing::{Standing, lowered};
+use crate::core::status::report::RequestsChange;
 
 /// The decision on one object, with its evidence. Commands ask the [`Gate`] what follows from it.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,12 +1,12 @@
 //! Which runs are those of a branch, and what `rollback --from git` does with them.
 
-use super::branch::{BranchValues, defaulted};
-use crate::core::control::{lowered_by_run, with_edits_undone};
-use crate::core::journal::{GIT_ORIGIN, Record, RunStarted};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting};
-use crate::core::run::outcome::RunOutcome;
-use crate::core::standing::{Standing, is_on_pod, lowered};
+use crate::core::preflight::branch::values::{BranchValues, defaulted};
+use crate::core::record::journal::{GIT_ORIGIN, Record, RunStarted};
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::{Standing, is_on_pod, lowered};
+use crate::core::rollout::control::{lowered_by_run, with_edits_undone};
 
 /// A branch, as far as it concerns one workload.
 pub(crate) struct OwnRuns<'a> {

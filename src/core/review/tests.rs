@@ -6,12 +6,12 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStarted, SCHEMA, SelectedPod};
 use crate::core::model::pod::PodUid;
 use crate::core::model::revision::Revision;
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::run::policy::Policy;
+use crate::core::record::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStarted, SCHEMA, SelectedPod};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
 use crate::core::testing::{self, containers, run_started};
 
 /// `cpu=50m mem=96Mi`.

@@ -1,27 +1,18 @@
-//! The rollout state machine, from the first selected pod until every pod is at its target or back at its baseline.
+//! What a run does next, and how it has ended.
 //!
-//! `reconcile` takes the rollout and an observation, and returns the next rollout with its effects, events and current
-//! wait. `pods/pod_reconciler` reconciles a single pod; `stages.rs` makes the stage transitions.
+//! Start with [`machine`], which turns an [`observation`] into effects and events. Before it, [`intent`] and [`control`]
+//! record what a command asks for, and [`fleet`] schedules many workloads. [`adopt`] takes the values into the template.
+//! After it, [`final_check`] gives the [`outcome`].
 
-mod adopt;
-mod analysis;
-mod analyzed_steps;
-mod current_wait;
-mod early_check;
-pub(crate) mod health;
-pub(crate) mod inspection;
-pub(crate) mod next;
-mod persist;
-pub(crate) mod pods;
-mod progress;
-#[cfg(test)]
-mod properties;
-mod reconciler;
-mod result;
-mod stages;
-mod standing;
-mod startup;
-
-pub(crate) use self::reconciler::ReconcileOutput;
-pub use self::reconciler::{Rollout, reconcile};
-pub(crate) use result::{add_preempted, stopped_result};
+pub mod adopt;
+pub mod control;
+pub(crate) mod effect;
+pub mod event;
+pub mod final_check;
+pub mod fleet;
+pub mod intent;
+pub mod machine;
+pub mod observation;
+pub mod outcome;
+pub mod run_result;
+pub mod wait_reason;

@@ -1,18 +1,18 @@
 //! Whether `adopt` or `rollout` would be refused, so that `status` suggests only commands that work.
 
 use super::Status;
-use crate::core::adopt::preflight::check_workload;
-use crate::core::adopt::{AdoptableValues, WorkloadSnapshot};
-use crate::core::journal::Record;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
+use crate::core::model::suggestion::keeping::MERGE_BRANCH;
+use crate::core::model::suggestion::keeping::suggestion;
+use crate::core::model::suggestion::{Suggestion, from_git};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
-use crate::core::run::observation::Observation;
-use crate::core::run::policy::Policy;
-use crate::core::standing::{Standing, Todo};
-use crate::core::suggestion::keeping::MERGE_BRANCH;
-use crate::core::suggestion::keeping::suggestion;
-use crate::core::suggestion::{Suggestion, from_git};
+use crate::core::record::journal::Record;
+use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::{Standing, Todo};
+use crate::core::rollout::adopt::preflight::check_workload;
+use crate::core::rollout::adopt::{AdoptableValues, WorkloadSnapshot};
+use crate::core::rollout::observation::Observation;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionBlocker {

@@ -3,9 +3,9 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::state_name;
-use crate::core::journal::{Record, Run, RunSummary, outcome_name};
-use crate::core::lease::LeaseHolder;
-use crate::core::run::cause::Cause;
+use crate::core::record::journal::{Record, Run, RunSummary, outcome_name};
+use crate::core::record::lease::LeaseHolder;
+use crate::core::record::run::cause::Cause;
 
 /// A finished or active run.
 #[derive(Clone, PartialEq, Debug)]

@@ -2,7 +2,9 @@
 //! and actual resources.
 
 pub(crate) mod adoption;
+pub mod followup;
 pub mod history;
+pub(crate) mod report;
 mod suggestions;
 pub mod trouble;
 pub(crate) mod watch;
@@ -15,25 +17,26 @@ use jiff::Timestamp;
 use self::adoption::AdoptionBlocker;
 
 pub(crate) use self::suggestions::{admission_objection, next_subcommands, recorded_subcommands};
-use super::evidence::recheck::UnhealthyPod;
-use super::evidence::{CheckResult, Checks};
-use super::exit::Exit;
-use super::final_check::{FinalCheck, Problem};
-use super::journal::{Record, Run, Stage, outcome_name};
 use super::model::managed_by::Deployer;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
 use super::model::workload::WorkloadRef;
 use super::preflight::argo;
-use super::rollout::inspection::{RunInspection, inspect_run};
-use super::rollout::next::evict_deferred;
-use super::run::event::PodEvent;
-use super::run::observation::{Observation, ObservedWorkload};
-use super::run::outcome::{RunOutcome, StopReason};
-use super::standing::Standing;
-use super::suggestion::Suggestion;
-use crate::core::lease::LeaseHolder;
-use crate::core::run::pod_state::PodState;
+use crate::core::base::exit::Exit;
+use crate::core::model::suggestion::Suggestion;
+use crate::core::record::evidence::problem::Problem;
+use crate::core::record::evidence::recheck::UnhealthyPod;
+use crate::core::record::evidence::{CheckResult, Checks};
+use crate::core::record::journal::{Record, Run, Stage, outcome_name};
+use crate::core::record::lease::LeaseHolder;
+use crate::core::record::run::outcome::{RunOutcome, StopReason};
+use crate::core::record::run::pod_state::PodState;
+use crate::core::record::standing::Standing;
+use crate::core::rollout::event::PodEvent;
+use crate::core::rollout::final_check::FinalCheck;
+use crate::core::rollout::machine::inspection::{RunInspection, inspect_run};
+use crate::core::rollout::machine::next::evict_deferred;
+use crate::core::rollout::observation::{Observation, ObservedWorkload};
 
 /// A snapshot of a workload.
 #[derive(Clone, PartialEq, Debug)]

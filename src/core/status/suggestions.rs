@@ -1,16 +1,18 @@
 //! Which subcommand (verb) to run next on a workload.
 
-use crate::core::evidence::recheck::objecting;
-use crate::core::final_check::FinalCheck;
-use crate::core::journal::{Record, Run, Stage};
-use crate::core::lease::LeaseHolder;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::resources::contains_values;
+use crate::core::model::suggestion::keeping::{
+    MERGE_BRANCH, bypasses_operator, persist_subcommand, restore_subcommands,
+};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::standing::{LapseReason, Standing, Todo};
-use crate::core::suggestion::keeping::{MERGE_BRANCH, bypasses_operator, persist_subcommand, restore_subcommands};
+use crate::core::record::evidence::recheck::objecting;
+use crate::core::record::journal::{Record, Run, Stage};
+use crate::core::record::lease::LeaseHolder;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::{LapseReason, Standing, Todo};
+use crate::core::rollout::final_check::FinalCheck;
 
 /// Admission's recorded objection to the values that are left to keep. The last of their runs has asked about all.
 pub(crate) fn admission_objection(record: &Record, standing: &Standing) -> Option<String> {

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use super::*;
-use crate::core::lease::LEASE_DURATION;
-use crate::core::lease::LeaseView;
+use crate::core::base::time::after;
 use crate::core::model::workload::{RelatedWorkload, WorkloadKind, WorkloadView};
+use crate::core::record::lease::{LEASE_DURATION, LeaseView};
 use crate::core::testing;
-use crate::core::time::after;
 
 const SERVER_MINOR: u32 = 37;
 

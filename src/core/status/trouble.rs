@@ -6,16 +6,16 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::core::evidence::oom::{kill_at_current_limit, with_memory_limit};
-use crate::core::journal::{Record, RunSummary};
+use crate::core::base::time::elapsed;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
+use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::standing::timeline::Cut;
-use crate::core::suggestion::{Suggestion, command};
-use crate::core::time::elapsed;
+use crate::core::record::evidence::oom::{kill_at_current_limit, with_memory_limit};
+use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::standing::timeline::Cut;
 
 /// For how long an eviction counts, or an OOM kill from which the pod has recovered. It covers a daily peak.
 const RECENT: Duration = Duration::from_hours(24);

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use crate::core::journal::{PodDisposition, Run, Stage, StepRecord};
-use crate::core::level::Level;
+use crate::core::base::level::Level;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::rollout::inspection::RunInspection;
-use crate::core::run::event::{Event, PodEvent, Started};
-use crate::core::run::outcome::StopReason;
-use crate::core::run::pod_state::PodState;
-use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+use crate::core::record::journal::{PodDisposition, Run, Stage, StepRecord};
+use crate::core::record::run::outcome::StopReason;
+use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::event::{Event, PodEvent, Started};
+use crate::core::rollout::machine::inspection::RunInspection;
+use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 
 /// Turns snapshots of a run into events. Its fields hold what has been reported so far.
 #[derive(Debug, Default)]
@@ -215,13 +215,15 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
     use crate::core::model::revision::Revision;
     use crate::core::model::workload::WorkloadKind;
-    use crate::core::outcome::{Goal, Outcome};
-    use crate::core::run::outcome::{Conclusion, RunOutcome};
-    use crate::core::run::policy::Policy;
-    use crate::core::run::result::RunResult;
+    use crate::core::record::journal::{
+        Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod,
+    };
+    use crate::core::record::run::outcome::{Conclusion, RunOutcome};
+    use crate::core::record::run::policy::Policy;
+    use crate::core::rollout::outcome::{Goal, Outcome};
+    use crate::core::rollout::run_result::RunResult;
     use crate::core::testing;
 
     fn at(second: i64) -> Timestamp {
@@ -350,8 +352,8 @@ mod tests {
             pods: Vec::new(),
             new_pod_values: ContainerResources::new(),
             old_values: Vec::new(),
-            checks: crate::core::evidence::Checks::default(),
-            check_scope: crate::core::evidence::scope::CheckScope::default(),
+            checks: crate::core::record::evidence::Checks::default(),
+            check_scope: crate::core::record::evidence::scope::CheckScope::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,
@@ -401,7 +403,7 @@ mod tests {
             "the event has the time of the state change"
         );
         assert_eq!(reported(&mut watcher, &started_record(), &inspection_of(&[PodState::Chosen]), 6), [""; 0]);
-        let cause = crate::core::run::cause::Cause::Requested { by: "ana@laptop".into() };
+        let cause = crate::core::record::run::cause::Cause::Requested { by: "ana@laptop".into() };
         let record = write(started_record(), 6, vec![Entry::RollbackStarted { cause, is_abort: false }]);
         let mut restored = inspection_of(&[PodState::Restored]);
         restored.pods.values_mut().for_each(|pod| pod.restoring = true);

@@ -15,12 +15,12 @@ use tokio::time::Instant;
 use crate::clock::Clock;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::{ClusterError, KubeCluster};
-use crate::core::adopt::{
+use crate::core::base::time::elapsed;
+use crate::core::record::journal::adoption::Adoption;
+use crate::core::rollout::adopt::{
     AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionResponse, AdoptionStep, AdoptionTask, AdoptionWait,
     AdoptionWrite, WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
 };
-use crate::core::journal::adoption::Adoption;
-use crate::core::time::elapsed;
 
 /// How long to wait for a controller. It normally reacts within a second.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_mins(1);

@@ -3,10 +3,10 @@
 use super::AdoptionExecutor;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::AdmissionRejection;
-use crate::core::adopt::{AdoptionOutcome, AdoptionRequest, PolicyAction};
-use crate::core::journal::adoption::Adoption;
-use crate::core::persist::PolicyType;
-use crate::core::suggestion::command;
+use crate::core::model::suggestion::command;
+use crate::core::record::journal::adoption::Adoption;
+use crate::core::record::persist::PolicyType;
+use crate::core::rollout::adopt::{AdoptionOutcome, AdoptionRequest, PolicyAction};
 use crate::engine::persist::{self, retry};
 
 impl AdoptionExecutor<'_> {

@@ -5,10 +5,6 @@ use jiff::Timestamp;
 use crate::cluster::ClusterError;
 use crate::cluster::gitops::installed_release;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
-use crate::core::adopt::Adoptable;
-use crate::core::adopt::helm;
-use crate::core::adopt::options::AdoptOptions;
-use crate::core::adopt::preflight as adoption;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
@@ -16,8 +12,12 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::next_pod::TemplateChange;
-use crate::core::standing::Standing;
-use crate::core::startup::StartupMode;
+use crate::core::record::standing::Standing;
+use crate::core::record::startup::StartupMode;
+use crate::core::rollout::adopt::Adoptable;
+use crate::core::rollout::adopt::helm;
+use crate::core::rollout::adopt::options::AdoptOptions;
+use crate::core::rollout::adopt::preflight as adoption;
 use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
 /// How a workload of `adopt` was selected.

@@ -23,8 +23,7 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::surge::detachment::DeploymentId;
-use crate::core::model::pod::PodUid;
-use crate::core::model::pod::Target;
+use crate::core::model::pod::{PodUid, Target};
 
 /// Receives the events of one `evict` call.
 pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::core::backoff::Backoff;
+use crate::core::base::backoff::Backoff;
+use crate::core::base::time::after;
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::cache::EvictionObservation;
 use crate::core::eviction::event::PodEvent;
@@ -14,7 +15,6 @@ use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_driver_writes};
 use crate::core::eviction::surge::PodMove;
-use crate::core::time::after;
 
 /// Backoff after a failed write.
 const WRITE_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(10) };

@@ -10,14 +10,13 @@ use tokio::task::JoinHandle;
 use super::{EvictionRunner, EvictionSpec};
 use crate::clock::Clock;
 use crate::cluster::eviction::Lifecycle;
+use crate::core::base::exit::SIGTERM;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::REQUESTER;
 use crate::core::eviction::write::Write;
-use crate::core::exit::SIGTERM;
-use crate::core::model::pod::PodUid;
-use crate::core::model::pod::Target;
+use crate::core::model::pod::{PodUid, Target};
 use crate::engine::rollout::request::PodEvictor;
 
 /// Retry interval for discovering the lifecycle API.

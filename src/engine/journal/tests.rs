@@ -3,12 +3,12 @@
 use std::sync::Mutex;
 
 use super::*;
-use crate::core::journal::RunStarted;
-use crate::core::lease::LeaseView;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
+use crate::core::record::journal::RunStarted;
+use crate::core::record::lease::LeaseView;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
 use crate::core::testing::run_started;
 use crate::store::LeaseClaim;
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::cluster::persist::AdmissionFuture;
 use crate::core::model::workload::WorkloadKind;
-use crate::core::persist::Persist;
+use crate::core::record::persist::Persist;
 use crate::core::testing::containers;
 
 /// The number of admission requests after which a policy change takes effect.

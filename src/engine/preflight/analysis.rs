@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use super::PreflightRunner;
 use crate::core::analysis::auto::{self, Availability};
+use crate::core::analysis::caveat::GapReason;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::evaluators::IDLE_PODS;
 use crate::core::analysis::expected::ExpectedPods;
@@ -16,11 +17,10 @@ use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::preflight::{self, MetricsPreflight, check_lookback, check_skew, query_range};
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::evidence::caveat::GapReason;
+use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::time::elapsed;
 use crate::metrics::{ClockReading, DiscoveryFailure, Metrics, MetricsError, discover};
 
 /// Who asked for `auto`.

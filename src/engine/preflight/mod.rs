@@ -33,7 +33,6 @@ use crate::cluster::resources::{node_autoscalers, pod_config};
 use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle, WriteMode};
 use crate::core::analysis::auto;
 use crate::core::eviction::mode::Mode;
-use crate::core::journal::{Append, Record, Run};
 use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize_errors::ResizePatchResult;
@@ -48,8 +47,9 @@ use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::{
     DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, restart_blocked,
 };
-use crate::core::run::effect::Resize;
-use crate::core::startup::StartupMode;
+use crate::core::record::journal::{Append, Record, Run};
+use crate::core::record::startup::StartupMode;
+use crate::core::rollout::effect::Resize;
 use crate::metrics::PrometheusClients;
 use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};
 

@@ -2,14 +2,14 @@
 
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::ClusterError;
-use crate::core::journal::{Record, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::standing::Standing;
+use crate::core::record::journal::{Record, Run};
+use crate::core::record::standing::Standing;
 use crate::engine::persist::retry;
 
 /// Such a run must be able to end its hold or finish its undo, whatever admission says.

@@ -2,9 +2,9 @@
 
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, missing_permissions, permissions_for, user_name};
-use crate::core::persist::{Persist, supports_policies};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose, RunSpec, persistence_uses};
+use crate::core::record::persist::{Persist, supports_policies};
 
 impl PreflightRunner<'_> {
     pub(super) async fn require_run_permissions(&self, spec: &RunSpec) -> Result<(), PreflightFailure> {

@@ -7,13 +7,13 @@ use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
 use super::PreflightRunner;
 use crate::cluster::resources::pod_config;
-use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::runtime::{
     ConfigMaps, HeapCheck, OversizedVolumes, config_map_names, detect_heaps, oversized_volumes, pod_groups,
 };
+use crate::core::record::journal::Record;
 
 /// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 8;

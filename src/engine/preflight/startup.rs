@@ -7,22 +7,23 @@ use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
+use crate::core::analysis::caveat::Gap;
 use crate::core::eviction::mode::Mode;
-use crate::core::evidence::caveat::Gap;
-use crate::core::evidence::preflight::{SafetyChecks, startup_note};
-use crate::core::evidence::recheck::{EVICTED, OOM_KILLED};
-use crate::core::evidence::restarting::restarting_containers;
-use crate::core::final_check::{FinalCheck, Live};
-use crate::core::journal::{Record, Rescue, Run};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::{HoldMethod, WorkloadView};
-use crate::core::persist::{Persist, PolicyType};
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::safety::{SafetyChecks, startup_note};
+use crate::core::preflight::startup;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
+use crate::core::record::evidence::recheck::{EVICTED, OOM_KILLED};
+use crate::core::record::evidence::restarting::restarting_containers;
+use crate::core::record::journal::{Record, Rescue, Run};
+use crate::core::record::persist::{Persist, PolicyType};
+use crate::core::record::standing::Standing;
+use crate::core::record::startup::StartupMode;
 use crate::core::review::{Action, Gate, Review};
-use crate::core::standing::Standing;
-use crate::core::startup::{StartupMode, preflight};
+use crate::core::rollout::final_check::{FinalCheck, Live};
 
 impl PreflightRunner<'_> {
     pub(crate) async fn safety_checks(
@@ -71,7 +72,7 @@ impl PreflightRunner<'_> {
             is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),
             lacks_policy: self.lacks_policy(record, spec).await?,
             startup_refusal: self.startup_refusal(workload, values, mode).await?,
-            startup_warning: preflight::warning(mode, workload, values, pods).and_then(|warning| {
+            startup_warning: startup::warning(mode, workload, values, pods).and_then(|warning| {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
             overruled: branch.map(|branch| branch.overruled(&standing().timelines)).unwrap_or_default(),
@@ -131,7 +132,7 @@ impl PreflightRunner<'_> {
         let leases = self.cluster.leases(&workload.reference).await;
         Ok((
             doubt.map(|doubt| format!("the trial pod runs next to the workload's pods, although {doubt}")),
-            preflight::standby_gap(&leases, pods.iter().filter(|pod| workload.owns(pod))),
+            startup::standby_gap(&leases, pods.iter().filter(|pod| workload.owns(pod))),
         ))
     }
 
@@ -146,7 +147,7 @@ impl PreflightRunner<'_> {
         Ok(match mode {
             None => None,
             Some(StartupMode::Pod) => self.cluster.trial_context(reference).await?.refusal(reference, values),
-            Some(StartupMode::Replace) => preflight::replace_refusal(reference, &self.cluster.budget(workload).await?)
+            Some(StartupMode::Replace) => startup::replace_refusal(reference, &self.cluster.budget(workload).await?)
                 .or(self.partition_refusal(workload).await?),
         })
     }

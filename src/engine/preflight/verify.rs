@@ -5,16 +5,15 @@ use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::pod_config;
 use crate::core::analysis::auto;
+use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
 use crate::core::analysis::policy::EvaluatorSpec;
-use crate::core::evidence::caveat::GapReason;
-use crate::core::evidence::caveat::{Gap, OptionalCheck};
 use crate::core::model::pod::PodView;
 use crate::core::model::steps::Steps;
 use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::startup::{TrialContext, standby_gap};
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::startup::StartupMode;
-use crate::core::startup::preflight::{TrialContext, standby_gap};
+use crate::core::record::startup::StartupMode;
 
 impl PreflightRunner<'_> {
     /// Chooses each check that `spec` does not set itself.

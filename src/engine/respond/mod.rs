@@ -1,5 +1,5 @@
 //! The engine of `kapr respond`: watches Evictions and runs a task for each one in which this responder is active.
-//! `core::respond::task` decides, and `hook` does the work.
+//! `core::eviction::respond::task` decides, and `hook` does the work.
 
 mod task;
 
@@ -13,11 +13,11 @@ use self::task::{EvictionUpdates, ResponderTaskResult, ResponderTaskRunner};
 use crate::clock::Clock;
 use crate::cluster::eviction::assignments::{Assignment, KubeAssignments};
 use crate::cluster::{KubeLifecycle, WatchEvent};
+use crate::core::base::level::Level;
 use crate::core::eviction::objects::EvictionView;
-use crate::core::level::Level;
+use crate::core::eviction::respond::event::{Event, ResponderTaskState, ResponderTotals};
+use crate::core::eviction::respond::task::is_active_responder;
 use crate::core::model::pod::PodUid;
-use crate::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
-use crate::core::respond::task::is_active_responder;
 use crate::hook::Hook;
 
 /// Receives responder events.

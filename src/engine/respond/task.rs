@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use super::{Responder, ResponderEventSink, ShutdownPhase};
 use crate::cluster::eviction::assignments::Assignment;
 use crate::cluster::eviction::{Lifecycle as _, LifecycleWriteResult, TargetPodFilter};
+use crate::core::base::level::Level;
+use crate::core::base::time::elapsed;
 use crate::core::eviction::objects::{EvictionView, TargetPod};
+use crate::core::eviction::respond::event::{Event, ResponderTaskEvent, ResponderTaskState};
+use crate::core::eviction::respond::task::{HookOutcome, ResponderAction, ResponderTask};
 use crate::core::eviction::write::{EvictionObjectRef, ResponderReport};
-use crate::core::level::Level;
-use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState};
-use crate::core::respond::task::{HookOutcome, ResponderAction, ResponderTask};
-use crate::core::time::elapsed;
 use crate::hook::{Hook, HookInput, HookLine, HookResult};
 
 /// Retry interval for reading the pod.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::core::time::ConnectedInstant;
+use crate::core::base::time::ConnectedInstant;
 
 #[derive(Debug)]
 pub(crate) struct ConnectedClock {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use crate::core::journal::Entry;
-use crate::core::run::wait_reason::WaitingOn;
+use crate::core::record::journal::Entry;
+use crate::core::rollout::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal, WRITE_RETRY_DELAY};
 use crate::store::{RecordOwner, Store, StoreError};
 

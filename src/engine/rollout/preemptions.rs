@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::cluster::KubeCluster;
 use crate::core::model::pod::PodUid;
-use crate::core::rollout::Rollout;
+use crate::core::rollout::machine::Rollout;
 
 /// Timeout for a read of preempted pods that blocks the reconcile loop.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -14,15 +14,15 @@ use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
-use crate::core::adopt::Adoptable;
-use crate::core::level::Level;
+use crate::core::base::level::Level;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
-use crate::core::outcome::{Goal, Outcome};
-use crate::core::run::event::Event;
-use crate::core::run::outcome::{Conclusion, RunOutcome};
-use crate::core::run::result::RunResult;
-use crate::core::run::wait_reason::WaitReason;
-use crate::core::suggestion::{Suggestion, Verb, command, deploy_command};
+use crate::core::model::suggestion::{Suggestion, Verb, command, deploy_command};
+use crate::core::record::run::outcome::{Conclusion, RunOutcome};
+use crate::core::rollout::adopt::Adoptable;
+use crate::core::rollout::event::Event;
+use crate::core::rollout::outcome::{Goal, Outcome};
+use crate::core::rollout::run_result::RunResult;
+use crate::core::rollout::wait_reason::WaitReason;
 
 /// The reporter of one workload. It prints progress and problems to stderr, and keeps its result for the summary.
 pub(crate) struct AdoptReporter {

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::core::evidence::Checks;
-use crate::core::evidence::scope::CheckScope;
-use crate::core::outcome::{Goal, Outcome};
-use crate::core::suggestion::Suggestion;
+use crate::core::model::suggestion::Suggestion;
+use crate::core::record::evidence::Checks;
+use crate::core::record::evidence::scope::CheckScope;
+use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::state_style::{BAD, GOOD};

@@ -6,7 +6,7 @@ use super::measurement;
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::measurement::{Measurement, PodMeasurement};
-use crate::core::journal::{RunStarted, StepRecord};
+use crate::core::record::journal::{RunStarted, StepRecord};
 use crate::render::term::text;
 
 /// In terminal cells.

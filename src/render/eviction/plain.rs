@@ -6,11 +6,11 @@ use std::io;
 use jiff::{SignedDuration, Timestamp};
 
 use super::wording;
+use crate::core::base::level::Level;
 use crate::core::eviction::event::{Event, PodEvent};
 use crate::core::eviction::objects::ResponderView;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::pod_state::PodState;
-use crate::core::level::Level;
 use crate::core::model::pod::PodUid;
 use crate::render::Reporter;
 use crate::render::term::sink::Sink;

@@ -12,7 +12,7 @@ use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
-use crate::core::suggestion::Suggestion;
+use crate::core::model::suggestion::Suggestion;
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::state_style::{BAD, GOOD, WARNING};

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use jiff::{SignedDuration, Timestamp};
 
+use crate::core::base::time::{after, elapsed};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
 use crate::core::eviction::event::{Blocked, PodEvent, Started};
@@ -11,7 +12,6 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::pod_state::PodState;
-use crate::core::time::{after, elapsed};
 use crate::render::rollout::state_style::{BAD, CLOCK, GOOD, IN_FLIGHT};
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;

@@ -3,10 +3,10 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
-use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
-use crate::core::run::event::Event as RunEvent;
-use crate::core::run::wait_reason::WaitingOn;
-use crate::core::time::elapsed;
+use crate::core::base::time::elapsed;
+use crate::core::rollout::event::Event as RunEvent;
+use crate::core::rollout::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
+use crate::core::rollout::wait_reason::WaitingOn;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::shown_steps::ShownSteps;
 use crate::render::rollout::{state_style, wording};

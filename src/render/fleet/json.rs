@@ -5,7 +5,7 @@ use std::io;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::fleet::{FleetEvent, FleetMember};
+use crate::core::rollout::fleet::{FleetEvent, FleetMember};
 use crate::render::Reporter;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;

@@ -20,9 +20,9 @@ use self::summary::Summary;
 use super::term::mode::Mode;
 use super::term::text;
 use super::{Reporter, Streams, select_reporter};
-use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted, RequestsDelta, WorkloadOutcome};
 use crate::core::model::resources::ResourceKey;
-use crate::core::outcome::{Goal, Outcome};
+use crate::core::rollout::fleet::{FleetEvent, FleetMember, FleetStarted, RequestsDelta, WorkloadOutcome};
+use crate::core::rollout::outcome::{Goal, Outcome};
 
 const BUDGET_EXCEEDED: &str = "--max-failed exceeded: not starting more workloads";
 

@@ -6,10 +6,10 @@ use std::io;
 use jiff::Timestamp;
 
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
-use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted};
-use crate::core::level::Level;
-use crate::core::run::event::Event as RunEvent;
-use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+use crate::core::base::level::Level;
+use crate::core::rollout::event::Event as RunEvent;
+use crate::core::rollout::fleet::{FleetEvent, FleetMember, FleetStarted};
+use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::shown_steps::ShownSteps;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::table::table;
 use super::{member_name, outcome_text, requests_delta_text};
 use crate::core::analysis::auto;
-use crate::core::fleet::{FleetItem, FleetMember, RequestsDelta};
-use crate::core::outcome::Outcome;
+use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta};
+use crate::core::rollout::outcome::Outcome;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::checks::grouped_by_text;
@@ -121,10 +121,10 @@ fn abridged(mut lines: Vec<String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::evidence::caveat::{Gap, OptionalCheck};
-    use crate::core::evidence::scope::PlannedChecks;
-    use crate::core::fleet::WorkloadOutcome;
+    use crate::core::analysis::caveat::{Gap, OptionalCheck};
     use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+    use crate::core::record::evidence::scope::PlannedChecks;
+    use crate::core::rollout::fleet::WorkloadOutcome;
 
     fn item(index: usize, outcome: Outcome, reason: &str) -> FleetItem {
         let workload =

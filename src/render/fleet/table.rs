@@ -1,9 +1,9 @@
 //! The table of a fleet's plan and result. It takes more lines before it cuts a name, and never drops a value.
 
 use super::delta_cells;
-use crate::core::evidence::CheckResult;
-use crate::core::fleet::{FleetItem, FleetMember};
-use crate::core::outcome::Outcome;
+use crate::core::record::evidence::CheckResult;
+use crate::core::rollout::fleet::{FleetItem, FleetMember};
+use crate::core::rollout::outcome::Outcome;
 use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use crate::render::term::text;
 

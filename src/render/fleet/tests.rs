@@ -6,14 +6,14 @@ use super::board::Board;
 use super::json::Json;
 use super::plain::Plain;
 use super::summary::Summary;
-use crate::core::exit::Exit;
-use crate::core::fleet::{
+use crate::core::base::exit::Exit;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::rollout::event::Event as RunEvent;
+use crate::core::rollout::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, MaxFailed, RequestsDelta, WorkloadOutcome,
 };
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::outcome::{Goal, Outcome};
-use crate::core::run::event::Event as RunEvent;
-use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+use crate::core::rollout::outcome::{Goal, Outcome};
+use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::event_fixtures::{EventScript, SharedBuffer};

@@ -5,7 +5,9 @@ use std::io;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::core::{eviction, respond, run};
+use crate::core::eviction;
+use crate::core::eviction::respond;
+use crate::core::rollout;
 use crate::render::Reporter;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
@@ -16,7 +18,7 @@ pub(crate) trait JsonEvent: Serialize {
     fn is_result(&self) -> bool;
 }
 
-impl JsonEvent for run::event::Event {
+impl JsonEvent for rollout::event::Event {
     fn is_notice(&self) -> bool {
         matches!(self, Self::Notice { .. })
     }

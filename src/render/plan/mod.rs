@@ -14,13 +14,13 @@ use super::term::text;
 use super::usage;
 use crate::core::model::operator_owner;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
+use crate::core::model::suggestion::{command, hint};
 use crate::core::preflight::capacity::Shortage;
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::preflight::runtime;
+use crate::core::preflight::startup::description;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::run::policy::Pause;
-use crate::core::startup::preflight::description;
-use crate::core::suggestion::{command, hint};
+use crate::core::record::run::policy::Pause;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::change::key_label;
 

@@ -1,9 +1,9 @@
 //! The next steps for a branch whose values are refused.
 
 use crate::core::model::revision::SHORT_LENGTH;
+use crate::core::model::suggestion::{Hint, Suggestion, command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::Objection;
-use crate::core::suggestion::{Hint, Suggestion, command, from_git, hint};
+use crate::core::preflight::branch::objection::Objection;
 use crate::render::term::shell::Shell;
 use crate::render::term::text::shell_quote;
 

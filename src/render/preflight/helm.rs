@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::resources::{ContainerResources, Slot};
+use crate::core::model::suggestion::{Hint, command, deploy_command, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::suggestion::{Hint, command, deploy_command, hint};
 
 pub(super) fn hints(
     workload: &WorkloadRef,

@@ -1,9 +1,9 @@
 //! Messages and hints for a workload that has no values to keep.
 
 use crate::core::model::resources::format_set_flags;
-use crate::core::standing::LapseReason;
-use crate::core::standing::lapse::ValuesError;
-use crate::core::suggestion::{Hint, command, hint};
+use crate::core::model::suggestion::{Hint, command, hint};
+use crate::core::record::standing::LapseReason;
+use crate::core::record::standing::lapse::ValuesError;
 
 pub(super) fn message(error: &ValuesError) -> String {
     match error {

@@ -7,9 +7,9 @@ use std::fmt::Write as _;
 
 use super::report::{code_span, cost_change};
 use super::term::text::{plural, sanitize, truncate_middle};
+use crate::core::base::name_list::name_list;
 use crate::core::model::resources::ResourceKey;
-use crate::core::name_list::name_list;
-use crate::core::report::{Prices, RequestsChange};
+use crate::core::status::report::{Prices, RequestsChange};
 
 /// In bytes, for the lines of all sections. GitHub takes 65,536 characters, and a script adds some.
 const BUDGET: usize = 52_000;

@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use super::{Section, ValueRow, code, document, prose, total};
-use crate::core::evidence::Checks;
-use crate::core::evidence::scope::CheckScope;
+use crate::core::analysis::usage::UsageHistory;
+use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
-use crate::core::name_list::name_list;
+use crate::core::preflight::branch::objection::Unvalidated;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::report::{Prices, RequestsChange};
-use crate::core::review::{Decision, MAX_FIELDS, Review, Unvalidated};
-use crate::core::run::policy::Pause;
-use crate::core::standing::lowered;
-use crate::core::usage::UsageHistory;
+use crate::core::record::evidence::Checks;
+use crate::core::record::evidence::scope::CheckScope;
+use crate::core::record::run::policy::Pause;
+use crate::core::record::standing::lowered;
+use crate::core::review::{Decision, MAX_FIELDS, Review};
+use crate::core::status::report::{Prices, RequestsChange};
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
 use crate::render::review::{BranchReview, BranchRun, ChangedObject};
 use crate::render::rollout::caveats::Detail;

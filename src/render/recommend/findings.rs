@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::rules::{replacement_fields, replacement_text};
 use super::{RecommendView, flags};
+use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
-use crate::core::name_list::name_list;
 use crate::core::recommend::{Inclusion, NoteKind, WorkloadRecommendation};
 use crate::render::term::page::Page;
 use crate::render::term::text::plural;

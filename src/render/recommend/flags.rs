@@ -3,8 +3,8 @@
 use super::RecommendView;
 use super::balance::{SCREEN_COLUMNS, fitted};
 use super::rules::amounts;
+use crate::core::model::suggestion::{Hint, Suggestion};
 use crate::core::recommend::{Flag, FlagAdvice, Holding};
-use crate::core::suggestion::{Hint, Suggestion};
 use crate::render::pull_request::{Section, code};
 use crate::render::term::page::Page;
 use crate::render::term::table::DETAIL_INDENT;

@@ -21,15 +21,15 @@ use super::term::page::Page;
 use super::term::table::TruncateAt;
 use super::term::text::{self, plural, sanitize};
 use super::usage::charts;
-use crate::core::fleet::RequestsDelta;
+use crate::core::analysis::usage::{UsageHistory, is_fully_covered, short_duration};
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::suggestion::{Hint, Suggestion, hint, new_branch};
 use crate::core::recommend::{
     Capacity, ContainerRecommendation, Inclusion, NodeFill, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
 };
-use crate::core::report::Prices;
-use crate::core::suggestion::{Hint, Suggestion, hint, new_branch};
-use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
+use crate::core::rollout::fleet::RequestsDelta;
+use crate::core::status::report::Prices;
 use crate::render::connection_flags::ConnectionFlags;
 
 #[derive(Debug)]

@@ -1,8 +1,8 @@
 //! The table of recommended values. In a narrow terminal, it drops the totals, or lists the values below each row.
 
 use super::{KEYS, RecommendView, change, marker};
+use crate::core::analysis::usage::short_duration;
 use crate::core::recommend::WorkloadRecommendation;
-use crate::core::usage::short_duration;
 use crate::render::fleet::delta_cells;
 use crate::render::rollout::change::key_label;
 use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
@@ -106,9 +106,9 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::analysis::usage::UsageSummary;
     use crate::core::recommend::{Candidate, ContainerRecommendation, Totals, WorkloadRecommendation};
     use crate::core::testing::{self, parse_resources};
-    use crate::core::usage::UsageSummary;
     use crate::render::connection_flags::ConnectionFlags;
 
     #[rstest]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::usage::UsageSummary;
 use crate::core::recommend::{Candidate, Rule};
 use crate::core::testing::{self, parse_resources};
-use crate::core::usage::UsageSummary;
 
 /// Ten workloads with long names. Each has a cut, a risk, a note, a warning, and a rule of its own.
 fn overview() -> RecommendView {

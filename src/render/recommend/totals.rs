@@ -1,10 +1,10 @@
 //! The totals below the recommended values.
 
 use super::RecommendView;
-use crate::core::fleet::RequestsDelta;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
 use crate::core::recommend::WorkloadRecommendation;
+use crate::core::rollout::fleet::RequestsDelta;
 use crate::render::fleet::requests_delta_text;
 use crate::render::report::cost_change;
 use crate::render::term::page::Page;

@@ -7,7 +7,7 @@ use super::figures::{evaluator_description, format_value};
 use super::wording::{Format, format_minute};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::measurement::{GroupStats, Measurement};
-use crate::core::report::{EvaluatorMeasurements, RunReport};
+use crate::core::status::report::{EvaluatorMeasurements, RunReport};
 use crate::render::analysis::measurement;
 use crate::render::term::text::{age_at, plural};
 

@@ -8,7 +8,7 @@ use crate::core::analysis::evaluators::{
 use crate::core::analysis::unit::Unit;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
-use crate::core::report::{Prices, RequestsChange};
+use crate::core::status::report::{Prices, RequestsChange};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;

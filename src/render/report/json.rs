@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 
 use super::wording::{Format, no_change_reason};
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::report::{CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunReport};
+use crate::core::status::report::{
+    CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunReport,
+};
 use crate::render::followup;
 
 pub(crate) fn json(report: &Report) -> Value {

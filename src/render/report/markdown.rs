@@ -7,7 +7,7 @@ use super::chart::Chart;
 use super::figures::Figure;
 use super::section::Section;
 use super::wording::{Advice, Format};
-use crate::core::report::Report;
+use crate::core::status::report::Report;
 use crate::render::term::text::plural;
 
 pub(crate) fn markdown(report: &Report) -> String {

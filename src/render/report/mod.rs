@@ -1,6 +1,6 @@
 //! Reports as HTML, Markdown and JSON. The HTML page is self-contained, which its Content-Security-Policy enforces.
 //!
-//! Totals and conclusions are computed in `core/report/`.
+//! Totals and conclusions are computed in `core/status/report/`.
 
 mod chart;
 mod figures;
@@ -27,7 +27,7 @@ pub(crate) use self::figures::cost_change;
 use self::section::Section;
 pub(crate) use self::wording::code_span;
 use self::wording::{Format, count_with_verb, format_minute, no_change_reason, prices_note, sanitized};
-use crate::core::report::{Report, ReportScope, RunEffect, Totals};
+use crate::core::status::report::{Report, ReportScope, RunEffect, Totals};
 use crate::render::term::text::plural;
 
 const STYLE: &str = include_str!("../../../templates/report/style.css");

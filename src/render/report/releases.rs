@@ -2,7 +2,7 @@
 
 use super::section::verdict_text;
 use super::wording::{Format, count_with_verb};
-use crate::core::report::ReleaseReport;
+use crate::core::status::report::ReleaseReport;
 
 pub(super) struct ReleaseSection {
     pub name: String,

@@ -6,14 +6,14 @@ use super::chart::{Bar, Chart, bars, step_label};
 use super::figures::{Figure, cost_change, key_label};
 use super::usage_chart::UsagePlot;
 use super::wording::{Advice, Format, baseline_text, format_minute, no_change_reason, status_badge, undo_advice};
-use crate::core::final_check::FinalCheck;
-use crate::core::followup::{Attention, CheckedCut, FollowUp, Held};
-use crate::core::journal::PodDisposition;
-use crate::core::report::{
+use crate::core::analysis::usage::{UsageHistory, short_duration};
+use crate::core::record::journal::PodDisposition;
+use crate::core::rollout::final_check::FinalCheck;
+use crate::core::status::followup::{Attention, CheckedCut, FollowUp, Held};
+use crate::core::status::history::HistoryEntry;
+use crate::core::status::report::{
     CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue,
 };
-use crate::core::status::history::HistoryEntry;
-use crate::core::usage::{UsageHistory, short_duration};
 use crate::render::followup;
 use crate::render::rollout::checks;
 use crate::render::rollout::wording::{outcome_label, preempted_summary};

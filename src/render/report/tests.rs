@@ -8,15 +8,15 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::expected::AnalysisGroup;
 use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::usage::UsageHistory;
 use crate::core::analysis::verdict::Verdict;
-use crate::core::journal::Entry;
-use crate::core::lease::LeaseHolder;
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::report::{LiveWorkload, Prices, ReportInputs, RunReport};
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::usage::UsageHistory;
+use crate::core::record::journal::Entry;
+use crate::core::record::lease::LeaseHolder;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::status::report::{LiveWorkload, Prices, ReportInputs, RunReport};
 use crate::render::record_fixtures::{self, RecordBuilder};
 
 /// Markup, a mention, a link, code and terminal control characters.
@@ -81,7 +81,7 @@ fn analyzed_run(text: &str, evaluator: &str) -> RecordBuilder {
     run.started.history = vec![usage_history(text)];
     builder.select(0, &pods[..2]);
     builder.advance(12);
-    let generations = crate::core::journal::Generations::default();
+    let generations = crate::core::record::journal::Generations::default();
     builder.write(vec![Entry::AtTarget { step: 0, pods: 2, generations }, Entry::Analyzing { step: 0 }]);
     for percent in [3, 4] {
         builder.advance(60);

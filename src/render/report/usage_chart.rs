@@ -6,10 +6,10 @@ use jiff::Timestamp;
 
 use super::chart::{percent, x_position};
 use super::wording::Format;
+use crate::core::analysis::usage::HOUR;
+use crate::core::base::time::elapsed;
 use crate::core::model::resources::ResourceKey;
-use crate::core::report::{UsageChart, ValueStep};
-use crate::core::time::elapsed;
-use crate::core::usage::HOUR;
+use crate::core::status::report::{UsageChart, ValueStep};
 
 /// Vertical bounds of the plot area, in pixels.
 const TOP: u64 = 26;

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use super::figures::{Figure, evaluator_description, key_label};
-use crate::core::final_check::FinalCheck;
+use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, Resources};
-use crate::core::name_list::name_list;
-use crate::core::report::{
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::rollout::final_check::FinalCheck;
+use crate::core::status::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
     RunReport, TargetValue, UnknownEffect,
 };
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
 use crate::render::term::text::{self, plural};
 
 /// A sentence and its optional command.

@@ -1,10 +1,9 @@
 //! What the checks of a plan or result do not cover, in a few plain lines. `-o wide` and `status` have the details.
 
+use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck, Remark};
 use crate::core::analysis::evaluators::cpu_starvation;
-use crate::core::evidence::caveat::{Gap, OptionalCheck};
-use crate::core::evidence::caveat::{GapReason, Remark};
-use crate::core::evidence::scope::CheckScope;
-use crate::core::evidence::{CheckResult, Checks};
+use crate::core::record::evidence::scope::CheckScope;
+use crate::core::record::evidence::{CheckResult, Checks};
 use crate::render::term::text;
 
 /// The most lines that caveats take on a terminal.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use super::caveats::{Caveats, Detail};
 use super::wording;
-use crate::core::evidence::caveat::OptionalCheck;
-use crate::core::evidence::scope::CheckScope;
-use crate::core::evidence::{CheckResult, Checks};
-use crate::core::fleet::FleetMember;
+use crate::core::analysis::caveat::OptionalCheck;
 use crate::core::preflight::PreflightReport;
-use crate::core::run::outcome::{Conclusion, StopReason};
-use crate::core::run::result::RunResult;
-use crate::core::startup::preflight::NOT_TESTED;
+use crate::core::preflight::startup::NOT_TESTED;
+use crate::core::record::evidence::scope::CheckScope;
+use crate::core::record::evidence::{CheckResult, Checks};
+use crate::core::record::run::outcome::{Conclusion, StopReason};
+use crate::core::rollout::fleet::FleetMember;
+use crate::core::rollout::run_result::RunResult;
 use crate::render::term::text;
 
 /// The maximum number of workloads named in a warning.

@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use super::state_style::{self, DisplayPriority, STATE_ORDER, StateCounts, StateStyle};
 use super::view_model::{Row, RunHeader, RunViewModel, StepPhase, StepRow};
 use super::wording;
-use crate::core::level::Level;
-use crate::core::run::pod_state::PodState;
+use crate::core::base::level::Level;
+use crate::core::record::run::pod_state::PodState;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
@@ -326,7 +326,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::run::event::{Event, ResumedStep};
+    use crate::core::rollout::event::{Event, ResumedStep};
     use crate::render::event_fixtures::{self, EventScript};
 
     /// The view model `seconds` after the start, and that time.

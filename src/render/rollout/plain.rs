@@ -11,12 +11,12 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::view_model::RunViewModel;
 use super::wording;
-use crate::core::level::Level;
+use crate::core::base::level::Level;
 use crate::core::model::steps::Share;
-use crate::core::run::event::{Event, PodEvent, Started};
-use crate::core::run::pod_state::PodState;
-use crate::core::run::result::RunResult;
-use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::event::{Event, PodEvent, Started};
+use crate::core::rollout::run_result::RunResult;
+use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::analysis::measurement;
 use crate::render::term::sink::Sink;

@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::view_model::{RunViewModel, StepPhase};
-use crate::core::run::pod_state::PodState;
+use crate::core::record::run::pod_state::PodState;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 

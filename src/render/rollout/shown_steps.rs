@@ -1,7 +1,7 @@
 //! The steps of a run as its progress numbers them: without those that add no pod.
 
 use crate::core::model::steps::Share;
-use crate::core::run::event::Event;
+use crate::core::rollout::event::Event;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShownSteps(Vec<Step>);

@@ -1,6 +1,6 @@
 //! The display style of each pod state: symbol, label and priority.
 
-use crate::core::run::pod_state::PodState;
+use crate::core::record::run::pod_state::PodState;
 use crate::render::term::style::TextStyle;
 
 /// The display priority when not every pod fits, highest first.

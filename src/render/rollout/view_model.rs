@@ -10,12 +10,12 @@ use super::shown_steps::ShownSteps;
 use super::state_style::{DisplayPriority, StateCounts, StateStyle};
 use super::wording;
 use crate::core::analysis::measurement::Measurement;
-use crate::core::level::Level;
+use crate::core::base::level::Level;
 use crate::core::model::steps::Share;
-use crate::core::run::cause::Cause;
-use crate::core::run::event::{Event, PodEvent, ResumedStep, Started};
-use crate::core::run::pod_state::PodState;
-use crate::core::run::wait_reason::WaitingOn;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::event::{Event, PodEvent, ResumedStep, Started};
+use crate::core::rollout::wait_reason::WaitingOn;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text;
 

@@ -1,9 +1,9 @@
 //! The reason and message of the Kubernetes Event for a run's start and result.
 
 use super::wording;
-use crate::core::run::cause::Cause;
-use crate::core::run::event::Event;
-use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::rollout::event::Event;
 use crate::render::term::text;
 
 /// Keeps a message near the 1 kB limit of `events.k8s.io`.

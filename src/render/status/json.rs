@@ -3,13 +3,12 @@
 use serde_json::{Value, json};
 
 use super::workload::{StatusView, is_paused_for_adoption, last_finished};
-use crate::core::evidence::scope::CheckScope;
-use crate::core::journal::{Run, Stage, outcome_name};
-use crate::core::lease::LeaseHolder;
-use crate::core::lease::format_holder;
 use crate::core::model::pod::ContainerView;
 use crate::core::model::resize::applied_resources;
 use crate::core::preflight::argo::repair_command;
+use crate::core::record::evidence::scope::CheckScope;
+use crate::core::record::journal::{Run, Stage, outcome_name};
+use crate::core::record::lease::{LeaseHolder, format_holder};
 use crate::core::status::{PodStatus, Status, state_name, state_since, step_of};
 use crate::render::format::document::Document;
 

@@ -3,13 +3,13 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::final_check::{FinalCheck, Problem};
-use crate::core::followup::FollowUp;
-use crate::core::journal::{PodDisposition, Record, Run, Stage, outcome_name};
-use crate::core::lease::LeaseHolder;
-use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::run::outcome::RunOutcome;
+use crate::core::record::evidence::problem::Problem;
+use crate::core::record::journal::{PodDisposition, Record, Run, Stage, outcome_name};
+use crate::core::record::lease::{LeaseHolder, format_holder};
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::rollout::final_check::FinalCheck;
+use crate::core::status::followup::FollowUp;
 use crate::core::status::{recorded_subcommands, state_name, state_since, step_of};
 use crate::render::followup;
 use crate::render::rollout::wording;

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::journal::Record;
 use crate::core::model::resources::Slot;
-use crate::core::standing::timeline::{Hold, HoldCause, Rejection, RejectionKind, ValueTimelines};
+use crate::core::record::journal::Record;
+use crate::core::record::standing::timeline::{Hold, HoldCause, Rejection, RejectionKind, ValueTimelines};
 use crate::render::rollout::change;
 use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text;

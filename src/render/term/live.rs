@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::sink::Sink;
 use super::text;
-use crate::core::run::event::Event;
+use crate::core::rollout::event::Event;
 use crate::render::Reporter;
 use crate::render::rollout::view_model::RunViewModel;
 
@@ -351,11 +351,11 @@ mod tests {
         term.replay(&script);
         let started = script.now();
         for (i, pod) in pods.enumerate() {
-            let event = crate::core::run::event::PodEvent {
+            let event = crate::core::rollout::event::PodEvent {
                 name: EventScript::name(pod),
                 node: None,
                 step: 0,
-                state: crate::core::run::pod_state::PodState::Ready,
+                state: crate::core::record::run::pod_state::PodState::Ready,
                 message: String::new(),
                 restoring: false,
             };

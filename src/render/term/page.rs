@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::{Display, Write as _};
 
 use super::text;
-use crate::core::suggestion::Hint;
+use crate::core::model::suggestion::Hint;
 use crate::render::connection_flags::ConnectionFlags;
 
 /// A page builder. Input must already be sanitized (`text::sanitize`); tables sanitize their own cells.

@@ -2,7 +2,7 @@
 //!
 //! Independent of events and styles.
 
-use crate::core::name_list::name_list;
+use crate::core::base::name_list::name_list;
 use crate::render::term::shell::Shell;
 use std::borrow::Cow;
 use std::fmt::Write as _;

@@ -34,7 +34,8 @@ use super::render::helm::user_values;
 use super::render::{Output, Renderer};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::{OtherChange, ResourceChange};
+use crate::core::preflight::branch::resource_change::ResourceChange;
+use crate::core::preflight::branch::values::OtherChange;
 use crate::manifest::path::{Segment, dotted, is_well_formed};
 
 /// The files of one commit. Its methods block while renderers run.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Committed, Rendition, resource_changes};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::ResourceChange;
+use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::application_set::is_application_set;
 use crate::repository::files::is_yaml;

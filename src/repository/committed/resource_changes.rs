@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::core::review::ResourceChange;
+use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::repository::json::{self, items};
 
 /// An item of a list that comes or goes is no change, unless it takes the place of another, or is an override.

@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::diagnostic::{Diagnostic, InputError};
 use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
-use crate::core::digest::MAX_NAME_LEN;
+use crate::core::base::digest::MAX_NAME_LEN;
+use crate::core::base::quote::{escape_unprintable, quote, shorten};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
-use crate::core::quote::{escape_unprintable, quote, shorten};
-use crate::core::run::policy::PolicyPatch;
+use crate::core::record::run::policy::PolicyPatch;
 
 /// KRR's placeholders for a missing recommendation.
 const NO_VALUE: [&str; 6] = ["", "?", "unset", "none", "null", "nan"];

@@ -4,8 +4,8 @@
 use csv::{ReaderBuilder, Trim};
 
 use super::Scan;
+use crate::core::base::quote::NO_BREAK_SPACES;
 use crate::core::model::resources::ResourceKey;
-use crate::core::quote::NO_BREAK_SPACES;
 use crate::source::diagnostic::InputError;
 use crate::source::text::LineCounter;
 

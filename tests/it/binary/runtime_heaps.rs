@@ -80,7 +80,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     let want = "container app: _JAVA_OPTIONS comes from a Secret, which is never read: it is unknown whether the heap of the JVM \
                 fits limits.memory 126Mi";
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
-    assert_eq!(plan["notes"], json!([want, kapr::core::startup::preflight::NOT_TESTED, NO_ANALYSIS_NOTE]));
+    assert_eq!(plan["notes"], json!([want, kapr::core::preflight::startup::NOT_TESTED, NO_ANALYSIS_NOTE]));
     // `plan` works without permission to read ConfigMaps.
     cluster.sandbox.deny(vec![DenyRule::new("get", "", "configmaps", "")]);
     let planned = run(&workdir, "plan", "126Mi", &[]);

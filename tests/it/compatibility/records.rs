@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use kapr::core::journal::{Append, CompactedHistory, Record};
-use kapr::core::lease::LeaseHolder;
+use kapr::core::record::journal::{Append, CompactedHistory, Record};
+use kapr::core::record::lease::LeaseHolder;
 use kapr::core::status::history::history_entries;
 use rstest::rstest;
 use serde::Serialize;

@@ -2,7 +2,9 @@
 //! sandbox's emulation must give the same results.
 
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::core::persist::{Persist, PersistDecision, PersistRequest, PolicyManifest, TemplateResources, decide};
+use kapr::core::record::persist::{
+    Persist, PersistDecision, PersistRequest, PolicyManifest, TemplateResources, decide,
+};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, container};

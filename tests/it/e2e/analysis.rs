@@ -3,8 +3,8 @@
 //! The scrape timeout is two seconds. A node too loaded to respond in time has no series, and these tests fail.
 
 use jiff::Timestamp;
-use kapr::core::run::cause::Cause;
-use kapr::core::run::outcome::RunOutcome;
+use kapr::core::record::run::cause::Cause;
+use kapr::core::record::run::outcome::RunOutcome;
 use kapr::metrics::Metrics as _;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -128,7 +128,7 @@ fn assert_failure_recorded(ns: &TestNamespace, times: &[Timestamp]) {
     let record = ns.record("deployment-web");
     assert_eq!(record.compacted.denied.len(), 1);
     let run = record.run.as_ref().unwrap();
-    let kapr::core::journal::Stage::Ended { outcome: RunOutcome::RolledBack { cause }, .. } = &run.stage else {
+    let kapr::core::record::journal::Stage::Ended { outcome: RunOutcome::RolledBack { cause }, .. } = &run.stage else {
         panic!("{:?}", run.stage)
     };
     let Cause::Analysis { evaluator, message, query, seen, .. } = cause else { panic!("{cause:?}") };

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kapr::core::journal::Stage;
-use kapr::core::run::outcome::RunOutcome;
+use kapr::core::record::journal::Stage;
+use kapr::core::record::run::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::json;
 

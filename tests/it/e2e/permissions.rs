@@ -1,7 +1,7 @@
 //! Real RBAC: docs/rbac.yaml is sufficient, the built-in roles are not, and a permission can be revoked during a run.
 
-use kapr::core::exit::Exit;
-use kapr::core::run::outcome::StopReason;
+use kapr::core::base::exit::Exit;
+use kapr::core::record::run::outcome::StopReason;
 use rstest::rstest;
 use serde_json::{Value, json};
 

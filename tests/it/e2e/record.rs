@@ -5,7 +5,7 @@ use std::io::Read as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
-use kapr::core::journal::{Append, CompactedHistory, Record, Run};
+use kapr::core::record::journal::{Append, CompactedHistory, Record, Run};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Resizes that the node, validation, admission or RBAC rejects, and resizes that cannot be rolled back.
 
-use kapr::core::run::cause::Cause;
-use kapr::core::run::outcome::RunOutcome;
+use kapr::core::record::run::cause::Cause;
+use kapr::core::record::run::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::json;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use kapr::core::analysis::source::PrometheusSource;
+use kapr::core::analysis::usage::{Period, UsageQuery, UsageReader, UsageRisk, UsageTarget};
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::core::usage::{Period, UsageQuery, UsageReader, UsageRisk, UsageTarget};
 use kapr::engine::{query_permits, read_usage};
 use kapr::metrics::Metrics as _;
 use kapr::source::set;

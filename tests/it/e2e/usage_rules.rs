@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kapr::core::analysis::source::PrometheusSource;
+use kapr::core::analysis::usage::{Period, UsageQuery, UsageReader, UsageTarget};
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::core::usage::{Period, UsageQuery, UsageReader, UsageTarget};
 use kapr::engine::{query_permits, read_usage};
 
 use super::usage::start_prometheus;

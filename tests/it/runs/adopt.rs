@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kapr::core::adopt::options::AdoptOptions;
-use kapr::core::persist::Persist;
-use kapr::core::run::outcome::StopReason;
-use kapr::core::run::outcome::{Conclusion, RunOutcome};
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
+use kapr::core::record::persist::Persist;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::adopt::options::AdoptOptions;
+use kapr::core::rollout::run_result::RunResult;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -95,7 +94,7 @@ async fn a_rollback_keeps_earlier_values_validated() {
         harness.process("ann").execute(TestCommand::Rollout(values, single_step())).await.unwrap();
     }
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    let standing = kapr::core::standing::Standing::of(&harness.record().await, None, [].iter());
+    let standing = kapr::core::record::standing::Standing::of(&harness.record().await, None, [].iter());
     assert_eq!(standing.values(), *recommendation("app=requests.cpu=150m,limits.memory=256Mi").containers());
 }
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use kapr::core::adopt::options::AdoptOptions;
-use kapr::core::persist::Persist;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
-use kapr::core::startup::StartupMode;
+use kapr::core::record::persist::Persist;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::policy::Policy;
+use kapr::core::record::startup::StartupMode;
+use kapr::core::rollout::adopt::options::AdoptOptions;
+use kapr::core::rollout::run_result::RunResult;
 use kapr::sandbox::{Behavior, ClusterSnapshot};
 use rstest::rstest;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kapr::core::preflight::capacity::NodeDetail;
-use kapr::core::run::policy::Policy;
+use kapr::core::record::run::policy::Policy;
 use kapr::sandbox::{DenyRule, Fault, LoggedRequest, NodeConfig, Phase, SandboxConfig, StatusError, Version};
 use kapr::store::Store as _;
 use rstest::rstest;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kapr::core::run::cause::Cause;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::run::policy::Policy;
+use kapr::core::record::run::cause::Cause;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::policy::Policy;
 use kapr::sandbox::{NodeConfig, Sandbox, SandboxConfig, Version};
 use rstest::rstest;
 use serde_json::json;

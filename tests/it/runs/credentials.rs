@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
-use kapr::core::run::event::Event;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::event::Event;
+use kapr::core::rollout::run_result::RunResult;
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kapr::cluster::rbac::{RbacFeature, permissions_for};
-use kapr::core::exit::Exit;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::run::pod_state::PodState;
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
+use kapr::core::base::exit::Exit;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::pod_state::PodState;
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::run_result::RunResult;
 use kapr::sandbox::{DenyRule, Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use rstest::rstest;
 

@@ -2,12 +2,11 @@
 //! or an abort does to the policies.
 
 use bytes::Bytes;
-use kapr::core::journal::Entry;
-use kapr::core::persist::Persist;
-use kapr::core::run::outcome::StopReason;
-use kapr::core::run::outcome::{Conclusion, RunOutcome};
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
+use kapr::core::record::journal::Entry;
+use kapr::core::record::persist::Persist;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::run_result::RunResult;
 use kapr::sandbox::DenyRule;
 use serde_json::{Value, json};
 

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kapr::core::adopt::options::AdoptOptions;
-use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
-use kapr::core::exit::Exit;
-use kapr::core::persist::Persist;
-use kapr::core::run::outcome::StopReason;
-use kapr::core::run::pod_state::PodState;
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
-use kapr::core::startup::StartupMode::{self, Pod, Replace};
+use kapr::core::base::exit::Exit;
+use kapr::core::record::evidence::CheckResult::{Failed, NotChecked, Passed};
+use kapr::core::record::persist::Persist;
+use kapr::core::record::run::outcome::StopReason;
+use kapr::core::record::run::pod_state::PodState;
+use kapr::core::record::run::policy::Policy;
+use kapr::core::record::startup::StartupMode::{self, Pod, Replace};
+use kapr::core::rollout::adopt::options::AdoptOptions;
+use kapr::core::rollout::run_result::RunResult;
 use kapr::sandbox::{Behavior, ClusterSnapshot, SandboxConfig};
 use rstest::rstest;
 use serde_json::{Value, json};

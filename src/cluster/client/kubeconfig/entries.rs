@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::cluster::client::error::ConnectError;
-use crate::core::did_you_mean::nearest;
-use crate::core::name_list::name_list;
+use crate::core::base::did_you_mean::nearest;
+use crate::core::base::name_list::name_list;
 
 /// An item of a kubeconfig's `contexts`, `clusters` or `users`.
 #[derive(Default, Deserialize)]

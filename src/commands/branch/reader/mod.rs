@@ -16,7 +16,7 @@ use crate::commands::session::Session;
 use crate::commands::ui::signals::{self, Signals};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::{BranchValues, UpstreamValues};
+use crate::core::preflight::branch::values::{BranchValues, UpstreamValues};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::committed::objects::{self, ObjectChange, ObjectPair, RenderedObject};
 use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery, Synced, settings};

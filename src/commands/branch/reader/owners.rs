@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{BranchReader, Reading};
 use crate::commands::branch::deployed::{Deployed, Problem};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::BranchValues;
+use crate::core::preflight::branch::values::BranchValues;
 use crate::error::CommandResult;
 use crate::repository::committed::lineage::{Comparison, LineageChanges, OwnerChange, RevisionChange};
 use crate::repository::committed::{Rendition, SourceQuery, settings};

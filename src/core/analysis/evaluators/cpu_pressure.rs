@@ -5,6 +5,7 @@
 
 use super::psi::{self, CPU_WAITING, MIN_CONTENTION};
 use super::{MAX_IDLE_MILLICORES, USAGE};
+use crate::core::analysis::caveat::Remark;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
@@ -13,7 +14,6 @@ use crate::core::analysis::sample::{PodSample, SampleState};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::window::{SeriesIndex, Window};
-use crate::core::evidence::caveat::Remark;
 
 pub(crate) const NAME: &str = "cpu-pressure";
 

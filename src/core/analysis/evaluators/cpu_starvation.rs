@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::psi::{self, CPU_WAITING, MIN_CONTENTION};
 use super::{IDLE_PODS, USAGE};
+use crate::core::analysis::caveat::{GapReason, Remark};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
@@ -16,7 +17,6 @@ use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{SeriesIndex, Window};
-use crate::core::evidence::caveat::{GapReason, Remark};
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "cpu-starvation";

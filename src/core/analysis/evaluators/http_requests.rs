@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::core::analysis::caveat::GapReason;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
@@ -15,7 +16,6 @@ use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::Labels;
 use crate::core::analysis::traffic::Requests;
 use crate::core::analysis::window::{SeriesIndex, Window};
-use crate::core::evidence::caveat::GapReason;
 
 pub(crate) const LATENCY: &str = "latency";
 pub(crate) const ERRORS: &str = "errors";

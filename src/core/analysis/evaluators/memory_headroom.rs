@@ -3,6 +3,7 @@
 //! The working set includes active page cache, so a high value shows a risk of an OOM kill, not a certain one. The
 //! evaluator also fails on OOM-killed child processes, and warns about usage above a new memory request.
 
+use crate::core::analysis::caveat::Remark;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
@@ -12,7 +13,6 @@ use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::window::{SeriesIndex, Window};
-use crate::core::evidence::caveat::Remark;
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "memory-headroom";

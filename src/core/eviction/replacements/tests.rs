@@ -6,12 +6,12 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::journal::{Append, CompactedHistory, Entry, SCHEMA};
 use crate::core::model::revision::Revision;
-use crate::core::persist::Persist;
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
-use crate::core::run::policy::Policy;
+use crate::core::record::journal::{Append, CompactedHistory, Entry, SCHEMA};
+use crate::core::record::persist::Persist;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
 use crate::core::testing::{containers, pod, run_started, workload};
 
 const fn ended(ending: RunOutcome) -> Entry {

@@ -21,7 +21,7 @@ use super::objects::TargetPod;
 use super::owner::OwnerView;
 use super::requester::{DesiredEviction, PodEviction};
 use super::write::Write;
-use crate::core::time::elapsed;
+use crate::core::base::time::elapsed;
 
 /// That of a Deployment that cannot be read.
 const DEFAULT_PROGRESS_DEADLINE: Duration = Duration::from_mins(10);

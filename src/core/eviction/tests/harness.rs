@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::validation;
+use crate::core::base::time::after;
 use crate::core::eviction::cache::EvictionCache;
 use crate::core::eviction::controller::relevant_eviction;
 use crate::core::eviction::evictor::EvictResponse;
@@ -13,9 +14,7 @@ use crate::core::eviction::objects::{EvictionView, PodTermination, ResponderStat
 use crate::core::eviction::order::Responder;
 use crate::core::eviction::requester::{DesiredEviction, PodEviction};
 use crate::core::eviction::write::{ResponderReport, Write};
-use crate::core::model::pod::PodUid;
-use crate::core::model::pod::Target;
-use crate::core::time::after;
+use crate::core::model::pod::{PodUid, Target};
 
 // Responder names.
 pub(super) const A: &str = "a.example.com/x";

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::core::base::time::elapsed;
 use crate::core::eviction::cache::EvictionCache;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
 use crate::core::eviction::objects::{EvictionView, ResponderState, ResponderView};
 use crate::core::eviction::write::{EvictionStatusPatch, ResponderReport, Write};
-use crate::core::time::elapsed;
 
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
 

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::core::model::resize_errors::ResizePatchResult;
-use crate::core::model::resize_errors::shorten_capacity_error;
-use crate::core::name_list::name_list;
+use crate::core::base::name_list::name_list;
+use crate::core::model::resize_errors::{ResizePatchResult, shorten_capacity_error};
 use crate::core::preflight::plan::PodPlan;
 use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
-use crate::core::run::policy::OnInfeasible;
+use crate::core::record::run::policy::OnInfeasible;
 
 impl PreflightReport {
     /// The plan indices of the pods whose new requests exceed their node's allocatable resources. If the node was not

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
     use crate::core::model::pod::{PodUid, PodView};
     use crate::core::preflight::plan::{Plan, plan};
-    use crate::core::run::policy::Policy;
+    use crate::core::record::run::policy::Policy;
     use crate::core::testing::{self, parse_resources};
 
     const SERVER_MINOR: u32 = 37;

@@ -3,10 +3,10 @@
 use std::fmt;
 
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
+use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::model::workload::WorkloadView;
-use crate::core::persist::Persist;
-use crate::core::suggestion::command;
-use crate::core::suggestion::keeping::owner_advice;
+use crate::core::record::persist::Persist;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeAutoscaler {

@@ -2,12 +2,12 @@
 //! pods for a resize that does not fit, even against their PDBs. A dry run does not show this.
 
 use super::{NodeCapacity, NodePod, PodResize, Shortage, shortages};
-use crate::core::journal::{PodDisposition, Run};
+use crate::core::base::name_list::name_list;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{Amounts, Resources};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::name_list::name_list;
 use crate::core::preflight::plan::effective_resources;
+use crate::core::record::journal::{PodDisposition, Run};
 
 /// The first minor version in which a resize preempts pods.
 pub(crate) const RESIZE_PREEMPTION_SINCE: u32 = 38;
@@ -192,10 +192,10 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::journal::{Append, CompactedHistory, Entry, Record, SCHEMA, SelectedPod};
     use crate::core::model::pod::PodUid;
     use crate::core::preflight::plan::plan;
-    use crate::core::run::policy::Policy;
+    use crate::core::record::journal::{Append, CompactedHistory, Entry, Record, SCHEMA, SelectedPod};
+    use crate::core::record::run::policy::Policy;
     use crate::core::testing::{self, parse_resources};
 
     fn node_pod(name: &str, priority: i32, requests: &str, age_seconds: i64) -> NodePod {

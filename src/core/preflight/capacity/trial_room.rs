@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::surge::is_schedulable;
 use super::{NodeCapacity, PodResize};
 use crate::core::preflight::PreflightReport;
-use crate::core::startup::trial::NAME_INFIX;
+use crate::core::record::startup::trial::NAME_INFIX;
 
 impl PreflightReport {
     /// A resized pod that stands for the trial pod; `None` if a node autoscaler could add a node for it.

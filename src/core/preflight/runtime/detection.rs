@@ -10,12 +10,12 @@ use super::heap_check::HeapCheck;
 use super::settings::heaps;
 use super::start_limit::{limit_at_start, limit_of};
 use super::{Heap, MaxHeap};
-use crate::core::journal::RunSummary;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::plan::Plan;
+use crate::core::record::journal::RunSummary;
 
 /// Pods that appear to have started with the same settings. Only one pod's manifest is read for the group.
 #[derive(Clone, Copy, Debug)]

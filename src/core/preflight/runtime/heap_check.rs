@@ -6,8 +6,7 @@ use serde::Serialize;
 
 use super::node_default::NODE_DEFAULT;
 use super::{Heap, MaxHeap};
-use crate::core::evidence::caveat::{Gap, OptionalCheck};
-use crate::core::evidence::caveat::{GapReason, GapSubject};
+use crate::core::analysis::caveat::{Gap, GapReason, GapSubject, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;

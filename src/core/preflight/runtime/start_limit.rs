@@ -5,11 +5,11 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::environment::{items, text};
-use crate::core::journal::RunSummary;
 use crate::core::model::pod::PodView;
 use crate::core::model::quantity::Bytes;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::RunSummary;
 
 /// The memory limit in a container's spec. A limit of 0 means no limit.
 pub(super) fn limit_of(container: &Value) -> Option<u64> {

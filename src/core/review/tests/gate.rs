@@ -1,8 +1,9 @@
 //! Every state of the checkout and every decision, for every command.
 
 use super::*;
-use crate::core::evidence::recheck::UnhealthyPod;
+use crate::core::preflight::branch::values::UpstreamValues;
 use crate::core::preflight::next_pod::{self, Object};
+use crate::core::record::evidence::recheck::UnhealthyPod;
 
 const GATES: [Gate; 6] = [
     Gate::Rollout { require_canary: false },

@@ -21,6 +21,8 @@ use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec,
 use crate::cluster::WatchEvent;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
+use crate::core::base::level::Level;
+use crate::core::base::time::{after, elapsed};
 use crate::core::eviction::availability::Availability;
 use crate::core::eviction::cache::EvictionCache;
 use crate::core::eviction::controller;
@@ -28,17 +30,12 @@ use crate::core::eviction::event::{Event, Started};
 use crate::core::eviction::in_memory;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
-use crate::core::eviction::outcome::PodEvictionOutcome;
-use crate::core::eviction::outcome::{EvictResult, EvictStopReason};
-use crate::core::eviction::requester::DesiredEviction;
-use crate::core::eviction::requester::PodEviction;
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason, PodEvictionOutcome};
+use crate::core::eviction::requester::{DesiredEviction, PodEviction};
 use crate::core::eviction::status::pod_event;
 use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::write::Write;
-use crate::core::level::Level;
-use crate::core::model::pod::PodUid;
-use crate::core::model::pod::Target;
-use crate::core::time::{after, elapsed};
+use crate::core::model::pod::{PodUid, Target};
 use crate::engine::sleep_until_deadline;
 
 /// Timeout for withdrawing all evictions after the command begins to stop.

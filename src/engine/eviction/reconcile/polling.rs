@@ -10,15 +10,15 @@ use super::EvictionLoop;
 use super::owners::{self, OwnerReading};
 use crate::cluster::ClusterError;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
+use crate::core::base::level::Level;
+use crate::core::base::time::after;
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::surge::Owners;
 use crate::core::eviction::write::Write;
-use crate::core::level::Level;
 use crate::core::model::pod::PodUid;
-use crate::core::time::after;
 use crate::engine::eviction::pod_slot::PodSlot;
 use crate::engine::eviction::watches::Watches;
 

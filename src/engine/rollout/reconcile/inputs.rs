@@ -8,9 +8,9 @@ use super::{
 };
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, WatchEvent};
-use crate::core::lease::format_holder;
 use crate::core::model::resize_errors::ResizePatchResult;
-use crate::core::run::outcome::StopReason;
+use crate::core::record::lease::format_holder;
+use crate::core::record::run::outcome::StopReason;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, RenewResult};
 use crate::engine::rollout::periodic_task::PeriodicTask;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::core::lease::format_holder;
-use crate::core::run::outcome::StopReason;
+use crate::core::record::lease::format_holder;
+use crate::core::record::run::outcome::StopReason;
 use crate::engine::journal::Journal;
 use crate::store::Store;
 

@@ -6,14 +6,14 @@ use tokio::time::Instant;
 
 use super::RunError;
 
-use crate::core::intent::Declined;
-use crate::core::journal::Entry;
-use crate::core::lease::format_holder;
-use crate::core::level::Level;
+use crate::core::base::level::Level;
+use crate::core::base::time::after;
 use crate::core::preflight::consent::ConsentDecision;
-use crate::core::run::event::Event;
-use crate::core::run::wait_reason::{WaitReason, WaitingOn};
-use crate::core::time::after;
+use crate::core::record::journal::Entry;
+use crate::core::record::lease::format_holder;
+use crate::core::rollout::event::Event;
+use crate::core::rollout::intent::Declined;
+use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::engine::RunEventSink;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{AcquireWait, HeldLease, LeaseError, acquire};

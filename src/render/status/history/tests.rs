@@ -3,8 +3,8 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
 use crate::core::status::history::history_entries;
 use crate::render::record_fixtures::{self, RecordBuilder};
 
@@ -29,7 +29,7 @@ fn record_with_every_outcome() -> RecordBuilder {
     builder.select(0, &pods[..2]);
     let cause = Cause::NotReady { pod: pods[0].name.clone(), waited: std::time::Duration::from_mins(5) };
     builder.advance(400);
-    builder.write(vec![crate::core::journal::Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
+    builder.write(vec![crate::core::record::journal::Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
     builder.end(RunOutcome::RollbackIncomplete { cause }, &["payments-7d4b9c6f5-zbqdb"]);
     builder.advance(100);
     builder.start('9', record_fixtures::CPU_TARGET, 11, None);
@@ -82,12 +82,12 @@ fn every_takeover_is_listed() {
     // Ana started the run. A resume counts as a takeover only if the user changes.
     for by in ["ana@laptop", "bob@desk", "bob@desk", "ana@laptop"] {
         builder.advance(60);
-        builder.write_as(by, vec![crate::core::journal::Entry::Resumed]);
+        builder.write_as(by, vec![crate::core::record::journal::Entry::Resumed]);
     }
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     builder.advance(60);
     let cause = Cause::Requested { by: "root@vm".into() };
-    builder.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, is_abort: false }]);
+    builder.write_as("root@vm", vec![crate::core::record::journal::Entry::RollbackStarted { cause, is_abort: false }]);
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held_lease(), now);
     let text = detail(&record_fixtures::reference(), &entries[3], &builder.record, 80, now);

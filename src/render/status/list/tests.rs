@@ -1,9 +1,9 @@
 //! Tests of the record list.
 
 use super::*;
-use crate::core::control::tests::record;
-use crate::core::evidence::recheck::UnhealthyPod;
-use crate::core::journal::Entry;
+use crate::core::record::evidence::recheck::UnhealthyPod;
+use crate::core::record::journal::Entry;
+use crate::core::rollout::control::tests::record;
 use crate::render::record_fixtures::{self, RecordBuilder};
 
 fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> StatusRow {

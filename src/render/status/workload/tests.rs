@@ -5,9 +5,9 @@ use rstest::rstest;
 use serde_json::json;
 
 use super::*;
-use crate::core::journal::{Entry, Record};
-use crate::core::run::cause::Cause;
-use crate::core::run::outcome::RunOutcome;
+use crate::core::record::journal::{Entry, Record};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
 use crate::render::record_fixtures::{self, RecordBuilder};
 use crate::render::status::json as status_json;
 

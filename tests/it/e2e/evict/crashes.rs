@@ -8,8 +8,7 @@ use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
 use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::outcome::Outcome;
-use kapr::core::model::pod::PodUid;
-use kapr::core::model::pod::Target;
+use kapr::core::model::pod::{PodUid, Target};
 use rstest::rstest;
 
 use super::fixtures::{comparable, pod};

@@ -6,7 +6,7 @@ use kapr::core::model::quantity::Millicores;
 use kapr::core::model::resources::{Amounts, ContainerResources, Resources};
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::core::persist::{Persist, PersistDecision, PersistRequest, TemplateResources, decide};
+use kapr::core::record::persist::{Persist, PersistDecision, PersistRequest, TemplateResources, decide};
 use rstest::rstest;
 use serde_json::{Value, json};
 

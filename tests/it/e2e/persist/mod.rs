@@ -5,7 +5,7 @@ mod edge_cases;
 
 use std::cell::RefCell;
 
-use kapr::core::run::outcome::RunOutcome;
+use kapr::core::record::run::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::{Value, json};
 

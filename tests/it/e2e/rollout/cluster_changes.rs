@@ -1,6 +1,6 @@
 //! Runs during which pods are resized by others, scaled or deleted, or the workload or namespace is deleted.
 
-use kapr::core::journal::PodDisposition;
+use kapr::core::record::journal::PodDisposition;
 use rstest::rstest;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! A process is killed, interrupted or times out, and another one with an empty home directory finishes the run.
 
-use kapr::core::journal::{Run, Stage};
-use kapr::core::run::outcome::{RunOutcome, StopReason};
+use kapr::core::record::journal::{Run, Stage};
+use kapr::core::record::run::outcome::{RunOutcome, StopReason};
 use rstest::rstest;
 
 use crate::e2e::Running;

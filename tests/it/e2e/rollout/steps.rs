@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kapr::core::model::pod::PodUid;
 use kapr::core::model::stable_hash::stable_order;
-use kapr::core::run::outcome::RunOutcome;
+use kapr::core::record::run::outcome::RunOutcome;
 use rstest::rstest;
 
 use crate::e2e::TestNamespace;

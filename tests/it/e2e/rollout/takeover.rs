@@ -1,6 +1,6 @@
 //! Two processes on one workload: the second is locked out by the lease, supersedes the run, or aborts it.
 
-use kapr::core::run::outcome::{RunOutcome, StopReason};
+use kapr::core::record::run::outcome::{RunOutcome, StopReason};
 use rstest::rstest;
 
 use crate::e2e::TestNamespace;

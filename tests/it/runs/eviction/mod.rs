@@ -12,14 +12,13 @@ use std::time::Duration;
 use kapr::clock::Clock as _;
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::Connection;
+use kapr::core::base::exit::Exit;
 use kapr::core::eviction::event::Event;
 use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::outcome::Outcome;
 use kapr::core::eviction::pod_state::PodState;
-use kapr::core::exit::Exit;
-use kapr::core::model::pod::PodUid;
-use kapr::core::model::pod::Target;
-use kapr::core::run::policy::{OnDeferred, OnInfeasible, Policy};
+use kapr::core::model::pod::{PodUid, Target};
+use kapr::core::record::run::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::sandbox::{Behavior, ClusterSnapshot, NodeConfig, SandboxConfig};
 use serde_json::{Value, json};
 

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::Connection;
+use kapr::core::base::exit::Exit;
 use kapr::core::eviction::event::{Event, PodEvent};
 use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome};
 use kapr::core::eviction::pod_state::PodState;
-use kapr::core::exit::Exit;
-use kapr::core::model::pod::PodUid;
-use kapr::core::model::pod::Target;
+use kapr::core::model::pod::{PodUid, Target};
 use kapr::sandbox::{DenyRule, SandboxConfig};
 use rstest::rstest;
 use serde_json::json;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kapr::core::exit::Exit;
-use kapr::core::journal::Append;
-use kapr::core::run::policy::{Pause, Policy};
-use kapr::core::run::result::RunResult;
+use kapr::core::base::exit::Exit;
+use kapr::core::record::journal::Append;
+use kapr::core::record::run::policy::{Pause, Policy};
+use kapr::core::rollout::run_result::RunResult;
 use kapr::core::status::state_name;
 use kapr::sandbox::{Behavior, SandboxConfig};
 use rstest::rstest;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kapr::core::run::cause::Cause;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::run::pod_state::PodState;
-use kapr::core::run::policy::Policy;
+use kapr::core::record::run::cause::Cause;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::pod_state::PodState;
+use kapr::core::record::run::policy::Policy;
 use kapr::sandbox::{NodeConfig, SandboxConfig, Version};
 
 use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};

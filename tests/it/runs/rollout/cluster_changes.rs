@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kapr::core::control::ControlError;
-use kapr::core::intent::Declined;
-use kapr::core::run::cause::Cause;
-use kapr::core::run::event::Event;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::run::pod_state::PodState;
-use kapr::core::run::policy::Policy;
-use kapr::core::run::wait_reason::WaitReason;
+use kapr::core::record::run::cause::Cause;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::pod_state::PodState;
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::control::ControlError;
+use kapr::core::rollout::event::Event;
+use kapr::core::rollout::intent::Declined;
+use kapr::core::rollout::wait_reason::WaitReason;
 use kapr::engine::RunError;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ fn deployment_path() -> String {
     "/apis/apps/v1/namespaces/shop/deployments/web".to_owned()
 }
 
-async fn rollout(harness: &RunHarness) -> kapr::core::run::result::RunResult {
+async fn rollout(harness: &RunHarness) -> kapr::core::rollout::run_result::RunResult {
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap()
 }
 
@@ -367,7 +367,7 @@ async fn raising_the_memory_limit_of_crash_looping_pods(
         view.list("pods", NAMESPACE).iter().filter(|pod| pod.to_string().contains("CrashLoopBackOff")).count() == 11
     });
     looping.await.unwrap();
-    let adopting = Policy { persist: kapr::core::persist::Persist::Adopt, ..policy() };
+    let adopting = Policy { persist: kapr::core::record::persist::Persist::Adopt, ..policy() };
     let result = harness
         .process("ann")
         .execute(TestCommand::Rollout(&format!("app=limits.memory={limit}"), adopting))

@@ -8,10 +8,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
-use kapr::core::persist::Persist;
-use kapr::core::run::outcome::Conclusion;
-use kapr::core::run::outcome::StopReason;
-use kapr::core::run::policy::Policy;
+use kapr::core::record::persist::Persist;
+use kapr::core::record::run::outcome::{Conclusion, StopReason};
+use kapr::core::record::run::policy::Policy;
 use kapr::sandbox::{Fault, LoggedRequest, Phase};
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -150,7 +149,7 @@ async fn finish(
 }
 
 async fn recorded_conclusion(harness: &RunHarness) -> Conclusion {
-    use kapr::core::journal::Stage as RunStage;
+    use kapr::core::record::journal::Stage as RunStage;
     let record = harness.record().await;
     match &record.run.expect("there is a run").stage {
         RunStage::Ended { outcome, .. } => Conclusion::Ended(outcome.clone()),
@@ -202,12 +201,12 @@ fn selected_pod_names(body: &[u8]) -> Vec<String> {
 }
 
 fn validated(conclusion: &Conclusion) -> bool {
-    use kapr::core::run::outcome::RunOutcome;
+    use kapr::core::record::run::outcome::RunOutcome;
     *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)
 }
 
 fn rolled_back(conclusion: &Conclusion) -> bool {
-    use kapr::core::run::outcome::RunOutcome;
+    use kapr::core::record::run::outcome::RunOutcome;
     matches!(conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. }))
 }
 
@@ -292,7 +291,7 @@ async fn a_rollback() {
 }
 
 fn aborted(conclusion: &Conclusion) -> bool {
-    use kapr::core::run::outcome::RunOutcome;
+    use kapr::core::record::run::outcome::RunOutcome;
     matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. }))
 }
 
@@ -311,5 +310,5 @@ fn third_pod(harness: &RunHarness) -> String {
 #[tokio::test(start_paused = true)]
 async fn the_requests_delta_of_a_resumed_run_includes_pods_resized_earlier() {
     let run = interrupted_run().await.record().await.run.unwrap();
-    assert_eq!((run.pods.len(), kapr::core::fleet::RequestsDelta::resumed(&run).millicores), (3, 11 * 50));
+    assert_eq!((run.pods.len(), kapr::core::rollout::fleet::RequestsDelta::resumed(&run).millicores), (3, 11 * 50));
 }

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kapr::clock::Clock as _;
-use kapr::core::run::event::Event;
-use kapr::core::run::outcome::{Conclusion, RunOutcome};
-use kapr::core::run::wait_reason::WaitReason;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome};
+use kapr::core::rollout::event::Event;
+use kapr::core::rollout::wait_reason::WaitReason;
 use kapr::engine::RunError;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SeededRng, StatusError, WatchEnd};
 use rstest::rstest;

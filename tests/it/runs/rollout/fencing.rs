@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kapr::clock::{Clock as _, TokioClock};
-use kapr::core::run::policy::Policy;
+use kapr::core::record::run::policy::Policy;
 use kapr::engine::RunError;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, SeededRng, StatusError};
 

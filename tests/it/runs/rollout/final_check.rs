@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kapr::core::final_check::{FinalCheck, Problem};
-use kapr::core::outcome::{Goal, Outcome};
-use kapr::core::run::outcome::StopReason;
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
+use kapr::core::record::evidence::problem::Problem;
+use kapr::core::record::run::outcome::StopReason;
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::final_check::FinalCheck;
+use kapr::core::rollout::outcome::{Goal, Outcome};
+use kapr::core::rollout::run_result::RunResult;
 use kapr::sandbox::{Fault, LoggedRequest, Phase};
 use rstest::rstest;
 use tokio::time::Instant;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kapr::core::run::cause::Cause;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::run::pod_state::PodState;
-use kapr::core::run::policy::Policy;
-use kapr::core::run::result::RunResult;
+use kapr::core::record::run::cause::Cause;
+use kapr::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::record::run::pod_state::PodState;
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::run_result::RunResult;
 use kapr::engine::{LeaseError, RunError};
 use rstest::rstest;
 use tokio::time::Instant;

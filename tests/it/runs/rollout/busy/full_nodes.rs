@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kapr::core::run::event::Event;
-use kapr::core::run::pod_state::PodState;
-use kapr::core::run::policy::{OnDeferred, Policy};
-use kapr::core::run::result::RunResult;
-use kapr::core::run::wait_reason::WaitReason;
+use kapr::core::record::run::pod_state::PodState;
+use kapr::core::record::run::policy::{OnDeferred, Policy};
+use kapr::core::rollout::event::Event;
+use kapr::core::rollout::run_result::RunResult;
+use kapr::core::rollout::wait_reason::WaitReason;
 use kapr::sandbox::{Fault, NodeConfig, Phase, SandboxConfig};
 use tokio::time::Instant;
 

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kapr::core::run::event::Event;
-use kapr::core::run::pod_state::PodState;
-use kapr::core::run::policy::Policy;
+use kapr::core::record::run::pod_state::PodState;
+use kapr::core::record::run::policy::Policy;
+use kapr::core::rollout::event::Event;
 use kapr::sandbox::{Behavior, SandboxConfig};
 use serde_json::Value;
 
@@ -77,7 +77,8 @@ async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
     );
     let events = ann.events.lock().unwrap();
     let at = |predicate: fn(&Event) -> bool| events.iter().find(|(_, event)| predicate(event)).unwrap().0;
-    let restored = at(|e| matches!(e, Event::Pod(pod) if pod.state == kapr::core::run::pod_state::PodState::Restored));
+    let restored =
+        at(|e| matches!(e, Event::Pod(pod) if pod.state == kapr::core::record::run::pod_state::PodState::Restored));
     let took = restored.duration_since(at(|e| matches!(e, Event::RollbackStarted { .. })));
     assert!(took.as_secs() < 5, "{took}");
 }

@@ -1,0 +1,146 @@
+//! The risks of a change, from its values and its usage, for recommended and explicit values alike.
+//!
+//! A container uses 200m, and 1800m each night:
+//!
+//! | new value | risk |
+//! |---|---|
+//! | a request of 1000m | none |
+//! | a request of 230m | `RecurringPeak` |
+//! | a request of 40m | `AboveRequest` and `RecurringPeak` |
+//! | a limit of 1000m | `AboveLimit` |
+
+use std::fmt;
+
+use super::history::{UsageHistory, UsageRisk, short_duration};
+use super::patterns::Growth;
+use crate::core::model::resources::ResourceKey;
+
+const MIB: u64 = 1 << 20;
+
+/// How a container uses one resource, in millicores or bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct UsageShape {
+    /// The p95 of the last week, without page cache where that is known.
+    pub(crate) steady: Option<u64>,
+    pub(crate) recurring_peak: Option<u64>,
+    pub(crate) growth: Option<Growth>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RiskKind {
+    AboveLimit,
+    AboveRequest,
+    RecurringPeak,
+    Growth,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Risk {
+    pub container: String,
+    pub key: ResourceKey,
+    pub kind: RiskKind,
+    /// A sentence about the container.
+    pub description: String,
+}
+
+/// Smaller differences in usage are not worth a mention.
+pub(crate) const fn is_notably_above(key: ResourceKey, high: u64, low: u64) -> bool {
+    high.saturating_sub(low) >= if key.is_cpu() { 20 } else { 32 * MIB }
+}
+
+pub(crate) fn display_usage(key: ResourceKey, usage: u64) -> String {
+    key.display(if key.is_cpu() { usage } else { usage.next_multiple_of(MIB) })
+}
+
+impl UsageHistory {
+    /// Those of the limits first.
+    pub(crate) fn risks(&self) -> Vec<Risk> {
+        let mut risks = Vec::new();
+        let mut add =
+            |key, kind, description| risks.push(Risk { container: self.container.clone(), key, kind, description });
+        if self.risk() == UsageRisk::Memory {
+            add(ResourceKey::LimitsMemory, RiskKind::AboveLimit, self.memory_finding().1);
+        }
+        if self.above_limit > Some(0)
+            && let Some((_, description)) = self.cpu_finding(ResourceKey::LimitsCpu, self.above_limit)
+        {
+            add(ResourceKey::LimitsCpu, RiskKind::AboveLimit, description);
+        }
+
+        for key in [ResourceKey::RequestsMemory, ResourceKey::RequestsCpu] {
+            let UsageShape { steady, recurring_peak, growth } = self.shape(key);
+            let show = |usage| display_usage(key, usage);
+            let resource = if key.is_cpu() { "CPU" } else { "memory" };
+            let harm = if key.is_cpu() { "slowed down" } else { "evicted" };
+
+            if let Some(request) = self.new_value(key) {
+                let effect = format!("the new request of {}: on a full node it may be {harm}", key.display(request));
+                if let Some(usage) = steady.filter(|usage| *usage > request) {
+                    add(
+                        key,
+                        RiskKind::AboveRequest,
+                        format!("its {resource} usage is {} (p95), above {effect}", show(usage)),
+                    );
+                }
+                if let Some(peak) = recurring_peak
+                    && peak > request.saturating_mul(2)
+                    && is_notably_above(key, peak, request.max(steady.unwrap_or(0)))
+                {
+                    let description =
+                        format!("it has a recurring {resource} peak of {}, over twice {effect}", show(peak));
+                    add(key, RiskKind::RecurringPeak, description);
+                }
+            }
+            if let Some(Growth { from, to, within }) = growth
+                && is_notably_above(key, to, from)
+            {
+                let trend = format!("from {} to {} in {}", show(from), show(to), short_duration(within));
+                let description =
+                    format!("its {resource} usage grows steadily, {trend}: the values do not cover further growth");
+                add(key, RiskKind::Growth, description);
+            }
+        }
+        risks
+    }
+
+    pub(crate) const fn shape(&self, key: ResourceKey) -> UsageShape {
+        if key.is_cpu() { self.cpu_shape } else { self.memory_shape }
+    }
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let canary = match self.kind {
+            RiskKind::AboveLimit => "the canary sees this only if that load recurs during it",
+            RiskKind::AboveRequest => "the canary sees this only if its node is full",
+            RiskKind::RecurringPeak => "the canary cannot see this outside the peak",
+            RiskKind::Growth => "the canary cannot see this",
+        };
+        write!(f, "container {}: {}; {canary}", self.container, self.description)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::analysis::usage::history::tests::week;
+    use crate::core::testing::parse_resources;
+
+    #[rstest]
+    #[case("requests.cpu=1000m", None, &[])]
+    #[case("requests.cpu=230m", None, &[RiskKind::RecurringPeak])]
+    #[case("requests.cpu=40m", None, &[RiskKind::AboveRequest, RiskKind::RecurringPeak])]
+    #[case("limits.cpu=1000m", Some(9), &[RiskKind::AboveLimit])]
+    #[case("requests.memory=1Gi", None, &[])]
+    fn a_nightly_peak(#[case] values: &str, #[case] above_limit: Option<u64>, #[case] expected: &[RiskKind]) {
+        let cpu_shape = UsageShape { steady: Some(200), recurring_peak: Some(1800), growth: None };
+        let history =
+            UsageHistory { cpu_shape, above_limit, above_request: Some(0), wanted: parse_resources(values), ..week() };
+        assert_eq!(history.risks().iter().map(|risk| risk.kind).collect::<Vec<_>>(), expected);
+
+        let warnings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
+        assert_eq!(warnings.count(), expected.len(), "a plan shows each risk once");
+    }
+}

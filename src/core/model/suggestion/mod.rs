@@ -1,0 +1,319 @@
+//! Suggested commands, and the hints that contain them.
+//!
+//! They have no connection flags, which only the command layer knows. `Display` and JSON omit them, and
+//! `render::connection_flags` supplies them when text is written for a person.
+
+pub mod keeping;
+mod verb;
+
+use std::fmt::{self, Write as _};
+
+use serde::{Serialize, Serializer};
+
+pub use self::verb::Verb;
+use crate::core::model::managed_by::{Deployer, ManagedBy};
+use crate::core::model::workload::WorkloadRef;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Program {
+    Kapr,
+    Kubectl,
+    ArgoRollouts,
+    ArgoCd,
+    Flux,
+    Git,
+    Helm,
+}
+
+/// A command to run next.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Suggestion {
+    pub program: Program,
+    /// The words before the operands, such as `persist status`.
+    pub verb: Verb,
+    operands: Vec<String>,
+    namespace: Option<String>,
+    /// Each with a leading space.
+    pub flags: String,
+    /// The deploy command that follows `--`.
+    deploys_with: Option<Box<Self>>,
+    /// Its workloads are of a plain Helm release.
+    is_for_helm: bool,
+}
+
+impl Suggestion {
+    pub fn of(program: Program, verb: &str) -> Self {
+        let verb = verb.into();
+        Self {
+            program,
+            verb,
+            operands: Vec::new(),
+            namespace: None,
+            flags: String::new(),
+            deploys_with: None,
+            is_for_helm: false,
+        }
+    }
+
+    pub fn kapr(verb: &str) -> Self {
+        Self::of(Program::Kapr, verb)
+    }
+
+    pub fn kubectl(verb: &str) -> Self {
+        Self::of(Program::Kubectl, verb)
+    }
+
+    /// `kubectl get` for the objects of one type in a namespace.
+    pub fn list(resource: &str, namespace: &str) -> Self {
+        Self::kubectl("get").operand(resource).in_namespace(namespace)
+    }
+
+    #[must_use]
+    pub fn operand(mut self, word: impl fmt::Display) -> Self {
+        self.operands.push(word.to_string());
+        self
+    }
+
+    #[must_use]
+    pub fn in_namespace(self, namespace: &str) -> Self {
+        Self { namespace: Some(namespace.to_owned()), ..self }
+    }
+
+    /// Names a workload and its namespace.
+    #[must_use]
+    pub fn on(self, workload: &WorkloadRef) -> Self {
+        self.operand(workload).in_namespace(&workload.namespace)
+    }
+
+    /// Appends flags, each with a leading space.
+    #[must_use]
+    pub fn with_flags(mut self, flags: &str) -> Self {
+        self.flags.push_str(flags);
+        self
+    }
+
+    /// Ends with `-- COMMAND`, which deploys what `commit` has written. A sync would not see an unpushed commit.
+    #[must_use]
+    pub fn deploying_with(self, deployer: Option<&Deployer>) -> Self {
+        let command = deployer.map(|deployer| match deployer.tool {
+            ManagedBy::ArgoCd | ManagedBy::Flux => Self::of(Program::Git, "push"),
+            ManagedBy::Helm => deploy_command(deployer).with_flags(" --reuse-values -f FILE"),
+        });
+        command.into_iter().fold(self, Self::running)
+    }
+
+    /// Ends with `-- COMMAND`.
+    #[must_use]
+    pub fn running(self, command: Self) -> Self {
+        Self { deploys_with: Some(Box::new(command)), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn managed_by(self, tool: Option<ManagedBy>) -> Self {
+        Self { is_for_helm: tool == Some(ManagedBy::Helm), ..self }
+    }
+
+    /// What stands in for a `commit` without a repository. For a Helm release, `adopt` prints the whole upgrade.
+    pub(crate) fn without_git(&self) -> Option<Self> {
+        let verb = if self.is_for_helm { Verb::Adopt } else { Verb::Export };
+        (self.verb == Verb::Commit && self.has_operands()).then(|| Self { verb, ..self.clone() })
+    }
+
+    pub(crate) const fn deploys(&self) -> bool {
+        self.deploys_with.is_some()
+    }
+
+    pub(crate) fn is_follow_up(&self) -> bool {
+        self.verb == Verb::Status && self.flags.starts_with(VERIFY)
+    }
+
+    pub(crate) const fn has_operands(&self) -> bool {
+        !self.operands.is_empty()
+    }
+
+    /// The same command for the workloads that these flags select.
+    #[must_use]
+    pub(crate) fn selecting(self, flags: &str) -> Self {
+        Self { operands: Vec::new(), namespace: None, ..self }.with_flags(flags)
+    }
+
+    /// Adds the workloads of `other`, if one command can do both.
+    pub(crate) fn merge(&mut self, other: &Self) -> bool {
+        if self == other {
+            return true;
+        }
+        let takes_several = |one: &Self| {
+            matches!(one.verb, Verb::Adopt | Verb::Commit | Verb::Resume)
+                && one.has_operands()
+                && one.flags.is_empty()
+                && one.deploys_with.is_none()
+        };
+        let can_merge =
+            takes_several(self) && takes_several(other) && self.verb == other.verb && self.namespace == other.namespace;
+        if can_merge {
+            self.operands.extend(other.operands.iter().cloned());
+        }
+        can_merge
+    }
+
+    /// The command line. `connection` gives a program's connection flags, each with a leading space.
+    pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
+        let (verb, flags) = (&self.verb, connection(self.program));
+        let mut line = match self.program {
+            // kubectl accepts no flag before the name of a plugin.
+            Program::Kapr => format!("kubectl kapr{flags} {verb}"),
+            Program::ArgoRollouts => format!("kubectl argo rollouts{flags} {verb}"),
+            Program::Kubectl => format!("kubectl {verb}{flags}"),
+            Program::ArgoCd => format!("argocd {verb}{flags}"),
+            Program::Flux => format!("flux {verb}{flags}"),
+            Program::Git => format!("git {verb}"),
+            Program::Helm => format!("helm {verb}{flags}"),
+        };
+        line.extend(self.operands.iter().flat_map(|operand| [" ", operand]));
+        line.extend(self.namespace.iter().flat_map(|namespace| [" -n ", namespace]));
+        line.push_str(&self.flags);
+        if let Some(deploy) = &self.deploys_with {
+            let _ = write!(line, " -- {}", deploy.format(connection));
+        }
+        line
+    }
+}
+
+/// Runs a kapr subcommand, which is a verb and its flags, on a workload.
+pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
+    let (verb, flags) = subcommand.split_at(subcommand.find(" -").unwrap_or(subcommand.len()));
+    // The default format of `export` would replace the whole container list of a custom resource.
+    let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
+    Suggestion::kapr(verb).on(workload).with_flags(if needs_json_patch { " --format json6902" } else { flags })
+}
+
+const VERIFY: &str = " --verify";
+
+/// Checks whether lowered values have held up since their runs.
+pub(crate) fn follow_up() -> Suggestion {
+    Suggestion::kapr("status").with_flags(VERIFY)
+}
+
+/// The flag that takes a command's values from the current branch.
+pub(crate) const FROM_GIT: &str = " --from git";
+
+/// Runs a kapr subcommand on the values that the current branch changes in a namespace.
+pub(crate) fn from_git(verb: &str, namespace: &str) -> Suggestion {
+    Suggestion::kapr(verb).in_namespace(namespace).with_flags(FROM_GIT)
+}
+
+/// Holds the workloads of a namespace while the user merges the current branch. A record does not know the forge.
+pub(crate) fn merge_branch(namespace: &str) -> Suggestion {
+    from_git("adopt", namespace).with_flags(" --hold")
+}
+
+/// Starts a branch whose name no earlier pull request has used.
+pub(crate) fn new_branch(now: jiff::Timestamp) -> Suggestion {
+    Suggestion::of(Program::Git, "switch").with_flags(&format!(" -c resize-{}", now.strftime("%Y%m%d%H%M")))
+}
+
+/// The command that makes the tool apply its manifests now.
+pub(crate) fn deploy_command(Deployer { tool, kind, name, namespace }: &Deployer) -> Suggestion {
+    let name = |placeholder| name.as_deref().unwrap_or(placeholder);
+    let command = match tool {
+        ManagedBy::Flux => {
+            let reconcile = Suggestion::of(Program::Flux, "reconcile").operand(kind.to_lowercase());
+            reconcile.operand(name("NAME")).with_flags(" --with-source")
+        }
+        ManagedBy::ArgoCd => {
+            let scope = namespace.as_ref().map_or_else(String::new, |namespace| format!("{namespace}/"));
+            return Suggestion::of(Program::ArgoCd, "app sync").operand(scope + name("NAME"));
+        }
+        ManagedBy::Helm => Suggestion::of(Program::Helm, "upgrade").operand(name("RELEASE")).operand("CHART"),
+    };
+    Suggestion { namespace: namespace.clone(), ..command }
+}
+
+/// A sentence that may contain suggested commands.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Hint(Vec<Part>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Part {
+    Text(String),
+    Command(Suggestion),
+}
+
+/// Joins texts, suggestions and hints into one hint.
+macro_rules! hint {
+    ($($part:expr),+ $(,)?) => {
+        [$($crate::core::model::suggestion::Hint::from($part)),+].into_iter().collect::<$crate::core::model::suggestion::Hint>()
+    };
+}
+pub(crate) use hint;
+
+impl Hint {
+    /// Gives this namespace to each command of kapr that has none, and is not for all namespaces.
+    pub(crate) fn in_default_namespace(mut self, namespace: Option<&String>) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(command @ Suggestion { program: Program::Kapr, namespace: None, .. }) = part
+                && !command.flags.split(' ').any(|flag| flag == "-A")
+            {
+                command.namespace = namespace.cloned();
+            }
+        }
+        self
+    }
+
+    /// See [`Suggestion::format`].
+    pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
+        let format = |part: &Part| match part {
+            Part::Text(text) => text.clone(),
+            Part::Command(command) => command.format(connection),
+        };
+        self.0.iter().map(format).collect()
+    }
+}
+
+impl FromIterator<Self> for Hint {
+    fn from_iter<I: IntoIterator<Item = Self>>(hints: I) -> Self {
+        Self(hints.into_iter().flat_map(|hint| hint.0).collect())
+    }
+}
+
+impl From<String> for Hint {
+    fn from(text: String) -> Self {
+        Self(vec![Part::Text(text)])
+    }
+}
+
+impl From<&str> for Hint {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl From<Suggestion> for Hint {
+    fn from(command: Suggestion) -> Self {
+        Self(vec![Part::Command(command)])
+    }
+}
+
+impl fmt::Display for Suggestion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.format(&|_| String::new()))
+    }
+}
+
+impl fmt::Display for Hint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.format(&|_| String::new()))
+    }
+}
+
+impl Serialize for Suggestion {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl Serialize for Hint {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}

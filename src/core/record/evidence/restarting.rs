@@ -1,0 +1,78 @@
+//! The containers that are already restarting when a run starts. Pod status keeps only the last termination, so the run
+//! records them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::core::base::time::elapsed;
+use crate::core::model::pod::{ContainerRole, ContainerView, PodView};
+use crate::core::record::journal::RunSummary;
+use crate::core::record::run::cause::Cause;
+
+/// Covers a container that fails at each daily peak.
+const RECENT: Duration = Duration::from_hours(24);
+
+/// The containers that have recently terminated in any of the pods, other than through one of the earlier `runs`.
+pub(crate) fn restarting_containers<'a>(
+    runs: &[RunSummary],
+    pods: impl Iterator<Item = &'a PodView>,
+    now: Timestamp,
+) -> BTreeSet<Box<str>> {
+    let containers = pods.flat_map(|pod| &pod.containers);
+    let restarting = containers.filter(|(name, container)| is_restarting(runs, name, container, now));
+    restarting.map(|(name, _)| (**name).into()).collect()
+}
+
+fn is_restarting(runs: &[RunSummary], name: &str, container: &ContainerView, now: Timestamp) -> bool {
+    let Some(exit) = container.last_termination() else { return false };
+    let Some(at) = exit.finished_at else { return false };
+    let is_caused_by = |run: &RunSummary| {
+        let Some(values) = run.started.target.get(name) else { return false };
+        // Pod status has whole seconds.
+        let is_during_run = (run.at.as_second()..=run.ended.as_second()).contains(&at.as_second());
+        let is_for_resize = container.restarts_for(values) && !exit.is_oom_kill();
+        is_during_run && (is_for_resize || run.outcome.cause().is_some_and(Cause::denies_revision))
+    };
+    container.role != ContainerRole::Init && elapsed(at, now) <= RECENT && !runs.iter().any(is_caused_by)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::model::pod::ContainerTermination;
+    use crate::core::record::run::outcome::RunOutcome;
+    use crate::core::testing::{containers, pod, validated_run};
+
+    fn denied() -> RunOutcome {
+        RunOutcome::RolledBack { cause: Cause::NotReady { pod: "web-0".into(), waited: Duration::ZERO } }
+    }
+
+    /// An earlier run lasted from second 100 to second 200.
+    #[rstest]
+    #[case::an_hour_ago(150, 1, RunOutcome::Persisted, false, true)]
+    #[case::a_month_ago(150, 720, RunOutcome::Persisted, false, false)]
+    #[case::for_a_resize(150, 1, RunOutcome::Persisted, true, false)]
+    #[case::at_denied_values(150, 1, denied(), false, false)]
+    #[case::after_their_rollback(250, 1, denied(), true, true)]
+    fn only_recent_restarts_that_no_run_caused_count(
+        #[case] second: i64,
+        #[case] hours_ago: i64,
+        #[case] outcome: RunOutcome,
+        #[case] restarts_on_cpu: bool,
+        #[case] counts: bool,
+    ) {
+        let run = validated_run(containers(&[("app", "requests.cpu=1")]), containers(&[("app", "requests.cpu=2")]));
+        let mut view = pod(&[("app", "requests.cpu=1")]);
+        let app = view.containers.get_mut("app").unwrap();
+        let finished_at = Some(Timestamp::constant(second, 0));
+        app.previous_termination = Some(ContainerTermination { reason: "Error".into(), exit_code: 1, finished_at });
+        app.restarts_on.cpu = restarts_on_cpu;
+        let now = Timestamp::constant(second + hours_ago * 3600, 0);
+        let restarting = restarting_containers(&[RunSummary { outcome, ..run }], std::iter::once(&view), now);
+        assert_eq!(restarting.contains("app"), counts);
+    }
+}

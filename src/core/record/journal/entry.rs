@@ -1,0 +1,476 @@
+//! Record entries, as they are serialized, and the record format that each requires. `run.rs` defines their effect on a
+//! run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::Record;
+use super::rescue::{OomKill, Rescue};
+use crate::core::analysis::caveat::Gap;
+use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};
+use crate::core::analysis::gate::ServerTiming;
+use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::usage::UsageHistory;
+use crate::core::model::pod::PodUid;
+use crate::core::model::pod_health::Restarts;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
+use crate::core::model::symptom::Symptom;
+use crate::core::model::template_revision::TemplateRevision;
+use crate::core::record::journal::adoption::Adoption;
+use crate::core::record::persist::Persist;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::{RunOutcome, StopReason};
+use crate::core::record::run::policy::{Pause, Policy};
+use crate::core::record::standing::timeline::ReplacedEdits;
+use crate::core::record::startup::StartupCheck;
+
+/// One atomic write to the record.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Append {
+    /// The record format that a reader must support. See docs/architecture.md, "Stored formats".
+    pub schema: u32,
+    pub at: Timestamp,
+    /// `user@host` of the writer.
+    pub by: String,
+    pub entries: Vec<Entry>,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(tag = "entry", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Entry {
+    RunStarted(Box<RunStarted>),
+    /// The pods that a step selected, with their baselines. Always written before any of them is patched.
+    #[serde(rename = "taken")]
+    PodsSelected {
+        step: usize,
+        /// The number of pods that must be at target at the end of the step.
+        wanted: usize,
+        /// Distinct baselines. Each of `pods` refers to one by index.
+        #[serde(rename = "blocks")]
+        baselines: Vec<ContainerResources>,
+        pods: Vec<SelectedPod>,
+    },
+    /// Every pod of the step was at target and ready.
+    AtTarget {
+        step: usize,
+        pods: usize,
+        /// `metadata.generation` of the run's pods, so that a resumed run can tell that their specs are unchanged.
+        #[serde(default, skip_serializing_if = "Generations::is_empty")]
+        generations: Generations,
+    },
+    /// The pause is over and the step's analysis starts.
+    Analyzing {
+        step: usize,
+    },
+    /// The new measurements from one batch of queries.
+    #[serde(rename = "looked")]
+    Measured {
+        step: usize,
+        #[serde(rename = "looks")]
+        measurements: Vec<Measurement>,
+    },
+    /// A user approved continuing after this step. The step is checked again before it passes.
+    Approved {
+        step: usize,
+        by: String,
+    },
+    Passed {
+        step: usize,
+    },
+    /// Pods that the run excludes from now on.
+    #[serde(rename = "leftAlone")]
+    PodsExcluded {
+        why: ExclusionReason,
+        pods: Vec<PodUid>,
+    },
+    /// Containers of a rescue were OOM-killed.
+    OomKilled {
+        kills: Vec<OomKill>,
+    },
+    /// Every step passed. From now on, admission policies of this run may exist.
+    Persisting,
+    /// Adoption of the validated values is requested. Reopens a finished run. `until` is the deadline for an external
+    /// deploy.
+    Adopt {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        until: Option<Timestamp>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        allow_unhealthy: bool,
+    },
+    /// The startup check enters a phase. Reopens a finished run.
+    Startup {
+        check: StartupCheck,
+        /// What a check that `adopt` requests cannot cover.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gap: Option<Gap>,
+    },
+    /// A trial pod may exist from now on.
+    TrialPodRequested,
+    TrialPodDeleted,
+    /// The pod template is about to be updated or reverted.
+    Adopting(Box<Adoption>),
+    /// The adoption was reverted and the workload is no longer paused.
+    TemplateRestored {
+        /// The old values, if the template could not be restored to them.
+        #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+        unrestored: ContainerResources,
+    },
+    /// The pod template was observed with the pending revision.
+    Persisted {
+        revision: Revision,
+    },
+    /// None of kapr's admission policies was found to apply to the workload any more.
+    PersistenceCleared,
+    /// The admission policy that the rolled-back run had removed was found to be active again.
+    PersistenceRestored,
+    RollbackStarted {
+        cause: Cause,
+        /// The run was aborted: pods keep their applied values, and only pending resizes are cancelled.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        #[serde(rename = "keeps")]
+        is_abort: bool,
+    },
+    /// The rollback also undoes the earlier runs of its branch, so the pods get other baselines.
+    EditsUndone(ReplacedEdits),
+    /// A process resumed the run. Clears any supersede request meant for the previous process.
+    Resumed,
+    /// The process stopped, and the run is unfinished.
+    Stopped(StopReason),
+    Ended {
+        ending: RunOutcome,
+        /// The names of pods that a rollback did not restore.
+        not_restored: Vec<Box<str>>,
+        /// Pods preempted for this run.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        preempted: Vec<String>,
+    },
+    /// The revision is added to the workload's deny-list.
+    Denied {
+        revision: Revision,
+        cause: Cause,
+    },
+    /// `allow` removed the revision from the deny-list.
+    Allowed {
+        revision: Revision,
+        /// The amounts that were in force. A later raise above them holds its value again.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        amounts: Option<ContainerResources>,
+    },
+    /// `allow` has accepted the symptoms of these values.
+    Accepted {
+        values: ContainerResources,
+        /// Empty for every kind.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        symptoms: Vec<Symptom>,
+    },
+    /// Another process requests to supersede the run with this revision.
+    #[serde(rename = "wish")]
+    SupersedeRequested {
+        revision: Revision,
+    },
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunStarted {
+    pub run: u32,
+    pub revision: Revision,
+    pub workload_uid: String,
+    /// The recommendation's values.
+    pub target: ContainerResources,
+    /// The template's values for the containers of `target`, to detect later changes. Empty in older records.
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub template: ContainerResources,
+    /// The workload's revisions since the previous run, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub template_revisions: Vec<TemplateRevision>,
+    #[serde(flatten, with = "super::settings")]
+    pub policy: Policy,
+    /// The number of eligible pods at the start.
+    pub eligible: usize,
+    /// The text of `--reason`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Where the recommendation came from: a file name, `--set`, a URL.
+    pub origin: String,
+    /// The number of the run that this one supersedes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub supersedes: Option<u32>,
+    /// Set if the pods had unvalidated values at the start, or shortly before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<Reference>,
+    /// The timing of Prometheus, measured before the run if it has an analysis.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics: Option<ServerTiming>,
+    /// What preflight found that the run cannot check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_checked: Vec<Gap>,
+    /// The containers' usage history, if the run required it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<UsageHistory>,
+    /// The pods have pod-level resources (`spec.resources`), which are resized along with the containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "wholePods")]
+    pub has_pod_level_resources: bool,
+    /// The containers that had recently restarted in any pod.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarting: BTreeSet<Box<str>>,
+    /// Set if the run only raises values, including a memory limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rescue: Option<Rescue>,
+    /// The values that were proposed on its branch, and that a reviewer has raised.
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub overruled: ContainerResources,
+    /// Admission's objection, at the start, to a template with these values and those that stood.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_admitted: Option<String>,
+    /// Identifies the Job whose pod started the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
+    /// For a Job's pod, the end of the last rollback that its manifest was made after. It is not stored.
+    #[serde(skip)]
+    pub known_rollback: Option<Timestamp>,
+    /// Version of this program.
+    #[serde(rename = "program")]
+    pub version: String,
+}
+
+/// What the analysis of a run that follows unvalidated ones compares with.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Reference {
+    /// The end of the baseline window: the start of the first of those runs.
+    pub at: Timestamp,
+    /// The values that each left on the pods. A pod that has any of them is no control.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unvalidated: Vec<ContainerResources>,
+    /// One of them set a memory limit, so the OOM kills before this run may not be usual.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub set_memory_limit: bool,
+}
+
+/// Starts the origin of a run whose values came from a branch.
+pub(crate) const GIT_ORIGIN: &str = "git HEAD ";
+
+impl RunStarted {
+    /// Whether admission lets a template have the values, as far as is known. If not, rolling them back is the only
+    /// way out, and says nothing against them.
+    pub(crate) const fn can_be_kept(&self) -> bool {
+        self.not_admitted.is_none()
+    }
+
+    pub(crate) fn is_from_git(&self) -> bool {
+        self.origin.starts_with(GIT_ORIGIN)
+    }
+
+    /// The part of `target` that a template can have: all but the containers that are injected at admission.
+    pub(crate) fn template_target(&self) -> ContainerResources {
+        let mut target = self.target.clone();
+        target.retain(|name, _| self.template.is_empty() || self.template.contains_key(name));
+        target
+    }
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SelectedPod {
+    pub uid: PodUid,
+    pub name: Box<str>,
+    /// Index into the entry's list of baselines.
+    pub baseline: usize,
+    /// Container restart counts when the pod was selected.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restarts: Restarts,
+    /// The pod was created after the run began.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
+}
+
+/// `metadata.generation` by pod, compressed: nearly all pods of a workload share one value.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Generations {
+    pub common: i64,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub others: BTreeMap<PodUid, i64>,
+}
+
+impl Generations {
+    /// Stores the most frequent generation as `common`, and only the exceptions by pod.
+    pub fn of(pods: &[(PodUid, i64)]) -> Self {
+        let mut counts = BTreeMap::<i64, usize>::new();
+        for (_, generation) in pods {
+            *counts.entry(*generation).or_default() += 1;
+        }
+        let common = counts.iter().max_by_key(|(_, n)| **n).map_or(0, |(generation, _)| *generation);
+        let others = pods.iter().filter(|(_, generation)| *generation != common).cloned().collect();
+        Self { common, others }
+    }
+
+    pub fn get(&self, uid: &PodUid) -> i64 {
+        self.others.get(uid).copied().unwrap_or(self.common)
+    }
+
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ExclusionReason {
+    /// Another client changed its resources.
+    Foreign,
+    /// Its resize stayed Deferred, and the policy is to skip it.
+    Skipped,
+    /// It does not fit on its node, and the policy is to evict it.
+    Evicted,
+}
+
+/// The first format with adoption.
+const ADOPTION_SCHEMA: u32 = 3;
+/// The first format with pod-level resources.
+const POD_LEVEL_SCHEMA: u32 = 4;
+/// The first format with startup checks. An older reader would skip the check, or leave its trial pod behind.
+const STARTUP_CHECK_SCHEMA: u32 = 5;
+/// The first format with manual approval and the `latency` and `errors` evaluators.
+const APPROVAL_AND_HTTP_METRICS_SCHEMA: u32 = 6;
+/// The first format with the `cpu-starvation` and `memory-pressure` evaluators.
+const STARVATION_AND_THRASHING_SCHEMA: u32 = 7;
+/// The first format whose rollback undoes several runs. An older reader would take the first of them for valid.
+const UNDONE_EDITS_SCHEMA: u32 = 8;
+/// The first format with accepted symptoms.
+const ACCEPTANCE_SCHEMA: u32 = 9;
+
+/// The first format with the OOM kills of a rescue.
+const OOM_KILL_SCHEMA: u32 = 10;
+
+/// The first format whose timelines have the hold of a reviewer's value.
+const REVIEWER_HOLD_SCHEMA: u32 = 11;
+
+/// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
+fn policy_schema(policy: &Policy) -> Option<u32> {
+    let analysis = &policy.analysis;
+    if analysis.selects(cpu_starvation::NAME) || analysis.selects(memory_pressure::NAME) {
+        return Some(STARVATION_AND_THRASHING_SCHEMA);
+    }
+    (policy.pause == Pause::Manual || analysis.uses_request_metrics()).then_some(APPROVAL_AND_HTTP_METRICS_SCHEMA)
+}
+
+impl Append {
+    pub fn new(at: Timestamp, by: String, entries: Vec<Entry>) -> Self {
+        let schema = entries.iter().map(Entry::schema).max().unwrap_or(1);
+        Self { schema, at, by, entries }
+    }
+
+    /// Raises the format to what the record's state requires. For example, a version without adoption must not resume
+    /// or supersede a run that may have paused its workload.
+    #[must_use]
+    pub fn with_schema_for(mut self, record: &Record) -> Self {
+        if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
+            self.schema = self.schema.max(ADOPTION_SCHEMA);
+        }
+        if record.has_overruled_proposals() {
+            self.schema = self.schema.max(REVIEWER_HOLD_SCHEMA);
+        }
+        if record.has_undone_edits() {
+            self.schema = self.schema.max(UNDONE_EDITS_SCHEMA);
+        }
+        if record.has_startup_check() {
+            self.schema = self.schema.max(STARTUP_CHECK_SCHEMA);
+        }
+        self.schema = record.policies().filter_map(policy_schema).fold(self.schema, u32::max);
+        self
+    }
+}
+
+impl Entry {
+    /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
+    /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
+    fn schema(&self) -> u32 {
+        if matches!(self, Self::OomKilled { .. }) {
+            return OOM_KILL_SCHEMA;
+        }
+        if matches!(self, Self::Accepted { .. }) {
+            return ACCEPTANCE_SCHEMA;
+        }
+        if matches!(self, Self::EditsUndone(_)) {
+            return UNDONE_EDITS_SCHEMA;
+        }
+        if let Self::RunStarted(started) = self
+            && let Some(schema) = policy_schema(&started.policy)
+        {
+            return schema;
+        }
+        if matches!(self, Self::RunStarted(started) if started.policy.verify_startup.is_some())
+            || matches!(self, Self::Startup { .. })
+        {
+            return STARTUP_CHECK_SCHEMA;
+        }
+        if matches!(self, Self::RunStarted(started) if started.has_pod_level_resources) {
+            return POD_LEVEL_SCHEMA;
+        }
+        let adopts = matches!(self, Self::RunStarted(started) if matches!(started.policy.persist, Persist::Adopt));
+        let needs_format_3 = matches!(
+            self,
+            Self::Adopt { .. } | Self::Adopting(_) | Self::TemplateRestored { .. } | Self::PersistenceRestored
+        );
+        if adopts || needs_format_3 {
+            return ADOPTION_SCHEMA;
+        }
+        let needs_format_2 = matches!(
+            self,
+            Self::RollbackStarted { is_abort: true, .. }
+                | Self::RollbackStarted { cause: Cause::Preempted { .. }, .. }
+                | Self::Ended {
+                    ending: RunOutcome::RolledBack { cause: Cause::Preempted { .. } }
+                        | RunOutcome::RollbackIncomplete { cause: Cause::Preempted { .. } },
+                    ..
+                }
+        );
+        if needs_format_2 { 2 } else { 1 }
+    }
+
+    /// Whether the entry may follow the end of a run: to roll it back, or to check and persist its values.
+    pub(super) const fn reopens_run(&self) -> bool {
+        matches!(self, Self::RollbackStarted { .. } | Self::Adopt { .. } | Self::Startup { .. })
+    }
+
+    /// The entry's serialized name, for messages.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::RunStarted(_) => "runStarted",
+            Self::PodsSelected { .. } => "taken",
+            Self::AtTarget { .. } => "atTarget",
+            Self::Analyzing { .. } => "analyzing",
+            Self::Measured { .. } => "looked",
+            Self::Approved { .. } => "approved",
+            Self::Passed { .. } => "passed",
+            Self::PodsExcluded { .. } => "leftAlone",
+            Self::OomKilled { .. } => "oomKilled",
+            Self::Persisting => "persisting",
+            Self::Adopt { .. } => "adopt",
+            Self::Adopting(_) => "adopting",
+            Self::TemplateRestored { .. } => "templateRestored",
+            Self::Persisted { .. } => "persisted",
+            Self::PersistenceCleared => "persistenceCleared",
+            Self::PersistenceRestored => "persistenceRestored",
+            Self::RollbackStarted { .. } => "rollbackStarted",
+            Self::Startup { .. } => "startup",
+            Self::TrialPodRequested => "trialPodRequested",
+            Self::TrialPodDeleted => "trialPodDeleted",
+            Self::EditsUndone(_) => "editsUndone",
+            Self::Resumed => "resumed",
+            Self::Stopped(_) => "stopped",
+            Self::Ended { .. } => "ended",
+            Self::Denied { .. } => "denied",
+            Self::Accepted { .. } => "accepted",
+            Self::Allowed { .. } => "allowed",
+            Self::SupersedeRequested { .. } => "wish",
+        }
+    }
+}

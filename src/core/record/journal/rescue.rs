@@ -1,0 +1,123 @@
+//! What the record has about a rescue: a run that only raises values, including a memory limit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Run, RunStarted, Stage};
+use crate::core::model::pod::PodUid;
+use crate::core::record::run::policy::Policy;
+
+/// The most pods whose kills the summary of a run keeps.
+const RETAINED_PODS: usize = 100;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rescue {
+    /// Those whose memory limit is raised.
+    pub containers: BTreeSet<String>,
+    pub pace: Pace,
+    /// When the preflight read the pods. The run records the kills from this time.
+    pub since: Timestamp,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kills: BTreeMap<PodUid, Vec<OomKill>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Pace {
+    /// The user has set the steps, the pause or an analysis.
+    Explicit,
+    /// The default steps, until the first OOM kill.
+    Default,
+    /// One last step, without a pause or an analysis.
+    Urgent,
+}
+
+/// The first OOM kill of a pod's container at one limit.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OomKill {
+    pub uid: PodUid,
+    pub pod: Box<str>,
+    pub container: String,
+    /// In bytes.
+    pub limit: u64,
+    pub is_at_new_limit: bool,
+    /// The cgroup of the whole pod may still have the old limit, so the new one may be enough.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_keep_pod_limit: bool,
+}
+
+impl Policy {
+    /// The settings with which the zero-based `step` takes all remaining pods.
+    pub(crate) fn urgent_from(&self, step: usize) -> Self {
+        Self { steps: self.steps.ending_at(step), pause: Duration::ZERO.into(), ..self.clone() }
+    }
+}
+
+impl RunStarted {
+    /// Whether the run is a rescue that raises this container's memory limit.
+    pub(crate) fn rescues(&self, container: &str) -> bool {
+        self.rescue.as_ref().is_some_and(|rescue| rescue.containers.contains(container))
+    }
+
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.rescue.as_ref().is_some_and(|rescue| rescue.pace == Pace::Urgent)
+    }
+
+    pub(crate) fn oom_kills(&self) -> impl Iterator<Item = &OomKill> {
+        self.rescue.iter().flat_map(|rescue| rescue.kills.values().flatten())
+    }
+
+    pub(crate) fn oom_kills_of(&self, pod: &PodUid) -> &[OomKill] {
+        self.rescue.as_ref().and_then(|rescue| rescue.kills.get(pod)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether any pod was OOM-killed at the raised limit.
+    pub(crate) fn is_outgrown(&self) -> bool {
+        self.oom_kills().any(|kill| kill.is_at_new_limit)
+    }
+
+    pub(crate) fn is_outgrown_by(&self, pod: &PodUid, container: &str) -> bool {
+        self.oom_kills_of(pod).iter().any(|kill| kill.is_at_new_limit && kill.container == container)
+    }
+
+    /// For a summary, in which only the kills at the new limit still matter.
+    pub(super) fn compacted(&self) -> Self {
+        let mut started = self.clone();
+        if let Some(Rescue { kills, .. }) = &mut started.rescue {
+            kills.retain(|_, of_pod| of_pod.iter().any(|kill| kill.is_at_new_limit));
+            *kills = std::mem::take(kills).into_iter().take(RETAINED_PODS).collect();
+        }
+        started
+    }
+}
+
+impl Run {
+    /// At the default pace, the first kill extends the current step to all pods.
+    pub(super) fn add_oom_kills(&mut self, kills: Vec<OomKill>) {
+        let last_step = self.last_step();
+        let Some(rescue) = &mut self.started.rescue else { return };
+        for kill in kills {
+            rescue.kills.entry(kill.uid.clone()).or_default().push(kill);
+        }
+
+        let (Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. }) = self.stage
+        else {
+            return;
+        };
+        if rescue.pace != Pace::Default || step > last_step {
+            return;
+        }
+        rescue.pace = Pace::Urgent;
+        self.started.policy = self.started.policy.urgent_from(step);
+        self.stage = Stage::Stepping { step };
+        self.analysis = None;
+        if let Some(record) = self.steps.iter_mut().find(|record| record.step == step) {
+            record.at_target = None;
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Serialization of a run's policy. Older versions reject unknown fields inside `policy` but ignore its unknown
+//! siblings, so new settings that are safe to ignore are stored as siblings.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::core::analysis::policy::{Chosen, ExplicitDefaults};
+use crate::core::analysis::secrets::REDACTED;
+use crate::core::analysis::source::LabelNames;
+use crate::core::record::run::policy::{Policy, is_default};
+use crate::core::record::startup::StartupMode;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Settings {
+    policy: Policy,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    header_files: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "LabelNames::is_default")]
+    label_names: LabelNames,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    allow_unhealthy: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    verify: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    verify_startup: Option<StartupMode>,
+    /// The run got its Prometheus token from a command, which is never stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    needs_token_command: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    explicit: ExplicitDefaults,
+    #[serde(default, skip_serializing_if = "is_default")]
+    chosen: Chosen,
+}
+
+pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
+    // Redact here, so that no caller can record a secret.
+    let mut policy = policy.for_record();
+    let prometheus = &mut policy.analysis.prometheus;
+    let header_files = std::mem::take(&mut prometheus.header_files);
+    let label_names = std::mem::take(&mut prometheus.label_names);
+    let needs_token_command = prometheus.token_command.is_some();
+    let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
+    let verify = std::mem::take(&mut policy.verify);
+    let verify_startup = policy.verify_startup.take();
+    let explicit = std::mem::take(&mut policy.analysis.explicit);
+    let chosen = std::mem::take(&mut policy.analysis.chosen);
+    Settings {
+        policy,
+        header_files,
+        label_names,
+        allow_unhealthy,
+        verify,
+        verify_startup,
+        needs_token_command,
+        explicit,
+        chosen,
+    }
+    .serialize(serializer)
+}
+
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Policy, D::Error> {
+    let Settings {
+        mut policy,
+        header_files,
+        label_names,
+        allow_unhealthy,
+        verify,
+        verify_startup,
+        needs_token_command,
+        explicit,
+        chosen,
+    } = Settings::deserialize(deserializer)?;
+    policy.allow_unhealthy |= allow_unhealthy;
+    policy.analysis.explicit = explicit;
+    policy.analysis.chosen = chosen;
+    (policy.verify, policy.verify_startup) = (verify, verify_startup);
+    policy.analysis.prometheus.token_command = needs_token_command.then(|| REDACTED.to_owned());
+    policy.analysis.prometheus.header_files.extend(header_files);
+    if !label_names.is_default() {
+        policy.analysis.prometheus.label_names = label_names;
+    }
+    Ok(policy)
+}

@@ -1,0 +1,333 @@
+//! Which values of a workload stand, and what is left to do. Every command that keeps values or reports on them asks here.
+//!
+//! One request starts at 100m, and a GitOps tool deploys the template:
+//!
+//! | after | template | pods | stands | [`Todo`] |
+//! |---|---|---|---|---|
+//! | run 1 validates 50m | 100m | 50m | 50m | `Keep` |
+//! | 50m is deployed | 50m | 50m | 50m | `Nothing` |
+//! | run 1 is rolled back | 50m | 100m | 100m, as restored | `Restore` |
+//! | 100m is deployed, and run 2 validates 70m | 100m | 70m | 70m | `Keep` |
+//! | a release sets 300m | 300m | 300m | nothing: 70m is overtaken | `Accept` 300m |
+//!
+//! [`timeline`] has the past of each value. `ledger` picks the values to write, and `live` compares each validated one with
+//! the template and the pods.
+
+mod direction;
+pub mod lapse;
+mod ledger;
+mod live;
+mod manifest;
+mod proposal;
+pub(crate) mod source_history;
+pub mod timeline;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) use self::direction::{Direction, lowered, raised};
+use self::lapse::ValuesError;
+pub use self::lapse::{Lapse, LapseReason};
+pub use self::ledger::Restored;
+pub(crate) use self::ledger::runs_with_validated_values;
+use self::ledger::{Ledger, Rejected};
+pub(crate) use self::live::{Facts, is_on_pod};
+pub(crate) use self::manifest::{foreign_values, unseen_raises};
+pub(crate) use self::proposal::ProposalVerdict;
+use self::timeline::{Cut, ValueTimelines, without_old_releases};
+use super::journal::{Record, Run, RunSummary, Stage};
+use super::run::outcome::RunOutcome;
+use crate::core::model::pod::{PodView, has_older_template};
+use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Standing {
+    /// The validated values that stand, by the run that validated them.
+    pub validated: BTreeMap<u32, ContainerResources>,
+    /// The values that a rollback has restored, where the template still has the rejected ones.
+    pub restored: Option<Restored>,
+    /// The containers that a run was for, and that have no validated values that stand.
+    pub lapsed: BTreeMap<String, Lapse>,
+    /// The values that stand, and that a pod does not have.
+    pub lacking: ContainerResources,
+    pub todo: Todo,
+    pub(crate) timelines: ValueTimelines,
+    ledger: Ledger,
+}
+
+/// What is left to do once the last run has ended.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Todo {
+    #[default]
+    Nothing,
+    /// The template lacks validated values.
+    Keep,
+    /// The template has values that were rolled back.
+    Restore,
+    /// These values of the template have replaced those of the last validated run. A rollout of them accepts that.
+    Accept(ContainerResources),
+}
+
+/// The run as it has ended or is about to. `None` while its steps are open.
+fn settled(run: &Run) -> Option<RunSummary> {
+    let outcome = match &run.stage {
+        Stage::Ended { outcome, .. } => outcome.clone(),
+        _ if run.is_validated() => RunOutcome::ValidatedWithoutPersistence,
+        Stage::RollingBack { cause, is_abort: false, .. } => RunOutcome::RolledBack { cause: cause.clone() },
+        Stage::RollingBack { .. }
+        | Stage::Stepping { .. }
+        | Stage::Pausing { .. }
+        | Stage::Analyzing { .. }
+        | Stage::Persisting { .. } => return None,
+    };
+    Some(RunSummary { outcome, ..run.summary(run.started.run, run.last_entry_at) })
+}
+
+/// A validated value, compared with the workload.
+struct Judged {
+    setting: Setting,
+    /// The run that validated it.
+    run: u32,
+    /// `None` if it has lasted.
+    lapse: Option<LapseReason>,
+}
+
+/// One reason for the values of a run: all that have overtaken them, or else the first reason.
+fn common_reason<'a>(values: impl Iterator<Item = &'a Judged>) -> Option<LapseReason> {
+    let reasons = values.filter_map(|value| value.lapse.as_ref()).collect::<Vec<_>>();
+    let mut overtaking = ContainerResources::new();
+    for reason in &reasons {
+        if let LapseReason::Overtaken(values) = reason {
+            values.settings().for_each(|setting| overtaking.set(setting));
+        }
+    }
+    if overtaking.is_empty() { reasons.first().copied().cloned() } else { Some(LapseReason::Overtaken(overtaking)) }
+}
+
+impl Standing {
+    /// `workload` is `None` if it is gone. `pods` may include pods of other workloads.
+    pub fn of<'a>(record: &Record, workload: Option<&WorkloadView>, pods: impl Iterator<Item = &'a PodView>) -> Self {
+        let is_live = |pod: &&PodView| workload.is_some_and(|workload| workload.has_replica(pod));
+        let pods = pods.filter(is_live).collect::<Vec<_>>();
+        let runs =
+            record.compacted.runs.iter().cloned().chain(record.run.as_ref().and_then(settled)).collect::<Vec<_>>();
+        let no_template = ContainerResources::new();
+        let template = workload.map_or(&no_template, |workload| &workload.template);
+        let unfinished = record.active().filter(|run| settled(run).is_none());
+        let unfinished = unfinished.map(|run| run.summary(run.started.run, run.last_entry_at));
+        let mut standing = Self::of_facts(&Facts {
+            runs: &runs,
+            unfinished: unfinished.as_ref(),
+            history: &record.compacted,
+            template,
+            revisions: workload.and_then(|workload| workload.revisions.as_deref()).unwrap_or_default(),
+            pods: &pods,
+        });
+        if let Some(run) = record.active().filter(|run| !run.is_validated()) {
+            standing.add_lapses(&run.started.target, run.started.run, &LapseReason::Unfinished);
+        }
+        standing
+    }
+
+    pub(crate) fn of_facts(facts: &Facts<'_>) -> Self {
+        let ledger = Ledger::of(facts.runs);
+        let restored = ledger.restored(Rejected::InTemplate(facts.template));
+        let containers = ledger.validated.keys().map(|slot| slot.container.clone()).collect::<BTreeSet<_>>();
+        let mut standing = Self { restored, timelines: ValueTimelines::of(facts), ledger, ..Self::default() };
+        for container in &containers {
+            standing.judge_container(container, facts);
+        }
+        for run in facts.runs.iter().filter(|run| !run.is_validated()) {
+            let reason =
+                if run.outcome.cause().is_some() { LapseReason::RolledBack } else { LapseReason::NeverValidated };
+            standing.add_lapses(&run.started.target, run.started.run, &reason);
+        }
+        let is_lacking = |setting: &Setting| facts.pods.iter().any(|pod| !is_on_pod(pod, setting));
+        let values = standing.values();
+        standing.lacking = values.settings().filter(is_lacking).collect();
+        standing.todo = standing.find_todo(facts);
+        standing
+    }
+
+    /// The values of a container's last validated run stand or lapse together, and take those of earlier runs with them.
+    fn judge_container(&mut self, container: &str, facts: &Facts<'_>) {
+        let judged = self.judge_values(container, facts);
+        let Some(last_run) = judged.iter().map(|value| value.run).max() else { return };
+        if let Some(reason) = common_reason(judged.iter().filter(|value| value.run == last_run)) {
+            let lapsing = judged.into_iter().filter(|value| value.run == last_run || value.lapse.is_none());
+            let values = lapsing.map(|value| value.setting).collect();
+            self.lapsed.insert(container.to_owned(), Lapse { run: last_run, values, reason });
+            return;
+        }
+        for value in judged.into_iter().filter(|value| value.lapse.is_none()) {
+            self.validated.entry(value.run).or_default().set(value.setting);
+        }
+    }
+
+    /// Judges each validated value of the container on its own.
+    fn judge_values(&self, container: &str, facts: &Facts<'_>) -> Vec<Judged> {
+        let none_restored = ContainerResources::new();
+        let restored = self.restored.as_ref().map_or(&none_restored, |restored| &restored.values);
+        let own = self.ledger.validated.iter().filter(|(slot, _)| slot.container == container);
+        let judged = own.map(|(slot, validated)| {
+            let setting = Setting { slot: slot.clone(), amount: validated.amount };
+            let lapse = facts.lapse(&setting, validated.run, restored, &self.timelines);
+            Judged { setting, run: validated.run, lapse }
+        });
+        judged.collect()
+    }
+
+    /// Gives the reason of an unvalidated run to those of its containers that have no values. Why validated values have
+    /// lapsed matters more, unless the run is unfinished.
+    fn add_lapses(&mut self, target: &ContainerResources, run: u32, reason: &LapseReason) {
+        for (name, values) in target {
+            let has_values = self.validated.values().any(|values| values.contains_key(name));
+            let keeps_reason =
+                *reason != LapseReason::Unfinished && self.lapsed.get(name).is_some_and(Lapse::was_validated);
+            if !has_values && !keeps_reason {
+                let values = [(name.clone(), *values)].into();
+                self.lapsed.insert(name.clone(), Lapse { run, values, reason: reason.clone() });
+            }
+        }
+    }
+
+    fn find_todo(&self, facts: &Facts<'_>) -> Todo {
+        if self.restored.is_some() {
+            return Todo::Restore;
+        }
+        let replacements = self.replacements(facts);
+        if !replacements.is_empty() {
+            Todo::Accept(replacements)
+        } else if self.missing_from(facts.template).is_empty() {
+            Todo::Nothing
+        } else {
+            Todo::Keep
+        }
+    }
+
+    /// The values of the template that a release or a revert has put in place of those of the last validated run.
+    fn replacements(&self, facts: &Facts<'_>) -> ContainerResources {
+        let last_run = facts.runs.iter().rfind(|run| run.is_validated()).map(|run| run.started.run);
+        let is_replaced = |lapse: &&Lapse| {
+            Some(lapse.run) == last_run && matches!(lapse.reason, LapseReason::Reverted | LapseReason::Overtaken(_))
+        };
+        let lapsed = self.lapsed.values().filter(is_replaced).flat_map(|lapse| lapse.values.settings());
+        let replaced = lapsed.filter(|setting| !facts.template.gives(setting)).collect::<ContainerResources>();
+        let in_same_slots = restrict_to_keys(facts.template, &replaced);
+        if !in_same_slots.is_empty() {
+            return in_same_slots;
+        }
+        // A template that lacks the keys is accepted by its other values.
+        facts.template.settings().filter(|setting| replaced.contains_key(&setting.slot.container)).collect()
+    }
+
+    /// Takes up the reverted values of the last run again, for a user who has named the workload.
+    #[must_use]
+    pub fn revived(mut self, record: &Record) -> Self {
+        let last = record.run.as_ref().map(|run| run.started.run);
+        let is_revived = |lapse: &Lapse| lapse.reason == LapseReason::Reverted && Some(lapse.run) == last;
+        for (_, lapse) in self.lapsed.extract_if(.., |_, lapse| is_revived(lapse)) {
+            self.validated.entry(lapse.run).or_default().extend(lapse.values);
+        }
+        self
+    }
+
+    /// Drops the values of injected containers if only they have outlasted a lapse. No template can keep them, so the
+    /// lapse is why there is nothing to keep.
+    #[must_use]
+    pub(crate) fn for_template(mut self, template: &ContainerResources) -> Self {
+        if !self.lapsed.is_empty() && !self.has_values_for(template) {
+            self.validated.clear();
+        }
+        self
+    }
+
+    /// Whether values stand for a container of the template.
+    pub(crate) fn has_values_for(&self, template: &ContainerResources) -> bool {
+        self.values().keys().any(|name| template.contains_key(name))
+    }
+
+    /// The cuts that have led to each value that stands or is in force. Ordered by container, key and time.
+    pub(crate) fn cuts(&self, now: jiff::Timestamp) -> Vec<Cut> {
+        let validated = self.values_with(None);
+        let mut cuts = Vec::new();
+        for timeline in self.timelines.iter() {
+            let Some(current) = timeline.current() else { continue };
+            let amount = validated.amount(&timeline.slot).or(current.amount);
+            cuts.extend(amount.into_iter().flat_map(|amount| without_old_releases(timeline.cuts_to(amount), now)));
+            // An aborted or unfinished run may have lowered it further.
+            if current.amount != amount
+                && current.is_set_by_run()
+                && let Some(in_force) = current.amount
+            {
+                cuts.extend(timeline.cuts_to(in_force).into_iter().filter(|cut| cut.by.run() == current.run_number()));
+            }
+        }
+        cuts
+    }
+
+    /// The values that the template should have.
+    pub fn values(&self) -> ContainerResources {
+        self.values_with(self.restored.as_ref())
+    }
+
+    /// The validated values, and for other keys the restored ones.
+    pub(crate) fn values_with(&self, restored: Option<&Restored>) -> ContainerResources {
+        let restored = restored.map(|restored| &restored.values);
+        restored.into_iter().chain(self.validated.values()).flat_map(ContainerResources::settings).collect()
+    }
+
+    /// The values to write to a manifest that has every rejected value.
+    pub(crate) fn values_with_all_restored(&self) -> ContainerResources {
+        self.values_with(self.ledger.restored(Rejected::All).as_ref())
+    }
+
+    /// The values that rollbacks have restored, and that no later run has replaced.
+    pub(crate) fn all_restored(&self) -> Option<Restored> {
+        self.ledger.restored(Rejected::Unreplaced)
+    }
+
+    /// The values that rollbacks have restored, where a manifest has the rejected ones. `committed` is the last run whose
+    /// values were written to it.
+    pub(crate) fn restored_in(&self, manifest: &ContainerResources, committed: Option<u32>) -> Option<Restored> {
+        let standing = self.values_with(None);
+        self.ledger.restored(Rejected::InManifest { manifest, committed, standing: &standing })
+    }
+
+    /// The values that the template lacks. An injected container is in no template.
+    pub(crate) fn missing_from(&self, template: &ContainerResources) -> ContainerResources {
+        let mut missing = self.values();
+        for (name, values) in &mut missing {
+            *values = template.get(name).map(|own| own.lacking(values)).unwrap_or_default();
+        }
+        missing.retain(|_, values| !values.is_empty());
+        missing
+    }
+
+    /// Whether deploying the values would replace pods that have them, and that no release is replacing anyway.
+    pub(crate) fn needs_hold(&self, workload: &WorkloadView, pods: &[PodView]) -> bool {
+        let missing = self.missing_from(&workload.template);
+        let stays =
+            |pod: &&PodView| workload.has_replica(pod) && !has_older_template(pod, workload.template_hash.as_deref());
+        pods.iter().filter(stays).any(|pod| missing.settings().any(|setting| is_on_pod(pod, &setting)))
+    }
+
+    /// Why no values stand: the reason of the last run. `None` if there has been no run.
+    pub(crate) fn last_lapse(&self) -> Option<&Lapse> {
+        self.lapsed.values().max_by_key(|lapse| lapse.run)
+    }
+
+    /// The refusal for a named workload without values.
+    pub(crate) fn refusal(&self, workload: &WorkloadRef) -> ValuesError {
+        ValuesError::NoneStand { workload: workload.clone(), lapse: self.last_lapse().cloned().map(Box::new) }
+    }
+
+    /// A note for each container whose validated values no longer stand.
+    pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
+        let lapsed = self.lapsed.iter().filter(|(_, lapse)| lapse.was_validated());
+        lapsed.map(|(name, lapse)| format!("container {name} is left out: {lapse}"))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! The check of a workload's pods before an adoption, and whether there is anything to adopt.
+
+use jiff::Timestamp;
+
+use super::AdoptableValues;
+use super::options::AdoptOptions;
+use super::preflight::hold_warnings;
+use crate::core::analysis::caveat::Gap;
+use crate::core::model::operator_owner::unknown_owner_warning;
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::safety::{startup_note, unhealthy_refusal};
+use crate::core::preflight::startup;
+use crate::core::record::evidence::recheck;
+use crate::core::record::journal::Record;
+use crate::core::record::standing::Standing;
+use crate::core::record::startup::StartupMode;
+use crate::core::rollout::final_check::Live;
+
+/// A workload whose pods allow an adoption.
+pub struct Adoptable {
+    pub workload: WorkloadView,
+    pub validated: AdoptableValues,
+    /// The number of pods that were created since the run and must be resized before the adoption.
+    pub new_pods: usize,
+    pub warnings: Vec<String>,
+    /// What the requested startup check cannot cover.
+    pub startup_gap: Option<Gap>,
+}
+
+impl Adoptable {
+    /// Refuses unhealthy pods and pods that lack the values, and collects the warnings.
+    pub(crate) fn check(
+        workload: WorkloadView,
+        record: &Record,
+        standing: &Standing,
+        pods: &[PodView],
+        options: AdoptOptions,
+        server_minor: u32,
+        now: Timestamp,
+    ) -> Result<Self, PreflightError> {
+        let owned = pods.iter().filter(|pod| workload.has_replica(pod));
+        let validated = AdoptableValues::of(record, standing, &workload, owned.clone())?;
+        let (reference, target) = (&workload.reference, &validated.values);
+        let unhealthy = Live::of(&workload, pods.iter(), now).unhealthy_at(record, target);
+        if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy).filter(|_| !options.allow_unhealthy) {
+            return Err(refusal);
+        }
+        // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.
+        let healthy = owned.filter(|pod| unhealthy.iter().all(|entry| entry.pod != pod.name));
+        let new_pods = validated.count_pods_to_resize(record, &workload, healthy, server_minor)?;
+        let startup_warning = startup::warning(options.verify_startup, &workload, target, pods).and_then(|warning| {
+            if options.verify_startup.is_some() {
+                Some(warning)
+            } else {
+                startup_note(record, &validated.revision, warning)
+            }
+        });
+        let mut warnings = standing
+            .notes()
+            .chain(validated.note.clone())
+            .chain(startup_warning)
+            .chain(recheck::describe(&unhealthy))
+            .collect::<Vec<_>>();
+        let waits_for_external_apply = options.hold_timeout.is_some();
+        if waits_for_external_apply {
+            warnings.extend(hold_warnings(&workload, target, pods));
+        }
+        warnings.extend(unknown_owner_warning(&workload));
+        Ok(Self { workload, validated, new_pods, warnings, startup_gap: None })
+    }
+
+    /// Whether the template has the values, and no pod has to be resized first.
+    pub(crate) fn is_in_template(&self) -> bool {
+        self.workload.new_pods_have(&self.validated.values) && self.new_pods == 0
+    }
+
+    /// Whether there is nothing to write, record or verify.
+    pub(crate) fn is_already_adopted(&self, verify_startup: Option<StartupMode>) -> bool {
+        // After a rollback (`new_run`), restored values that the template already has need no entry either.
+        let needs_no_entry = self.validated.ended_as_persisted || self.validated.new_run.is_some();
+        self.is_in_template() && needs_no_entry && verify_startup.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::record::journal::{Append, CompactedHistory, Entry, RunStarted, SCHEMA};
+    use crate::core::record::run::outcome::RunOutcome;
+    use crate::core::testing::{containers, pod, run_started, workload};
+
+    /// A pod of the adopted template has the injector's values for the sidecar, and needs no resize.
+    #[test]
+    fn an_injected_sidecar_is_left_out() {
+        let target = containers(&[("app", "requests.cpu=50m"), ("mesh", "requests.cpu=20m")]);
+        let started = Entry::RunStarted(Box::new(RunStarted { target, ..run_started() }));
+        let ended = Entry::Ended { ending: RunOutcome::Persisted, not_restored: Vec::new(), preempted: Vec::new() };
+        let (at, web) = (Timestamp::UNIX_EPOCH, workload("requests.cpu=50m"));
+        let append = Append { schema: SCHEMA, at, by: "ana@laptop".into(), entries: vec![started, ended] };
+        let record = Record::replay(CompactedHistory::default(), [append]).unwrap();
+        let web = WorkloadView { pod_owners: ["owner".to_owned()].into(), ..web };
+        let pods = [PodView {
+            owner_uid: Some("owner".into()),
+            ..pod(&[("app", "requests.cpu=50m"), ("mesh", "requests.cpu=100m")])
+        }];
+        let standing = Standing::of(&record, Some(&web), pods.iter());
+        let adoptable = Adoptable::check(web, &record, &standing, &pods, AdoptOptions::default(), 37, at).unwrap();
+        assert_eq!(adoptable.validated.values, containers(&[("app", "requests.cpu=50m")]));
+        assert!(adoptable.warnings[0].contains("sidecars: mesh"), "{:?}", adoptable.warnings);
+        assert!(adoptable.is_already_adopted(None));
+    }
+}

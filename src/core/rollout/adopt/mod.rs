@@ -1,0 +1,83 @@
+//! Adoption: writing validated values into a workload's pod template without replacing its pods.
+//!
+//! The workload is held (paused, partitioned or set to `OnDelete`), the template is patched, the pods are made to count
+//! as up to date, and the workload is released. Each next write is derived from the observed state, so resuming after a
+//! crash needs no special case. The record stores the plan and the settings that the hold overwrites, but no progress.
+
+mod adoptable;
+pub(crate) mod argo;
+mod canonical;
+pub(crate) mod chart_keys;
+pub(crate) mod helm;
+pub mod options;
+mod ownership;
+mod plan;
+pub mod preflight;
+mod snapshot;
+mod step;
+pub(crate) mod summary;
+mod task;
+mod values;
+
+pub use self::adoptable::Adoptable;
+pub(crate) use self::plan::{AdoptionPlan, never_held, plan_adoption, plan_undo};
+pub use self::snapshot::ReplicaSet;
+pub(crate) use self::snapshot::WorkloadSnapshot;
+pub(crate) use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
+pub(crate) use self::task::{AdoptionOutcome, AdoptionRequest, AdoptionResponse, AdoptionTask, PolicyAction};
+pub use self::values::AdoptableValues;
+pub(crate) use canonical::quote_quantities;
+pub(crate) use ownership::disown_strategy;
+
+use serde_json::Value;
+
+use crate::core::model::workload::WorkloadKind;
+use crate::core::record::journal::adoption::Adoption;
+use crate::core::record::persist::TemplateResources;
+
+impl Adoption {
+    /// Whether the template has the `desired` resources.
+    pub fn is_in_template(&self, snapshot: &WorkloadSnapshot) -> bool {
+        snapshot.template().is_some_and(|template| self.has_reached(&template))
+    }
+
+    /// A manifest may omit or spell out a request that equals its limit. If that is the whole change, the old template
+    /// gives the same resources, and does not count.
+    fn has_reached(&self, template: &TemplateResources) -> bool {
+        let has_changed = !template.has_equivalent_blocks(&self.previous);
+        template.has_equivalent_blocks(&self.desired) || (has_changed && template.gives_blocks(&self.desired))
+    }
+
+    /// Whether the template is unchanged apart from the adopted resources.
+    fn is_otherwise_unchanged(&self, kind: WorkloadKind, workload: &Value) -> bool {
+        let template = &workload["spec"]["template"];
+        match &self.exact_template_digest {
+            Some(digest) => snapshot::exact_template_digest(kind, template, &self.desired) == *digest,
+            None => snapshot::template_digest(template, &self.desired) == self.template_digest,
+        }
+    }
+
+    /// Whether admission changed the template in `response`, the response to a dry run of `write`.
+    pub(crate) fn is_mutated_by_admission(
+        &self,
+        snapshot: &WorkloadSnapshot,
+        write: &AdoptionWrite,
+        response: &Value,
+    ) -> bool {
+        let has_values =
+            TemplateResources::of(response).is_some_and(|template| template.has_equivalent_blocks(&self.desired));
+        match write {
+            AdoptionWrite::Workload(_) => {
+                // If another tool applies the manifest, the write only holds the workload.
+                let writes_values = self.manifest_deadline.is_none();
+                (writes_values && !has_values) || !self.is_otherwise_unchanged(snapshot.kind, response)
+            }
+            AdoptionWrite::ReplicaSet { name, .. } => {
+                let other_fields = |set: &Value| snapshot::without_resources(&set["spec"]["template"], &self.desired);
+                let mut patched = snapshot.replica_sets.iter().filter(|set| set.name() == name);
+                !has_values || patched.any(|set| other_fields(&set.0) != other_fields(response))
+            }
+            AdoptionWrite::Status(_) | AdoptionWrite::DeleteReplicaSet { .. } | AdoptionWrite::Pod { .. } => false,
+        }
+    }
+}

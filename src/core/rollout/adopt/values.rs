@@ -1,0 +1,190 @@
+//! The run by which an adoption writes the values that stand, and the pods that it must resize first.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use crate::core::model::pod::PodView;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{ContainerResources, Setting, contains_values};
+use crate::core::model::revision::Revision;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::error::{AdoptionError, PreflightError};
+use crate::core::preflight::plan::plan;
+use crate::core::preflight::recommender::injected;
+use crate::core::record::journal::{Record, RecordedPod, Run, RunStarted, Stage, outcome_name};
+use crate::core::record::persist::drop_injected;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::Standing;
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct AdoptableValues {
+    /// What the template gets.
+    pub values: ContainerResources,
+    /// The part of `values` that the run gives to a pod that lacks it.
+    target: ContainerResources,
+    pub revision: Revision,
+    /// The number of the last run, and when it ended.
+    last_run: (u32, Timestamp),
+    /// Whether that run ended with the values in the template.
+    pub ended_as_persisted: bool,
+    /// That run was rolled back, and the template still has its values.
+    pub finishes_undo: bool,
+    /// The run to record, if the last one cannot be reopened because not all of its values stand.
+    pub new_run: Option<Box<RunStarted>>,
+    /// An older pod has lost the values, or never got them.
+    since: Timestamp,
+    /// Says that injected containers are left out.
+    pub note: Option<String>,
+}
+
+fn ending(run: &Run) -> Option<(u32, Timestamp)> {
+    if let Stage::Ended { at, .. } = run.stage { Some((run.started.run, at)) } else { None }
+}
+
+impl AdoptableValues {
+    /// `pods` are the workload's own.
+    pub fn of<'a>(
+        record: &Record,
+        standing: &Standing,
+        workload: &WorkloadView,
+        pods: impl Iterator<Item = &'a PodView>,
+    ) -> Result<Self, PreflightError> {
+        let (reference, none_stand) =
+            (&workload.reference, || PreflightError::Values(standing.refusal(&workload.reference)));
+        let run = record.run.as_ref().ok_or_else(none_stand)?;
+        let (number, refuse) = (run.started.run, |error| Err(PreflightError::Adoption(Box::new(error))));
+        let Some((outcome, last_run)) = run.outcome().zip(ending(run)) else {
+            return refuse(AdoptionError::RunUnfinished { workload: reference.clone(), run: number });
+        };
+        // Some pods have values that no run has validated.
+        if !run.is_validated() && !matches!(outcome, RunOutcome::RolledBack { .. }) {
+            let (workload, outcome) = (reference.clone(), outcome_name(outcome));
+            return refuse(AdoptionError::RunNotValidated { workload, run: number, outcome });
+        }
+        let mut values = Some(standing.values())
+            .filter(|values| !values.is_empty())
+            .unwrap_or_else(|| restored_by(run, standing, workload));
+        let injected = injected(&workload.template, pods);
+        let note = drop_injected(reference, &mut values, &injected).map_err(PreflightError::Values)?;
+        let recommendation = Recommendation::new(reference.clone(), values.clone()).map_err(|_| none_stand())?;
+        let mut own = run.started.template_target();
+        own.retain(|name, _| !injected.contains_key(name));
+        let ended_as_persisted = *outcome == RunOutcome::Persisted;
+        let (revision, since) = (run.started.revision.clone(), run.at);
+        let finishes_undo = !run.is_validated() && standing.restored.is_some();
+        let reopened = Self {
+            values,
+            target: own,
+            revision,
+            last_run,
+            ended_as_persisted,
+            finishes_undo,
+            new_run: None,
+            since,
+            note,
+        };
+        if run.is_validated() && contains_values(&reopened.values, &reopened.target) {
+            return Ok(reopened);
+        }
+        let (target, revision) = (reopened.values.clone(), Revision::of(&recommendation));
+        let mut template = workload.template.clone();
+        template.retain(|name, _| target.contains_key(name));
+        let new_run = RunStarted {
+            run: record.next_run_number(),
+            revision: revision.clone(),
+            target: target.clone(),
+            template,
+            policy: Policy::default(),
+            reason: None,
+            origin: origin(run),
+            supersedes: None,
+            metrics: None,
+            history: Vec::new(),
+            reference: None,
+            has_pod_level_resources: false,
+            restarting: [].into(),
+            rescue: None,
+            overruled: [].into(),
+            not_admitted: None,
+            job: None,
+            template_revisions: record.new_revisions_of(workload),
+            not_checked: Vec::new(),
+            ..run.started.clone()
+        };
+        let first = record.compacted.runs.iter().find(|run| standing.validated.contains_key(&run.started.run));
+        Ok(Self {
+            target,
+            revision,
+            new_run: Some(Box::new(new_run)),
+            since: first.map_or(since, |run| run.at),
+            ..reopened
+        })
+    }
+
+    /// Whether no command has changed the record since the values were chosen.
+    pub(crate) fn is_current(&self, record: &Record) -> bool {
+        record.run.as_ref().and_then(ending) == Some(self.last_run)
+    }
+
+    /// The number of pods that were created since the run and have to be resized first. Any other pod without the values
+    /// is an error: it would count as up to date and keep its old values.
+    pub(crate) fn count_pods_to_resize<'a>(
+        &self,
+        record: &Record,
+        workload: &WorkloadView,
+        pods: impl Iterator<Item = &'a PodView>,
+        server_minor: u32,
+    ) -> Result<usize, PreflightError> {
+        let pods = pods.collect::<Vec<_>>();
+        let plan = plan(workload, pods.iter().copied(), &self.values, &Policy::default(), server_minor);
+        let reopened = record.run.as_ref().filter(|_| self.new_run.is_none());
+        let others: ContainerResources =
+            self.values.settings().filter(|one| self.target.amount(&one.slot).is_none()).collect();
+        let can_get_values = |pod: &&&PodView| {
+            reopened.and_then(|run| run.pods.get(&pod.uid)).is_none_or(RecordedPod::was_restored_by_adoption)
+                && pod.created_at.is_some_and(|at| at.as_second() >= self.since.as_second())
+                && contains_values(&pod.desired_of(others.keys()), &others)
+        };
+        let new = pods.iter().filter(can_get_values).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let outdated = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.is_pending);
+        let (resizable, blocking): (Vec<_>, Vec<_>) =
+            outdated.partition(|(pod, eligible)| new.contains(&pod.uid) && !eligible.is_pending);
+        let ineligible = plan.ineligible().map(|(pod, reason)| (pod, Some(reason)));
+        let mut lacking = blocking.iter().map(|(pod, _)| (*pod, None)).chain(ineligible);
+        let Some((pod, reason)) = lacking.next() else { return Ok(resizable.len()) };
+        Err(PreflightError::Adoption(Box::new(AdoptionError::PodsLackValues {
+            workload: workload.reference.clone(),
+            values: self.values.clone(),
+            pod: pod.name.clone(),
+            reason: reason.cloned().map(Box::new),
+            count: 1 + lacking.count(),
+            is_managed: workload.managed_by.is_some(),
+        })))
+    }
+}
+
+/// Where the values of an adoption come from, if they are not simply those of the last run.
+fn origin(last: &Run) -> String {
+    let number = last.started.run;
+    if last.is_validated() {
+        format!("what stands of run {number}")
+    } else {
+        format!("what run {number} was undone to")
+    }
+}
+
+/// What the rollback of `run` has restored on its pods, unless a release has replaced it. The template usually has it.
+fn restored_by(run: &Run, standing: &Standing, workload: &WorkloadView) -> ContainerResources {
+    let restored = standing.all_restored().filter(|restored| restored.run == run.started.run && !run.pods.is_empty());
+    let values = restored.map(|restored| restored.values).unwrap_or_default();
+    let is_unreplaced = |Setting { slot, amount }: &Setting| {
+        [Some(*amount), run.started.template.given(slot)].contains(&workload.template.given(slot))
+    };
+    let unreplaced: ContainerResources = values.settings().filter(is_unreplaced).collect();
+    // No release replaces the values of an injected container. If only they are left, the release is why nothing stands.
+    let is_for_template = |values: &ContainerResources| values.keys().any(|name| workload.template.contains_key(name));
+    let is_replaced = is_for_template(&run.started.target) && !is_for_template(&unreplaced);
+    if is_replaced { ContainerResources::new() } else { unreplaced }
+}

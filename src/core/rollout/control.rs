@@ -1,0 +1,405 @@
+//! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
+
+use crate::core::model::resources::{ContainerResources, restrict_to_keys};
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::capacity::preemption::RollbackCapacity;
+use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::record::journal::{Entry, PodDisposition, Record, Run, Stage};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::lowered;
+use crate::core::record::standing::timeline::{EarlyDeploy, ReplacedEdits, ValueTimelines};
+
+/// An action on a recorded run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ControlAction {
+    Resume,
+    RollBack,
+    Abort,
+}
+
+/// The run and step that the user confirmed. The record may change while the prompt is open.
+#[derive(Clone, Debug)]
+pub struct ControlIntent {
+    pub action: ControlAction,
+    /// The run number.
+    run: u32,
+    /// The step whose analysis is skipped.
+    skipped_step: Option<usize>,
+    /// The step after which the run was waiting for approval.
+    approved_step: Option<usize>,
+    /// Pods had the run's values at the prompt.
+    has_pods_to_restore: bool,
+    /// What a rollback undoes besides the run.
+    replaced_edits: Option<ReplacedEdits>,
+    /// The values may be tried again without `allow`.
+    withdraws_nothing: bool,
+}
+
+/// Why an action does not apply.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ControlError {
+    NoRun,
+    Ended {
+        run: u32,
+    },
+    RolledBack {
+        run: u32,
+    },
+    /// An admission policy put the values into the template, so new pods would get them again.
+    Persisted {
+        run: u32,
+    },
+    /// The template has the values of the last run, and the file that selected the workload has others.
+    OtherValues {
+        run: u32,
+    },
+    /// The template has the values of the file that selected the workload, and no run has brought them.
+    DeployedEarly(EarlyDeploy),
+    /// `--skip-analysis` was given, but no analysis is in progress.
+    NotAnalyzing {
+        run: u32,
+    },
+    /// Another run started after the confirmation.
+    RunChanged {
+        confirmed: u32,
+        current: u32,
+        /// Who started the current run.
+        by: String,
+    },
+    /// The run advanced to another step after the confirmation.
+    StepChanged {
+        run: u32,
+        confirmed: usize,
+        current: usize,
+    },
+    /// Restoring the old requests would preempt the pods that the message names.
+    WouldPreempt {
+        message: String,
+    },
+}
+
+impl ControlAction {
+    pub const fn subcommand(self) -> &'static str {
+        match self {
+            Self::Resume => "resume",
+            Self::RollBack => "rollback",
+            Self::Abort => "abort",
+        }
+    }
+
+    /// Selects the run to act on.
+    pub fn select(self, record: &Record, skip_analysis: bool) -> Result<(&Run, ControlIntent), ControlError> {
+        self.select_given_pods(record, skip_analysis, false)
+    }
+
+    /// Like [`Self::select`], but rolls a run back again if pods have its values, as they do after a GitOps sync.
+    pub(crate) fn select_given_pods(
+        self,
+        record: &Record,
+        skip_analysis: bool,
+        has_pods_to_restore: bool,
+    ) -> Result<(&Run, ControlIntent), ControlError> {
+        let run = record.run.as_ref().ok_or(ControlError::NoRun)?;
+        let (number, is_rollback) = (run.started.run, self == Self::RollBack);
+        if let Some(outcome) = run.outcome()
+            && !(is_rollback && (can_roll_back(run) || has_pods_to_restore && outcome.cause().is_some()))
+        {
+            return Err(if matches!(outcome, RunOutcome::RolledBack { .. }) {
+                ControlError::RolledBack { run: number }
+            } else if is_rollback && matches!(outcome, RunOutcome::Persisted) {
+                ControlError::Persisted { run: number }
+            } else {
+                ControlError::Ended { run: number }
+            });
+        }
+        let skipped_step = if !skip_analysis {
+            None
+        } else if let Stage::Analyzing { step, .. } = run.stage {
+            Some(step)
+        } else {
+            return Err(ControlError::NotAnalyzing { run: number });
+        };
+        let approved_step = run.awaited_approval().filter(|_| self == Self::Resume);
+        Ok((
+            run,
+            ControlIntent {
+                action: self,
+                run: number,
+                skipped_step,
+                approved_step,
+                has_pods_to_restore,
+                replaced_edits: None,
+                withdraws_nothing: false,
+            },
+        ))
+    }
+
+    /// The entry that records a rollback or abort, so that `resume` continues it however early this process stops. It
+    /// also reopens a finished run.
+    fn request_entry(self, run: &Run, by: &str) -> Option<Entry> {
+        let is_abort = match self {
+            Self::Resume => return None,
+            Self::RollBack => false,
+            Self::Abort => true,
+        };
+        // A rollback that is already in progress keeps its cause.
+        let is_recorded = matches!(run.stage, Stage::RollingBack { is_abort: recorded, .. } if recorded == is_abort);
+        (!is_recorded).then(|| Entry::RollbackStarted { cause: Cause::Requested { by: by.to_owned() }, is_abort })
+    }
+
+    /// Whether the action moves pods back to their old values.
+    pub const fn restores(self, run: &Run) -> bool {
+        match self {
+            Self::Resume => matches!(run.stage, Stage::RollingBack { is_abort: false, .. }),
+            Self::RollBack => true,
+            Self::Abort => false,
+        }
+    }
+
+    /// Whether the run still has steps to analyze after this action.
+    pub(crate) fn needs_metrics(self, run: &Run) -> bool {
+        self == Self::Resume && !matches!(run.stage, Stage::RollingBack { .. } | Stage::Persisting { .. })
+    }
+
+    /// The number of pods that the action affects: all eligible pods if the run goes forward, else the resized ones.
+    pub(crate) fn affected_pods(self, run: &Run) -> usize {
+        if self == Self::Resume && !self.restores(run) { run.started.eligible } else { resized_pods(run) }
+    }
+}
+
+impl ControlIntent {
+    /// Extends a rollback to the earlier runs of the same change.
+    pub(crate) fn undoing_edits(self, run: &Run, timelines: &ValueTimelines) -> Self {
+        Self { replaced_edits: edits_to_undo(run, timelines), ..self }
+    }
+
+    /// For `rollback --from git`, which withdraws nothing, and leaves the raises of earlier runs.
+    pub(crate) fn for_unmerged_branch(self) -> Self {
+        let only_cuts = |ReplacedEdits { edits, before }| {
+            let edits = lowered(&edits, [&before]);
+            (!edits.is_empty()).then(|| ReplacedEdits { before: restrict_to_keys(&before, &edits), edits })
+        };
+        Self { withdraws_nothing: true, replaced_edits: self.replaced_edits.and_then(only_cuts), ..self }
+    }
+
+    /// The run with the baselines that this rollback restores.
+    pub(crate) fn applied_to(&self, run: &Run) -> Run {
+        undoing(run, self.replaced_edits.clone())
+    }
+
+    /// The entries to record before the first reconcile. Repeats the checks of `select`, now that the lease is held.
+    pub fn first_entries(&self, record: &Record, by: &str) -> Result<Vec<Entry>, ControlError> {
+        if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
+            return Err(ControlError::RunChanged { confirmed: self.run, current: run.started.run, by: run.by.clone() });
+        }
+        let (run, rechecked) =
+            self.action.select_given_pods(record, self.skipped_step.is_some(), self.has_pods_to_restore)?;
+        match self.approved_step.zip(rechecked.approved_step) {
+            Some((confirmed, step)) if confirmed == step => {
+                return Ok(vec![Entry::Approved { step, by: by.to_owned() }]);
+            }
+            Some((confirmed, current)) => return Err(ControlError::StepChanged { run: self.run, confirmed, current }),
+            None => {}
+        }
+        match self.skipped_step.zip(rechecked.skipped_step) {
+            Some((confirmed, step)) if confirmed == step => Ok(vec![Entry::Passed { step }]),
+            Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
+            None => {
+                let Some(request) = self.action.request_entry(run, by) else { return Ok(Vec::new()) };
+                let mut entries = vec![request];
+                entries.extend(self.replaced_edits.clone().map(Entry::EditsUndone));
+                let revision = run.started.revision.clone();
+                let was_rolled_back = run.outcome().is_some_and(|outcome| outcome.cause().is_some());
+                if self.withdraws_nothing && !was_rolled_back && record.denial(&revision).is_none() {
+                    entries.push(Entry::Allowed { revision, amounts: Some(run.started.template.clone()) });
+                }
+                Ok(entries)
+            }
+        }
+    }
+}
+
+impl ControlError {
+    /// Whether there is nothing to do, which counts as success in a fleet.
+    pub(crate) const fn is_noop(&self) -> bool {
+        matches!(self, Self::NoRun | Self::Ended { .. } | Self::RolledBack { .. } | Self::OtherValues { .. })
+    }
+}
+
+/// A rollback that has begun keeps its goal, so a failed canary returns to the edit before it.
+fn edits_to_undo(run: &Run, timelines: &ValueTimelines) -> Option<ReplacedEdits> {
+    let has_begun =
+        ControlAction::Resume.restores(run) || run.outcome().is_some_and(|outcome| outcome.cause().is_some());
+    if has_begun || run.pods.is_empty() { None } else { timelines.edits_replaced_by(&run.started) }
+}
+
+/// The run with the baselines that `rollback` would restore.
+pub(crate) fn with_edits_undone(run: &Run, timelines: &ValueTimelines) -> Run {
+    undoing(run, edits_to_undo(run, timelines))
+}
+
+fn undoing(run: &Run, edits: Option<ReplacedEdits>) -> Run {
+    let mut undone = run.clone();
+    if let Some(replaced) = edits {
+        undone.undo_edits(replaced);
+    }
+    undone
+}
+
+/// The values of the run that are below those that a rollback restores.
+pub(crate) fn lowered_by_run(run: &Run) -> ContainerResources {
+    lowered(&run.started.target, &run.distinct_baselines())
+}
+
+/// The restored values that are below those of the run.
+pub(crate) fn lowered_by_rollback(run: &Run) -> ContainerResources {
+    let target = &run.started.target;
+    let baselines = run.distinct_baselines();
+    let cuts =
+        baselines.iter().map(|baseline| lowered(&restrict_to_keys(baseline, target), [target])).collect::<Vec<_>>();
+    cuts.iter().rev().flat_map(ContainerResources::settings).collect()
+}
+
+/// The number of pods that the run has patched and no other client has changed since.
+pub(crate) fn resized_pods(run: &Run) -> usize {
+    run.pods.values().filter(|pod| pod.disposition != PodDisposition::Foreign).count()
+}
+
+/// Whether the run's values are validated and in the template, so that a file with other values must not undo them.
+pub(crate) fn is_persisted(run: &Run, workload: &WorkloadView) -> bool {
+    let is_delivered = run.is_validated() && workload.template.gives_all(&run.started.template_target());
+    is_delivered || run.outcome() == Some(&RunOutcome::Persisted)
+}
+
+/// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
+pub fn check_preemption(capacity: &RollbackCapacity, run: &Run, allow_preemption: bool) -> Result<(), ControlError> {
+    match &capacity.preemption {
+        Some(message) if !allow_preemption && !run.started.policy.allow_preemption => {
+            Err(ControlError::WouldPreempt { message: message.clone() })
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::BTreeMap;
+
+    use jiff::Timestamp;
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::model::pod::PodUid;
+    use crate::core::model::revision::Revision;
+    use crate::core::record::journal::{Append, CompactedHistory, Generations, RunStarted, SCHEMA, SelectedPod};
+    use crate::core::record::run::outcome::StopReason;
+    use crate::core::record::run::policy::Policy;
+    use crate::core::testing::containers;
+
+    /// A run that has selected two of five pods, followed by the entries in `more`.
+    pub(crate) fn record(more: Vec<Entry>) -> Record {
+        let started = RunStarted {
+            run: 1,
+            revision: Revision::try_from("a".repeat(64)).unwrap(),
+            workload_uid: "w".into(),
+            target: containers(&[("app", "requests.cpu=250m")]),
+            policy: Policy::default(),
+            eligible: 5,
+            reason: None,
+            origin: "--set".into(),
+            supersedes: None,
+            metrics: None,
+            history: Vec::new(),
+            reference: None,
+            has_pod_level_resources: false,
+            restarting: [].into(),
+            rescue: None,
+            overruled: [].into(),
+            not_admitted: None,
+            job: None,
+            known_rollback: None,
+            template_revisions: Vec::new(),
+            not_checked: Vec::new(),
+            template: [].into(),
+            version: "0".into(),
+        };
+        let pod = |n: usize| SelectedPod {
+            uid: PodUid::new(&format!("uid-{n}")),
+            name: format!("web-{n}").into(),
+            baseline: 0,
+            restarts: BTreeMap::new(),
+            is_late: false,
+        };
+        let baselines = vec![containers(&[("app", "requests.cpu=10m")])];
+        let selected = Entry::PodsSelected { step: 0, wanted: 2, baselines, pods: vec![pod(0), pod(1)] };
+        let entries = [vec![Entry::RunStarted(Box::new(started)), selected], more].concat();
+        let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };
+        Record::replay(CompactedHistory::default(), [append]).unwrap()
+    }
+
+    #[rstest]
+    #[case::same_run(1, None, Ok(vec![]))]
+    #[case::other_run(2, None, Err(ControlError::RunChanged { confirmed: 2, current: 1, by: "ann@desk".into() }))]
+    #[case::other_step(1, Some(1), Err(ControlError::StepChanged { run: 1, confirmed: 1, current: 0 }))]
+    #[case::same_step(1, Some(0), Ok(vec![Entry::Passed { step: 0 }]))]
+    fn only_the_confirmed_run_and_step_are_acted_on(
+        #[case] run: u32,
+        #[case] skipped_step: Option<usize>,
+        #[case] want: Result<Vec<Entry>, ControlError>,
+    ) {
+        let at_target = Entry::AtTarget { step: 0, pods: 2, generations: Generations::default() };
+        let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
+        let intent = ControlIntent {
+            withdraws_nothing: false,
+            action: ControlAction::Resume,
+            run,
+            skipped_step,
+            approved_step: None,
+            has_pods_to_restore: false,
+            replaced_edits: None,
+        };
+        assert_eq!(intent.first_entries(&record, "bob@desk"), want);
+    }
+
+    #[rstest]
+    #[case(ControlAction::RollBack, false)]
+    #[case(ControlAction::Abort, true)]
+    fn a_rollback_or_abort_of_an_active_run_is_recorded_first_and_once(
+        #[case] action: ControlAction,
+        #[case] is_abort: bool,
+    ) {
+        let first_entries = |record: &Record| action.select(record, false).unwrap().1.first_entries(record, "bob@desk");
+        let request = vec![Entry::RollbackStarted { cause: Cause::Requested { by: "bob@desk".into() }, is_abort }];
+        assert_eq!(first_entries(&record(Vec::new())), Ok(request.clone()));
+        assert_eq!(first_entries(&record(request)), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn an_analysis_that_has_not_started_cannot_be_skipped() {
+        let error = ControlAction::Resume.select(&record(Vec::new()), true).unwrap_err();
+        assert_eq!(error, ControlError::NotAnalyzing { run: 1 });
+        assert!(!error.is_noop());
+    }
+
+    #[rstest]
+    #[case::same_step(Some(1), Ok(vec![Entry::Approved { step: 1, by: "bob@desk".into() }]))]
+    #[case::approved_by_another_user(Some(0), Err(ControlError::StepChanged { run: 1, confirmed: 0, current: 1 }))]
+    #[case::not_waiting_at_the_prompt(None, Ok(vec![]))]
+    fn resume_approves_only_the_confirmed_step(
+        #[case] approved_step: Option<usize>,
+        #[case] expected: Result<Vec<Entry>, ControlError>,
+    ) {
+        let record = record(vec![Entry::Stopped(StopReason::AwaitingApproval { step: 1 })]);
+        let intent = ControlIntent {
+            withdraws_nothing: false,
+            action: ControlAction::Resume,
+            run: 1,
+            skipped_step: None,
+            approved_step,
+            has_pods_to_restore: false,
+            replaced_edits: None,
+        };
+        assert_eq!(intent.first_entries(&record, "bob@desk"), expected);
+    }
+}

@@ -1,0 +1,145 @@
+//! What the final check changes in a run's result: its outcome, the pods' states and the suggested commands.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::FinalCheck;
+use crate::core::model::resize::POD_LIMIT_ADVICE;
+use crate::core::model::resources::contains_values;
+use crate::core::model::suggestion::{Suggestion, command};
+use crate::core::record::evidence::CheckResult;
+use crate::core::record::evidence::oom::describe_kills;
+use crate::core::record::evidence::problem::{NamedPod, Problem};
+use crate::core::record::journal::OomKill;
+use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::outcome::{Goal, Outcome};
+use crate::core::rollout::run_result::{PodResult, RunResult};
+
+impl RunResult {
+    /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.
+    pub(crate) fn apply_final_check(&mut self, check: FinalCheck, allow_unhealthy: bool) {
+        let is_reached = matches!(self.outcome, Outcome::Done(_) | Outcome::Partial(_));
+        match &check {
+            FinalCheck::Unknown { .. } if is_reached => self.doubt(Outcome::Unknown),
+            FinalCheck::WorkloadGone if is_reached && self.conclusion.is_validated() => {
+                (self.outcome, self.next) = (Outcome::Unconfirmed, Vec::new());
+            }
+            FinalCheck::Unknown { .. } | FinalCheck::WorkloadGone => {}
+            FinalCheck::Read { with_values, problems, .. } => {
+                for problem in problems {
+                    self.apply_problem(problem, *with_values, allow_unhealthy);
+                }
+            }
+        }
+        self.final_check = Some(check);
+    }
+
+    fn apply_problem(&mut self, problem: &Problem, with_values: usize, allow_unhealthy: bool) {
+        let has_failed = matches!(self.outcome, Outcome::Failed | Outcome::StartupInconclusive(Goal::Undone));
+        let is_news = match problem {
+            Problem::Unready { pods } => {
+                let is_killed =
+                    |pod: &NamedPod| self.oom_kills.iter().any(|kill| kill.is_at_new_limit && kill.uid == pod.uid);
+                self.conclusion.is_validated()
+                    && !allow_unhealthy
+                    && !pods.iter().all(is_killed)
+                    && self.mark(pods, PodState::Unhealthy, "has the values and is not ready")
+            }
+            Problem::LacksValues { pods } => self.mark(pods, PodState::Skipped, "does not have the values"),
+            // A failed run restores the pods that it changed, not those that a release gave the same values.
+            Problem::KeepsValues { pods } if has_failed => {
+                let restored = (self.pods.iter())
+                    .filter(|pod| pod.state == PodState::Restored && !contains_values(&pod.baseline, &self.target));
+                let restored = restored.map(|pod| &*pod.uid).collect::<std::collections::BTreeSet<_>>();
+                let pods = pods.iter().filter(|pod| restored.contains(&*pod.uid.0)).cloned().collect::<Vec<_>>();
+                self.mark(&pods, PodState::NotRestored, "still has the run's values")
+            }
+            Problem::KeepsValues { pods } => self.mark(pods, PodState::NotRestored, "still has the run's values"),
+            Problem::ResizePending { pods } => self.mark(pods, PodState::Pending, "its resize was not cancelled"),
+            Problem::HadValuesBefore { any_restored, .. } => !any_restored,
+            Problem::TemplateLacksValues | Problem::NoneReady | Problem::Held | Problem::UpdateBringsValues => true,
+            Problem::Crashed { .. }
+            | Problem::Evicted { .. }
+            | Problem::EarlierValuesLost { .. }
+            | Problem::TemplateKeepsValues { .. } => false,
+        };
+        if !is_news {
+            return;
+        }
+        self.contradiction.get_or_insert_with(|| problem.clone());
+        if matches!(problem, Problem::Unready { .. }) {
+            self.checks.readiness = CheckResult::Failed;
+        }
+        let is_unconfirmed = matches!(problem, Problem::Unready { .. })
+            || matches!(problem, Problem::LacksValues { .. }) && with_values == 0;
+        if let Outcome::Done(goal) | Outcome::Partial(goal) = self.outcome {
+            if is_unconfirmed { self.doubt(Outcome::Unconfirmed) } else { self.outcome = Outcome::Partial(goal) }
+        } else if has_failed && matches!(problem, Problem::KeepsValues { .. }) {
+            self.outcome = Outcome::RollbackIncomplete;
+        }
+        if matches!(problem, Problem::KeepsValues { .. }) {
+            self.next = self.commands(&["status", "rollback"]);
+        }
+    }
+
+    /// Sets an outcome after which nothing should be persisted.
+    fn doubt(&mut self, outcome: Outcome) {
+        let verbs: &[&str] = if self.conclusion.is_validated() { &["status", "rollback"] } else { &["status"] };
+        (self.outcome, self.next) = (outcome, self.commands(verbs));
+    }
+
+    fn commands(&self, verbs: &[&str]) -> Vec<Suggestion> {
+        verbs.iter().map(|verb| command(verb, &self.workload)).collect()
+    }
+
+    /// Gives the pods this state, unless the result already lists them as exceptions. Returns whether any was not.
+    fn mark(&mut self, pods: &[NamedPod], state: PodState, message: &str) -> bool {
+        let mut unlisted = pods.iter().map(|pod| (&*pod.uid.0, pod)).collect::<BTreeMap<_, _>>();
+        let mut is_news = false;
+        let is_validated = self.conclusion.is_validated();
+        for pod in self.pods.iter_mut().filter(|pod| unlisted.remove(&*pod.uid).is_some()) {
+            let is_exception = matches!(pod.state, PodState::Foreign | PodState::NotRestored)
+                || is_validated && pod.state == PodState::Skipped;
+            if !is_exception {
+                (pod.state, pod.message, is_news) = (state, message.to_owned(), true);
+            }
+        }
+        is_news |= !unlisted.is_empty();
+        self.pods.extend(unlisted.into_iter().map(|(uid, pod)| PodResult {
+            name: pod.name.clone(),
+            uid: uid.into(),
+            state,
+            message: message.to_owned(),
+            baseline: Arc::default(),
+        }));
+        is_news
+    }
+
+    /// The OOM kills and the findings that the rest of the result does not have, one sentence each without its period.
+    pub(crate) fn final_notes(&self) -> Vec<String> {
+        // `adopt` has warned of them before its prompt.
+        let is_known = |kill: &&OomKill| kill.is_at_new_limit && self.outcome.is_success();
+        let mut notes = describe_kills(self.oom_kills.iter().filter(|kill| !is_known(kill)));
+        if self.oom_kills.iter().any(|kill| kill.may_keep_pod_limit) {
+            notes.push(POD_LIMIT_ADVICE.to_owned());
+        }
+        notes.extend(self.notes_of_final_check());
+        notes
+    }
+
+    fn notes_of_final_check(&self) -> Vec<String> {
+        match &self.final_check {
+            Some(FinalCheck::Unknown { reason }) => vec![format!("the workload could not be read again: {reason}")],
+            Some(FinalCheck::Read { problems, .. }) => {
+                let is_note = |problem: &&Problem| {
+                    let is_listed = matches!(problem, Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. });
+                    let is_crash = matches!(problem, Problem::Crashed { .. } | Problem::Unready { .. });
+                    let is_explained = is_crash && self.outcome == Outcome::Outgrown;
+                    !is_listed && !is_explained && self.contradiction.as_ref() != Some(problem)
+                };
+                problems.iter().filter(is_note).map(ToString::to_string).collect()
+            }
+            Some(FinalCheck::WorkloadGone) | None => Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Which pods have values because of a run, including pods that it never selected, and what a rollback restores on them.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use crate::core::model::pod::PodView;
+use crate::core::model::pod_health::restart_counts;
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::{PodDisposition, RecordedPod, Run, most_frequent};
+use crate::core::record::run::outcome::RunOutcome;
+
+/// The values that a run changed.
+pub(crate) struct ChangedValues<'a> {
+    run: &'a Run,
+    /// The workload's current template.
+    template: &'a ContainerResources,
+    /// The most frequent baseline of the original pods, which stands in for that of a pod created later.
+    usual_baseline: ContainerResources,
+}
+
+/// One changed request or limit: its container, its key, the run's value and the old one.
+type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
+
+impl<'a> ChangedValues<'a> {
+    pub(crate) fn of(run: &'a Run, template: &'a ContainerResources) -> Self {
+        let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
+        let has_original = run.pods.values().any(|pod| !pod.is_late);
+        let baselines = run.pods.values().filter(|pod| !has_original || !pod.is_late).map(|pod| &*pod.baseline);
+        let usual = most_frequent(baselines).into_iter().min_by_key(|(old, pods)| (Reverse(*pods), !differs(old)));
+        Self { run, template, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
+    }
+
+    /// The values that the run set on the pod.
+    fn own_changes(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
+        self.run.pods.get(&pod.uid).into_iter().flat_map(|pod| changes(&self.run.started.target, &pod.baseline))
+    }
+
+    /// The values that a template can have given the pod.
+    fn usual_changes(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
+        // An older pod had its values before. Creation times are in whole seconds.
+        let is_newer = pod.created_at.is_none_or(|at| at.as_second() >= self.run.at.as_second());
+        let baseline = (is_newer && pod.node.is_some()).then_some(&self.usual_baseline);
+        baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline))
+    }
+
+    /// The run's values that the pod was created with, and still has. So too the undone edits on a pod that the run has not
+    /// reached.
+    fn inherited(&self, pod: &PodView) -> Vec<Change<'_>> {
+        let is_inherited = |change @ (name, key, value, _): &Change<'_>| {
+            let recorded = self.run.pods.get(&pod.uid).map(|pod| pod.baseline.get(*name).and_then(|old| old.get(*key)));
+            has(pod, *change) && recorded.is_none_or(|old| old == Some(*value))
+        };
+        if self.keeps_some_on_purpose(pod) {
+            return Vec::new();
+        }
+        self.usual_changes(pod)
+            .chain(changes(&self.run.undone_edits, &self.usual_baseline))
+            .filter(is_inherited)
+            .collect()
+    }
+
+    /// Whether the run selected the pod and changed a value.
+    pub(super) fn were_changed_on(&self, pod: &PodView) -> bool {
+        self.own_changes(pod).next().is_some()
+    }
+
+    pub(crate) fn are_on(&self, pod: &PodView) -> bool {
+        self.own_changes(pod).any(|change| has(pod, change)) || !self.inherited(pod).is_empty()
+    }
+
+    pub(super) fn any_is_in_template(&self) -> bool {
+        changes(&self.run.started.target, &self.usual_baseline).any(|(name, key, value, _)| {
+            self.template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
+        })
+    }
+
+    /// Whether the pod's template has kept some of a rolled-back run's values on purpose, because it has put back another.
+    /// A value that a release has changed, and a container that is injected or gone, show no such choice.
+    fn keeps_some_on_purpose(&self, pod: &PodView) -> bool {
+        let is_put_back = |change @ (name, key, _, old): Change<'_>| {
+            let Some(container) = pod.containers.get(name.as_str()) else { return false };
+            let earlier = [old, self.run.started.template.get(name).and_then(|values| values.get(key))];
+            self.template.contains_key(name) && !has(pod, change) && earlier.contains(&container.desired.get(key))
+        };
+        matches!(self.run.outcome(), Some(RunOutcome::RolledBack { .. })) && self.usual_changes(pod).any(is_put_back)
+    }
+
+    /// The pods that were created with some of the run's values, each with the values to restore. If the run selected
+    /// such a pod, its recorded baseline has them too.
+    pub(crate) fn inheriting_pods<'p>(
+        &self,
+        workload: &WorkloadView,
+        pods: impl Iterator<Item = &'p PodView>,
+    ) -> Vec<(&'p PodView, ContainerResources)> {
+        let with_baseline = |pod: &'p PodView| {
+            let inherited = Some(self.inherited(pod)).filter(|inherited| !inherited.is_empty())?;
+            let mut baseline = match self.run.pods.get(&pod.uid) {
+                None => pod.desired_of(self.run.started.target.keys()),
+                Some(pod) if matches!(pod.disposition, PodDisposition::Foreign | PodDisposition::Evicted) => {
+                    return None;
+                }
+                Some(pod) => (*pod.baseline).clone(),
+            };
+            for (name, key, _, old) in inherited {
+                baseline.entry(name.clone()).and_modify(|resources| resources.set(key, old));
+            }
+            Some((pod, baseline))
+        };
+        pods.filter(|pod| workload.has_replica(pod)).filter_map(with_baseline).collect()
+    }
+}
+
+fn changes<'a>(target: &'a ContainerResources, baseline: &'a ContainerResources) -> impl Iterator<Item = Change<'a>> {
+    let containers = target.iter().filter_map(|(name, values)| Some((name, values, baseline.get(name)?)));
+    let all = containers
+        .flat_map(|(name, values, old)| values.present().map(move |(key, value)| (name, key, value, old.get(key))));
+    all.filter(|(_, _, value, old)| *old != Some(*value))
+}
+
+fn has(pod: &PodView, (name, key, value, _): Change<'_>) -> bool {
+    pod.containers.get(name.as_str()).is_some_and(|container| {
+        [container.desired, resize::applied_resources(container)].iter().any(|values| values.get(key) == Some(value))
+    })
+}
+
+/// Whether a rollback would restore any of these pods.
+pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> bool {
+    let values = ChangedValues::of(run, &workload.template);
+    pods.iter().any(|pod| workload.has_replica(pod) && values.are_on(pod))
+}
+
+/// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its
+/// values, and without those that are gone.
+pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
+    let mut current = run.clone();
+    let inheriting = ChangedValues::of(run, &workload.template).inheriting_pods(workload, pods.iter());
+    let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
+    current.pods = pods.iter().filter_map(recorded).collect();
+    current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {
+        let recorded = RecordedPod {
+            is_from_adoption: false,
+            is_late: true,
+            name: pod.name.clone(),
+            baseline: Arc::new(baseline),
+            restarts: restart_counts(pod),
+            disposition: PodDisposition::Selected { step: run.last_step() },
+            ready_at_target: None,
+        };
+        (pod.uid.clone(), recorded)
+    }));
+    current
+}

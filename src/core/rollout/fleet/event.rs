@@ -1,0 +1,452 @@
+//! The members of a fleet, their total change in requests, and the fleet's events and results. Events refer to a
+//! member by its index in `FleetStarted::members`.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Serialize, Serializer};
+
+use super::MaxFailed;
+use crate::core::analysis::auto;
+use crate::core::analysis::usage::{UsageHistory, UsageRisk};
+use crate::core::base::exit::Exit;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::suggestion::Suggestion;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::plan::Plan;
+use crate::core::preflight::start_decision::StartDecision;
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::record::evidence::Checks;
+use crate::core::record::evidence::scope::{CheckScope, PlannedChecks};
+use crate::core::record::journal::{Run, Stage};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::event::Event as RunEvent;
+use crate::core::rollout::outcome::Outcome;
+use crate::core::rollout::run_result::RunResult;
+
+/// A planned workload of the fleet.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts from preflight")]
+pub(crate) struct FleetMember {
+    pub workload: WorkloadRef,
+    pub context: Option<String>,
+    /// Number of pods to resize.
+    pub pods: usize,
+    /// `app: requests.cpu 100m→250m`.
+    pub changes: Vec<String>,
+    /// `cpu 100m→250m`, for each value that changes.
+    #[serde(skip)]
+    pub short_changes: Vec<String>,
+    #[serde(rename = "plannedChecks", skip_serializing_if = "PlannedChecks::is_empty")]
+    pub checks: PlannedChecks,
+    /// It has one eligible pod.
+    #[serde(skip)]
+    pub is_single: bool,
+    /// Its run lowers a request or limit.
+    #[serde(skip)]
+    pub is_cut: bool,
+    /// The planned analysis can find more than restarts and OOM kills.
+    #[serde(skip)]
+    pub is_judged_by_metrics: bool,
+    #[serde(skip)]
+    pub min_duration: Duration,
+    /// The server that its analysis queries, without secrets.
+    #[serde(skip)]
+    pub prometheus: Option<String>,
+    /// What preflight chose, such as the evaluators.
+    #[serde(skip)]
+    pub notices: Vec<String>,
+    /// The warnings that the prompt for this workload alone would have.
+    #[serde(skip)]
+    pub notes: Vec<String>,
+    #[serde(rename = "asks")]
+    pub requests_delta: RequestsDelta,
+    /// Usage history of its containers, if requested.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<UsageHistory>,
+    /// A predicted problem with the rollout: pods that would be too large, or else a capacity shortage.
+    #[serde(skip)]
+    pub warning: Option<String>,
+    /// A warning that startup at the new values is untested, or that `--verify-startup=replace` causes downtime.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub startup_warning: Option<String>,
+    /// Its nodes have too little free capacity for the change.
+    #[serde(skip)]
+    pub lacks_capacity: bool,
+    /// Why having nothing to do does not let later waves start.
+    #[serde(skip)]
+    pub doubt: Option<&'static str>,
+    /// The command ends or undoes its run, which no earlier wave may block.
+    #[serde(skip)]
+    pub restores: bool,
+    /// Counts only a run of the same revision that is not rolling back.
+    #[serde(skip)]
+    pub has_unfinished_or_validated_run: bool,
+    /// Its recorded run has `--pause manual`.
+    #[serde(skip)]
+    pub uses_approval: bool,
+}
+
+impl FleetMember {
+    /// A member that has not been planned yet.
+    pub(crate) fn new(workload: WorkloadRef, context: Option<String>) -> Self {
+        Self {
+            workload,
+            context,
+            pods: 0,
+            changes: Vec::new(),
+            short_changes: Vec::new(),
+            checks: PlannedChecks::default(),
+            is_single: false,
+            is_cut: false,
+            is_judged_by_metrics: false,
+            min_duration: Duration::ZERO,
+            prometheus: None,
+            notices: Vec::new(),
+            notes: Vec::new(),
+            requests_delta: RequestsDelta::default(),
+            history: Vec::new(),
+            warning: None,
+            startup_warning: None,
+            lacks_capacity: false,
+            doubt: None,
+            restores: false,
+            has_unfinished_or_validated_run: false,
+            uses_approval: false,
+        }
+    }
+
+    pub(crate) fn planned(
+        preflight: &PreflightReport,
+        spec: &RunSpec,
+        (changes, short_changes): (Vec<String>, Vec<String>),
+        context: Option<String>,
+    ) -> Self {
+        let requests_delta = match preflight.start_decision(spec) {
+            StartDecision::Resume(run) if !run.pods.is_empty() => RequestsDelta::resumed(run),
+            StartDecision::Resume(_)
+            | StartDecision::Start
+            | StartDecision::Supersede(_)
+            | StartDecision::Denied(_) => RequestsDelta::of(&preflight.plan),
+        };
+        let is_unfinished_or_validated = |run: &Run| {
+            let has_failed = matches!(&run.stage, Stage::Ended { outcome, .. } if !outcome.is_validated());
+            run.started.revision == spec.revision() && !has_failed && !run.is_rolling_back()
+        };
+        // Pods that an abort left at the values need no change, but only the template would vouch for them.
+        let requested = spec.recommendation.containers();
+        let was_aborted = preflight.record.run.as_ref().is_some_and(|run| {
+            matches!(run.outcome(), Some(RunOutcome::Aborted { .. }))
+                && run.steps.iter().any(|step| step.passed.is_none())
+                && requested.iter().any(|(name, values)| {
+                    let aborted = run.started.target.get(name).copied().unwrap_or_default();
+                    values.present().any(|(key, value)| aborted.get(key) == Some(value))
+                })
+                && !preflight.workload.new_pods_have(requested)
+        });
+        let shortage = preflight.shortages().first().map(ToString::to_string);
+        let ((policy, not_checked), is_single) =
+            (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
+        let mut notes = [preflight.input_warnings.clone(), preflight.prompt_warnings(spec)].concat();
+        if preflight.is_urgent() {
+            notes.extend(preflight.pace_note().map(str::to_owned));
+        }
+        Self {
+            workload: preflight.workload.reference.clone(),
+            context,
+            pods: preflight.plan.to_resize_count(),
+            changes,
+            short_changes,
+            checks: PlannedChecks::of(&policy, not_checked),
+            is_single,
+            is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
+            is_judged_by_metrics: auto::judges_metrics(
+                &policy.analysis.evaluators,
+                is_single || policy.analysis.chosen.starvation_cannot_pass,
+            ),
+            min_duration: preflight.plan.min_duration(&policy),
+            prometheus: policy.analysis.needs_prometheus().then(|| policy.analysis.prometheus.to_string()),
+            notices: preflight.notices.clone(),
+            notes,
+            requests_delta,
+            history: preflight.usage_history.clone(),
+            lacks_capacity: shortage.is_some(),
+            doubt: (!preflight.safety.unhealthy.is_empty())
+                .then_some("its pods have crashed at their values")
+                .or(was_aborted.then_some("an aborted run left the values unvalidated; run rollback first")),
+            restores: false,
+            has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
+            uses_approval: false,
+            warning: preflight.too_large_warning(spec).or(shortage).or_else(|| preflight.next_pod.warning()),
+            startup_warning: preflight.safety.startup_warning.clone(),
+        }
+    }
+
+    /// The sort key, lowest risk first: increases before decreases, then fewer pods. An increase that lacks capacity
+    /// comes after the decreases.
+    pub(crate) fn sort_key(&self) -> impl Ord {
+        (self.lacks_capacity, self.requests_delta.shrinks(), self.pods, &self.workload)
+    }
+
+    pub(crate) fn risk(&self) -> UsageRisk {
+        self.history.iter().map(UsageHistory::risk).max().unwrap_or(UsageRisk::None)
+    }
+
+    /// The predicted problem, or else the first warning from the riskiest usage history.
+    pub(crate) fn main_warning(&self) -> Option<String> {
+        if self.warning.is_some() {
+            return self.warning.clone();
+        }
+        let worst = self.history.iter().max_by_key(|history| (history.risk(), history.risks().len()))?;
+        let (_, message) = worst.findings().into_iter().find(|(is_warning, _)| *is_warning)?;
+        Some(format!("container {}: {message}", worst.container))
+    }
+}
+
+/// The total change in requests over a set of pods.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RequestsDelta {
+    pub millicores: i64,
+    pub bytes: i64,
+}
+
+impl RequestsDelta {
+    /// The change over the pods that the steps resize.
+    pub fn of(plan: &Plan) -> Self {
+        let changes = plan.pods.iter().filter(|pod| pod.to_resize().is_some()).map(|pod| pod.effective);
+        changes.fold(Self::default(), |total, effective| {
+            let delta = |key| amount(effective.after.get(key)).saturating_sub(amount(effective.before.get(key)));
+            total.plus(Self { millicores: delta(ResourceKey::RequestsCpu), bytes: delta(ResourceKey::RequestsMemory) })
+        })
+    }
+
+    /// The change in requests if the run is rolled back.
+    pub(crate) fn for_rollback(run: &Run) -> Self {
+        Self::to_baselines(run, run.baselines())
+    }
+
+    /// The change of a whole run, including the pods resized before it was interrupted. Pods that it has not selected
+    /// yet are assumed to have the most common baseline.
+    pub fn resumed(run: &Run) -> Self {
+        if run.is_rolling_back() {
+            return Self::for_rollback(run);
+        }
+        let mut baselines = run.baselines();
+        if let Some((_, most_common_count)) = baselines.first_mut() {
+            let unselected = run.started.eligible.saturating_sub(run.pods.len());
+            *most_common_count = most_common_count.saturating_add(unselected);
+        }
+        let rollback = Self::to_baselines(run, baselines);
+        Self { millicores: rollback.millicores.saturating_neg(), bytes: rollback.bytes.saturating_neg() }
+    }
+
+    /// The change in requests from the run's target to `baselines`, each weighted by its number of pods.
+    fn to_baselines(run: &Run, baselines: Vec<(ContainerResources, usize)>) -> Self {
+        let mut total = Self::default();
+        for (baseline, pods) in baselines {
+            for (name, target) in &run.started.target {
+                let delta = |key| {
+                    let baseline = baseline.get(name).and_then(|resources| resources.get(key));
+                    if target.get(key).is_none() { 0 } else { amount(baseline).saturating_sub(amount(target.get(key))) }
+                };
+                let pods = i64::try_from(pods).unwrap_or(i64::MAX);
+                let scaled = |key| delta(key).saturating_mul(pods);
+                total = total.plus(Self {
+                    millicores: scaled(ResourceKey::RequestsCpu),
+                    bytes: scaled(ResourceKey::RequestsMemory),
+                });
+            }
+        }
+        total
+    }
+
+    pub(crate) const fn shrinks(self) -> bool {
+        self.millicores < 0 || self.bytes < 0
+    }
+
+    #[must_use]
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            millicores: self.millicores.saturating_add(other.millicores),
+            bytes: self.bytes.saturating_add(other.bytes),
+        }
+    }
+}
+
+/// A quantity as a signed number; 0 if it is unset or too large.
+fn amount(value: Option<u64>) -> i64 {
+    value.and_then(|value| i64::try_from(value).ok()).unwrap_or(0)
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct FleetStarted {
+    pub members: Vec<FleetMember>,
+    pub parallel: usize,
+    /// `parallel` grows as workloads pass.
+    pub grows: bool,
+    pub max_failed: MaxFailed,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum FleetEvent {
+    Started(FleetStarted),
+    /// An event from a workload's run.
+    Run {
+        member: usize,
+        event: RunEvent,
+    },
+    /// A workload finished.
+    Ended {
+        member: usize,
+        outcome: WorkloadOutcome,
+    },
+    /// The failure budget is exceeded, so no further workload starts.
+    BudgetExceeded,
+    /// A message for the user.
+    Notice(String),
+    /// The last event.
+    Total(FleetTotals),
+}
+
+/// The result for one workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct WorkloadOutcome {
+    pub outcome: Outcome,
+    pub reason: String,
+    /// The run's first suggested command.
+    pub next: Option<Suggestion>,
+    /// The custom resource that controls the workload, as `Kind name`.
+    pub owner: Option<String>,
+    /// The number of the run, if one ended.
+    pub run: Option<u32>,
+    /// Only if a run ended.
+    pub checks: Option<Box<(Checks, CheckScope)>>,
+    /// The run was rolled back for harm that nothing ties to its values.
+    pub is_cause_unknown: bool,
+}
+
+impl Serialize for WorkloadOutcome {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let check_scope = self.checks.as_deref().map(|(_, scope)| scope).filter(|scope| !scope.is_empty());
+        Fields { exit_code: self.outcome.exit(), outcome: self.outcome.label(), reason: &self.reason, check_scope }
+            .serialize(serializer)
+    }
+}
+
+/// The serialized form of a [`WorkloadOutcome`].
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Fields<'a> {
+    exit_code: Exit,
+    outcome: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    check_scope: Option<&'a CheckScope>,
+}
+
+impl WorkloadOutcome {
+    pub(crate) fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
+        Self {
+            outcome,
+            reason: reason.into(),
+            next: None,
+            owner: None,
+            run: None,
+            checks: None,
+            is_cause_unknown: false,
+        }
+    }
+
+    /// Harm of unknown cause may come from another workload's new values.
+    pub(crate) fn name_other_changes(&mut self, others: &[String]) {
+        if self.is_cause_unknown && !others.is_empty() {
+            self.reason = format!("{}; also changed at that time: {}", self.reason, others.join(", "));
+        }
+    }
+
+    pub(crate) fn of(result: &RunResult) -> Self {
+        let excluded =
+            result.pods.iter().filter(|pod| matches!(pod.state, PodState::Skipped | PodState::Foreign)).count();
+        let exclusions = if excluded == 0 { String::new() } else { format!("except for {excluded} of its pods") };
+        let reason = match &result.conclusion {
+            Conclusion::Ended(outcome) => match outcome {
+                RunOutcome::RolledBack { cause: Cause::Requested { by } } if result.outcome == Outcome::Failed => {
+                    format!("by {by}")
+                }
+                RunOutcome::ValidatedWithoutPersistence
+                | RunOutcome::ValidatedAwaitingPersistence
+                | RunOutcome::Persisted
+                | RunOutcome::RolledBack { cause: Cause::Requested { .. } } => exclusions,
+                RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause } => cause.to_string(),
+                RunOutcome::Aborted { by } => format!("by {by}"),
+                RunOutcome::Superseded { by_run } => format!("by run {by_run}"),
+            },
+            Conclusion::Stopped(stop) => match stop {
+                StopReason::Interrupted { .. } | StopReason::TimedOut | StopReason::AwaitingApproval { .. } => {
+                    String::new()
+                }
+                StopReason::SupersedeRequested { by } => format!("by {by}"),
+                StopReason::LostLease { holder, takeover } => {
+                    takeover.clone().unwrap_or_else(|| format!("now locked by {holder}"))
+                }
+                StopReason::Inconclusive { evaluator, message, .. } => {
+                    format!("{evaluator} was inconclusive: {message}")
+                }
+                StopReason::Refused { message } => message.clone(),
+            },
+        };
+        let findings = result.contradiction.iter().map(ToString::to_string).chain(result.final_notes());
+        let held = result.holds_workload.then(|| "the workload may still be held".to_owned());
+        let parts = std::iter::once(reason).filter(|reason| !reason.is_empty()).chain(findings).chain(held);
+        let reason = parts.collect::<Vec<_>>().join("; ");
+        let checks = Some(Box::new((result.checks, result.check_scope.clone())));
+        Self {
+            outcome: result.outcome.clone(),
+            reason,
+            next: result.next.first().cloned(),
+            owner: result.owner.clone(),
+            run: Some(result.run),
+            checks,
+            is_cause_unknown: matches!(
+                result.conclusion.cause(),
+                Some(Cause::Inconclusive { cause_unknown: true, .. })
+            ),
+        }
+    }
+
+    pub(crate) const fn is_success(&self) -> bool {
+        self.outcome.is_success()
+    }
+}
+
+/// The fleet result: the last line of `-o json`, and the summary table.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct FleetTotals {
+    #[serde(rename = "exitCode")]
+    pub exit: Exit,
+    pub began: Timestamp,
+    pub items: Vec<FleetItem>,
+    /// Only for a plan: how long the run would take at least.
+    #[serde(skip)]
+    pub planned_duration: Option<Duration>,
+    /// The flags that select the same workloads by their files.
+    #[serde(skip)]
+    pub files: Option<String>,
+    /// Summed over the workloads that have the new values.
+    #[serde(rename = "asks")]
+    pub requests_delta: RequestsDelta,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub(crate) struct FleetItem {
+    #[serde(flatten)]
+    pub member: FleetMember,
+    #[serde(flatten)]
+    pub outcome: WorkloadOutcome,
+}

@@ -1,0 +1,465 @@
+//! Fleet scheduling: start order, concurrency, the failure budget and the exit code.
+//!
+//! A fleet has no record of its own; its state is in the records of its workloads. Rerunning the command skips finished
+//! workloads and resumes interrupted ones.
+
+pub(crate) mod approval;
+mod event;
+pub(crate) mod overlaps;
+pub(crate) mod promotion;
+mod waves;
+
+pub use event::RequestsDelta;
+pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, WorkloadOutcome};
+pub use waves::Waves;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::outcome::{Goal, Outcome};
+use crate::core::base::exit::Exit;
+use crate::core::record::run::outcome::StopReason;
+
+/// The limit of `Parallel::Growing`.
+const MAX_GROWN: usize = 128;
+
+/// The number of concurrent workloads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Parallel {
+    Auto,
+    /// The default under `--verify`, where each step waits for minutes and each workload is checked on its own. It
+    /// grows by one for each workload that passes. For cuts, only a passed cut counts.
+    Growing,
+    Count(usize),
+}
+
+impl Parallel {
+    /// The initial concurrency for a fleet of this size. `Auto` is only a tenth of it (4 to 32), so that a mistake common to
+    /// all workloads is caught before most of them start.
+    pub fn resolve(self, workloads: usize) -> usize {
+        match self {
+            Self::Auto => workloads.div_ceil(10).clamp(4, 32),
+            Self::Growing => Self::Auto.resolve(workloads).max(8),
+            Self::Count(count) => count,
+        }
+    }
+}
+
+impl FromStr for Parallel {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            _ if text == "auto" => Ok(Self::Auto),
+            Ok(count @ 1..) => Ok(Self::Count(count)),
+            _ => Err("expected a positive number of workloads, or auto".to_owned()),
+        }
+    }
+}
+
+/// The failure budget. Once it is exceeded, no further workload starts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MaxFailed {
+    Count(usize),
+    Percent(u8),
+}
+
+impl Default for MaxFailed {
+    fn default() -> Self {
+        Self::Count(0)
+    }
+}
+
+impl MaxFailed {
+    /// The number of failures that a fleet of this size tolerates. A percentage is rounded down.
+    pub fn resolve(self, workloads: usize) -> usize {
+        match self {
+            Self::Count(count) => count,
+            Self::Percent(percent) => workloads * usize::from(percent) / 100,
+        }
+    }
+}
+
+impl FromStr for MaxFailed {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parsed = match text.strip_suffix('%') {
+            Some(percent) => percent.parse().ok().filter(|percent| *percent <= 100).map(Self::Percent),
+            None => text.parse().ok().map(Self::Count),
+        };
+        parsed.ok_or_else(|| "expected a number such as 5, or a percentage up to 100% such as 5%".to_owned())
+    }
+}
+
+impl fmt::Display for MaxFailed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Count(count) => write!(f, "{count}"),
+            Self::Percent(percent) => write!(f, "{percent}%"),
+        }
+    }
+}
+
+/// The scheduling state of a workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum MemberState {
+    Pending,
+    Running,
+    Finished(Outcome),
+}
+
+/// The wave and cluster that a workload is scheduled in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ScheduleSlot {
+    pub wave: usize,
+    /// Concurrency is limited per cluster, so an unresponsive cluster does not block the others.
+    pub cluster: usize,
+    /// It lacks quota or capacity that others may free, so it starts after the rest of its wave in its cluster.
+    pub awaits_room: bool,
+    /// Its run lowers a value.
+    pub is_cut: bool,
+}
+
+/// A number of workloads, and how many of them are cuts.
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    all: usize,
+    cuts: usize,
+}
+
+impl Tally {
+    fn count(&mut self, slot: ScheduleSlot) {
+        self.all += 1;
+        self.cuts += usize::from(slot.is_cut);
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct FleetScheduler {
+    /// In start order.
+    members: Vec<(ScheduleSlot, MemberState)>,
+    /// The initial concurrency of each cluster.
+    parallel: usize,
+    /// The workloads that have passed in each cluster, if they raise its concurrency.
+    passed: Option<BTreeMap<usize, Tally>>,
+    max_failed: usize,
+    /// Whether a workload that is held for lack of load counts as a failure.
+    counts_idle: bool,
+    /// The exit code set by a signal.
+    stopped: Option<Exit>,
+}
+
+impl FleetScheduler {
+    pub fn new(slots: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
+        let members = slots.into_iter().map(|slot| (slot, MemberState::Pending)).collect();
+        Self { members, parallel, passed: None, max_failed, counts_idle: true, stopped: None }
+    }
+
+    /// Lets the concurrency grow, if `parallel` does.
+    #[must_use]
+    pub(crate) fn growing_as(self, parallel: Parallel) -> Self {
+        Self { passed: (parallel == Parallel::Growing).then(BTreeMap::new), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn counting_idle(self, counts_idle: bool) -> Self {
+        Self { counts_idle, ..self }
+    }
+
+    /// How many workloads may run in the cluster. A raise passes without an analysis, so it is no evidence for cuts.
+    fn concurrency(&self, cluster: usize) -> Tally {
+        let Some(passed) = self.passed.as_ref().and_then(|passed| passed.get(&cluster)) else {
+            return Tally { all: self.parallel, cuts: self.parallel };
+        };
+        let grown = |passed: usize| (self.parallel + passed).min(MAX_GROWN);
+        Tally { all: grown(passed.all), cuts: grown(passed.cuts) }
+    }
+
+    /// How long the fleet takes if each workload passes after its duration.
+    pub(crate) fn total_duration(mut self, durations: &[Duration]) -> Duration {
+        let (mut now, mut running) = (Duration::ZERO, BinaryHeap::new());
+        loop {
+            while let Some(member) = self.start_next() {
+                running.push(Reverse((now.saturating_add(durations[member]), member)));
+            }
+            let Some(Reverse((end, member))) = running.pop() else { return now };
+            now = end;
+            self.ended(member, Outcome::Done(Goal::Validated));
+        }
+    }
+
+    /// Starts the next workload, if one may start, and returns its index. A wave starts once the previous one has
+    /// finished. A workload that awaits approval counts as unfinished.
+    pub fn start_next(&mut self) -> Option<usize> {
+        if self.stopped.is_some() || self.is_budget_exceeded() {
+            return None;
+        }
+        let is_finished =
+            |state: &MemberState| matches!(state, MemberState::Finished(outcome) if !outcome.awaits_approval());
+        let wave = self.members.iter().filter(|(_, state)| !is_finished(state)).map(|(slot, _)| slot.wave).min()?;
+        let mut running_by_cluster = BTreeMap::<usize, Tally>::new();
+        for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
+            running_by_cluster.entry(slot.cluster).or_default().count(*slot);
+        }
+        let may_free_room = |(slot, state): &&(ScheduleSlot, MemberState)| {
+            slot.wave == wave && !slot.awaits_room && !matches!(state, MemberState::Finished(_))
+        };
+        let freeing = self.members.iter().filter(may_free_room).map(|(slot, _)| slot.cluster).collect::<BTreeSet<_>>();
+        // Nothing overtakes a waiting cut: a later raise may need the capacity that it frees.
+        let mut seen_clusters = BTreeSet::new();
+        let may_start = |(slot, state): &(ScheduleSlot, MemberState)| {
+            let awaits_room = slot.awaits_room && freeing.contains(&slot.cluster);
+            let is_due = slot.wave == wave && *state == MemberState::Pending && !awaits_room;
+            if !is_due || !seen_clusters.insert(slot.cluster) {
+                return false;
+            }
+            let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
+            let limit = self.concurrency(slot.cluster);
+            running.all < limit.all && (!slot.is_cut || running.cuts < limit.cuts)
+        };
+        let next = self.members.iter().position(may_start)?;
+        self.members[next].1 = MemberState::Running;
+        Some(next)
+    }
+
+    pub fn ended(&mut self, member: usize, outcome: Outcome) {
+        let (slot, state) = &mut self.members[member];
+        if let (Some(passed), Outcome::Done(Goal::Validated | Goal::Persisted)) = (&mut self.passed, &outcome) {
+            passed.entry(slot.cluster).or_default().count(*slot);
+        }
+        *state = MemberState::Finished(outcome);
+    }
+
+    /// Stops starting workloads and sets the exit code.
+    pub fn stop(&mut self, exit: Exit) {
+        self.stopped.get_or_insert(exit);
+    }
+
+    /// Whether the failure budget is exceeded.
+    pub(crate) fn is_budget_exceeded(&self) -> bool {
+        let counts = |outcome: &&Outcome| outcome.counts_as_failure() && (self.counts_idle || !outcome.lacks_load());
+        self.outcomes().flatten().filter(counts).count() > self.max_failed
+    }
+
+    /// The exit code once no workload is running.
+    pub fn exit(&self) -> Exit {
+        // Most failures are tolerated or reported by the budget, and only make the fleet partly done.
+        let exits = self.outcomes().map(|outcome| match outcome {
+            Some(outcome) if outcome.is_success() => Exit::Done,
+            Some(
+                outcome @ (Outcome::RollbackIncomplete
+                | Outcome::Unfinished(StopReason::TimedOut | StopReason::AwaitingApproval { .. })
+                | Outcome::StoppedWhilePersisting(StopReason::TimedOut)),
+            ) => outcome.exit(),
+            Some(_) | None => Exit::PartiallyDone,
+        });
+        let budget = self.is_budget_exceeded().then_some(Exit::RolledBack);
+        exits.chain(budget).chain(self.stopped).max().unwrap_or(Exit::Done)
+    }
+
+    /// The outcome of each workload, if it has one.
+    fn outcomes(&self) -> impl Iterator<Item = Option<&Outcome>> {
+        self.members.iter().map(|(_, state)| match state {
+            MemberState::Finished(outcome) => Some(outcome),
+            MemberState::Pending | MemberState::Running => None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use rstest::rstest;
+
+    use super::*;
+
+    const DONE: Outcome = Outcome::Done(Goal::Validated);
+    const PAUSED: Outcome = Outcome::Unfinished(StopReason::AwaitingApproval { step: 0 });
+
+    fn total_minutes(runs: &[u64], parallel: Parallel) -> u64 {
+        let fleet = FleetScheduler::new(vec![ScheduleSlot::default(); runs.len()], parallel.resolve(runs.len()), 0);
+        let durations = runs.iter().copied().map(Duration::from_mins).collect::<Vec<_>>();
+        fleet.growing_as(parallel).total_duration(&durations).as_secs() / 60
+    }
+
+    #[rstest]
+    #[case::doubles_with_each_round(50, Parallel::Growing, 3)]
+    #[case::up_to_its_limit(32 + 64 + 128 + 128 + 1, Parallel::Growing, 5)]
+    #[case::unless_it_is_explicit(50, Parallel::Auto, 10)]
+    fn concurrency_grows_as_workloads_pass(#[case] workloads: usize, #[case] parallel: Parallel, #[case] rounds: u64) {
+        assert_eq!(total_minutes(&vec![1; workloads], parallel), rounds);
+    }
+
+    /// Ten raises, twenty cuts, and a raise that needs their capacity.
+    fn raises_then_cuts() -> FleetScheduler {
+        let slot = |member| ScheduleSlot { is_cut: (10..30).contains(&member), ..ScheduleSlot::default() };
+        FleetScheduler::new((0..31).map(slot), 8, 0).growing_as(Parallel::Growing)
+    }
+
+    #[rstest]
+    #[case::passed(DONE, 2)]
+    #[case::unchanged(Outcome::Unchanged, 1)]
+    #[case::left_out(Outcome::NothingToDo, 1)]
+    #[case::refused(Outcome::Refused, 1)]
+    fn only_a_passed_cut_lets_more_cuts_run(#[case] outcome: Outcome, #[case] started: usize) {
+        let mut fleet = raises_then_cuts();
+        for raise in 0..10 {
+            assert_eq!(fleet.start_next(), Some(raise));
+            fleet.ended(raise, DONE);
+        }
+        assert_eq!(std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>(), (10..18).collect::<Vec<_>>());
+        fleet.ended(10, outcome);
+        assert_eq!(std::iter::from_fn(|| fleet.start_next()).count(), started);
+    }
+
+    #[test]
+    fn the_estimate_does_not_widen_cuts_for_raises() {
+        let mut durations = [Duration::ZERO; 31];
+        durations[10..19].fill(Duration::from_mins(1));
+        assert_eq!(raises_then_cuts().total_duration(&durations), Duration::from_mins(2));
+    }
+
+    #[rstest]
+    #[case("auto", 12, 4)]
+    #[case("auto", 200, 20)]
+    #[case("auto", 5_000, 32)]
+    #[case("7", 3, 7)]
+    fn parallel_resolves_to_a_count(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
+        assert_eq!(text.parse::<Parallel>().unwrap().resolve(workloads), want);
+    }
+
+    #[rstest]
+    #[case("5", 200, 5)]
+    #[case("0", 200, 0)]
+    #[case("5%", 200, 10)]
+    #[case("5%", 19, 0)]
+    fn max_failed_resolves_to_a_count(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
+        assert_eq!(text.parse::<MaxFailed>().unwrap().resolve(workloads), want);
+    }
+
+    #[rstest]
+    #[case(1, 10)]
+    #[case(2, 6)]
+    #[case(9, 4)]
+    fn runs_share_the_parallel_slots(#[case] parallel: usize, #[case] minutes: u64) {
+        assert_eq!(total_minutes(&[1, 2, 3, 4], Parallel::Count(parallel)), minutes);
+    }
+
+    #[test]
+    fn invalid_numbers_are_rejected() {
+        assert!(["", "0", "-1", "all"].iter().all(|text| text.parse::<Parallel>().is_err()));
+        assert!(["", "-1", "101%", "%", "few"].iter().all(|text| text.parse::<MaxFailed>().is_err()));
+    }
+
+    #[test]
+    fn a_wave_starts_after_the_previous_one_finishes() {
+        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, ..ScheduleSlot::default() });
+        let (parallel, max_failed) = (2, 0);
+        let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
+        assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(0), Some(1), None]);
+        fleet.ended(1, DONE);
+        assert_eq!(fleet.start_next(), None);
+        fleet.ended(0, Outcome::Refused);
+        assert_eq!((fleet.start_next(), fleet.start_next()), (Some(2), None));
+        fleet.ended(2, DONE);
+        assert_eq!(fleet.exit(), Exit::PartiallyDone);
+    }
+
+    #[test]
+    fn a_workload_that_awaits_approval_blocks_only_later_waves() {
+        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, ..ScheduleSlot::default() });
+        let (parallel, max_failed) = (1, 0);
+        let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
+        for (member, outcome) in [(0, PAUSED), (1, DONE)] {
+            assert_eq!(fleet.start_next(), Some(member));
+            fleet.ended(member, outcome);
+        }
+        assert_eq!((fleet.start_next(), fleet.exit()), (None, Exit::Paused));
+    }
+
+    #[rstest]
+    #[case::all_done([DONE, DONE], Exit::Done)]
+    #[case::within_the_budget([DONE, Outcome::Failed], Exit::PartiallyDone)]
+    #[case::budget_exceeded([Outcome::Failed, Outcome::Unknown], Exit::RolledBack)]
+    #[case::rollback_incomplete([Outcome::RollbackIncomplete, Outcome::Partial(Goal::Undone)], Exit::RollbackIncomplete)]
+    #[case::timed_out([PAUSED, Outcome::Unfinished(StopReason::TimedOut)], Exit::TimedOut)]
+    fn exit_codes_are_aggregated(#[case] outcomes: [Outcome; 2], #[case] want: Exit) {
+        let (parallel, max_failed) = (9, 1);
+        let mut fleet = FleetScheduler::new([ScheduleSlot::default(); 2], parallel, max_failed);
+        for (member, outcome) in outcomes.into_iter().enumerate() {
+            fleet.ended(member, outcome);
+        }
+        assert_eq!(fleet.exit(), want);
+        fleet.stop(Exit::Interrupted);
+        assert_eq!(fleet.exit(), Exit::Interrupted);
+    }
+
+    #[test]
+    fn an_unresponsive_cluster_does_not_block_others() {
+        let slots = [0, 0, 0, 1, 1].map(|cluster| ScheduleSlot { cluster, ..ScheduleSlot::default() });
+        let (parallel, max_failed) = (2, 0);
+        let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
+        let started = std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>();
+        assert_eq!(started, [0, 1, 3, 4]);
+    }
+
+    #[rstest]
+    #[case::freed(DONE, Some(0))]
+    #[case::budget_exceeded(Outcome::Failed, None)]
+    fn a_workload_that_awaits_room_starts_last_in_its_cluster(#[case] outcome: Outcome, #[case] next: Option<usize>) {
+        let slot = |(cluster, awaits_room)| ScheduleSlot { cluster, awaits_room, ..ScheduleSlot::default() };
+        let (parallel, max_failed) = (2, 0);
+        let mut fleet = FleetScheduler::new([(0, true), (0, false), (1, false)].map(slot), parallel, max_failed);
+        assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(1), Some(2), None]);
+        fleet.ended(1, outcome);
+        assert_eq!(fleet.start_next(), next);
+    }
+
+    proptest! {
+        /// In any completion order: concurrency stays within the limit, nothing starts once the budget is exceeded,
+        /// only one wave runs at a time, and all workloads start while the budget holds.
+        #[test]
+        fn scheduling_invariants_hold(
+            waves in prop::collection::vec(0_usize..3, 1..30),
+            parallel in 1_usize..6,
+            max_failed in 0_usize..4,
+            completions in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.2)), 30),
+        ) {
+            let slots = waves.iter().map(|wave| ScheduleSlot { wave: *wave, ..ScheduleSlot::default() });
+            let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
+            let (mut running, mut failed) = (Vec::new(), 0);
+            let mut started = Vec::new();
+            for (which, fails) in completions {
+                while let Some(member) = fleet.start_next() {
+                    prop_assert!(failed <= max_failed);
+                    prop_assert!(!started.contains(&member));
+                    running.push(member);
+                    started.push(member);
+                }
+                prop_assert!(running.len() <= parallel);
+                prop_assert!(running.iter().all(|member| waves[*member] == waves[running[0]]));
+                if running.is_empty() {
+                    break;
+                }
+                let member = running.swap_remove(which.index(running.len()));
+                fleet.ended(member, if fails { Outcome::Failed } else { DONE });
+                failed += usize::from(fails);
+            }
+            prop_assert_eq!(fleet.is_budget_exceeded(), failed > max_failed);
+            if !fleet.is_budget_exceeded() {
+                prop_assert_eq!(started.len(), waves.len());
+            }
+        }
+    }
+
+    /// The largest workload has the highest risk, so it starts last.
+    #[test]
+    fn a_small_namespace_is_verified_in_half_an_hour() {
+        let runs = [1, 1, 1, 2, 2, 2, 2, 2, 4].map(|steps| 6 * steps);
+        assert_eq!(total_minutes(&runs, Parallel::Growing), 30);
+    }
+}

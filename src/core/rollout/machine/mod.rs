@@ -1,0 +1,27 @@
+//! The rollout state machine, from the first selected pod until every pod is at its target or back at its baseline.
+//!
+//! `reconcile` takes the rollout and an observation, and returns the next rollout with its effects, events and current
+//! wait. `pods/pod_reconciler` reconciles a single pod; `stages.rs` makes the stage transitions.
+
+mod adopt;
+mod analysis;
+mod analyzed_steps;
+mod current_wait;
+mod early_check;
+pub(crate) mod health;
+pub(crate) mod inspection;
+pub(crate) mod next;
+mod persist;
+pub(crate) mod pods;
+mod progress;
+#[cfg(test)]
+mod properties;
+mod reconciler;
+mod result;
+mod stages;
+mod standing;
+mod startup;
+
+pub(crate) use self::reconciler::ReconcileOutput;
+pub use self::reconciler::{Rollout, reconcile};
+pub(crate) use result::{add_preempted, stopped_result};

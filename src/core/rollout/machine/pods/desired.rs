@@ -1,0 +1,190 @@
+//! Desired container resources, the patch that reaches them, the restarts that it causes, and detection of changes by
+//! other clients.
+
+use super::state::PodGoal;
+use crate::core::model::pod::{PodView, QosClass};
+use crate::core::model::pod_health::Restarts;
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::preflight::reversibility::can_lower_memory_limit;
+use crate::core::record::journal::{RecordedPod, Run};
+use crate::core::rollout::machine::health::reverts::describe_manager;
+
+/// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
+/// resize is pending, or if kapr itself wrote a spec that was never applied, the applied value may satisfy this instead.
+pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodView) -> Result<(), String> {
+    let may_be_unapplied = view.resize_pending.is_some() || view.is_resized_by_kapr();
+    for (name, baseline) in &*recorded.baseline {
+        let Some(container) = view.containers.get(name.as_str()) else {
+            return Err(format!("container {name} is not in the pod"));
+        };
+        let applied = resize::applied_resources(container).without_zero_limits();
+        for key in ResourceKey::ALL {
+            let current = container.desired.without_zero_limits().get(key);
+            let is_ours = |value| is_baseline_or_target(run, (name, baseline), key, value);
+            let is_accounted_for = is_ours(current) || (may_be_unapplied && is_ours(applied.get(key)));
+            if !is_accounted_for {
+                let current_text = current.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
+                return Err(format!(
+                    "{} set container {name} {key} to {current_text}",
+                    describe_manager(view.resized_by.as_deref())
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether the value is the baseline or the target of this or a superseded run.
+fn is_baseline_or_target(
+    run: &Run,
+    (name, baseline): (&String, &Resources),
+    key: ResourceKey,
+    value: Option<u64>,
+) -> bool {
+    let mut targets =
+        std::iter::once(&run.started.target).chain(&run.superseded_targets).filter_map(|target| target.get(name));
+    let is_set_by = |target: &Resources| target.get(key) == value || is_defaulted_request(target, key, value);
+    value == baseline.get(key) || (value.is_some() && targets.any(is_set_by))
+}
+
+/// Whether `current` is a request that equals its limit. The API server defaults a missing request to the limit.
+fn is_defaulted_request(resources: &Resources, key: ResourceKey, current: Option<u64>) -> bool {
+    match key {
+        ResourceKey::RequestsCpu => resources.get(ResourceKey::LimitsCpu) == current,
+        ResourceKey::RequestsMemory => resources.get(ResourceKey::LimitsMemory) == current,
+        ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => false,
+    }
+}
+
+/// The desired resources of the touched containers. What cannot be undone in place is kept, such as an added key.
+pub(crate) fn desired_resources(
+    run: &Run,
+    recorded: &RecordedPod,
+    view: &PodView,
+    goal: &PodGoal,
+    server_minor: u32,
+) -> ContainerResources {
+    let container_values = |(name, baseline): (&String, &Resources)| {
+        let container = view.containers.get(name.as_str());
+        let spec = container.map(|c| c.desired).unwrap_or_default();
+        let target = || run.started.target.get(name).copied().unwrap_or_default();
+        let resources = match goal {
+            PodGoal::Unchanged => spec,
+            PodGoal::Target => spec.overlaid(baseline).overlaid(&target()),
+            PodGoal::Baseline if can_lower_memory_limit(view, name, server_minor) => spec.overlaid(baseline),
+            PodGoal::Baseline => with_memory_limit_of(&spec, spec.overlaid(baseline), view.qos),
+            // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
+            PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => spec,
+            PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
+                let mut applied = container.map(resize::applied_resources).unwrap_or_default();
+                for key in ResourceKey::ALL {
+                    // A value that is neither the baseline nor a target is the spec value, rounded by the kubelet.
+                    if !is_baseline_or_target(run, (name, baseline), key, applied.get(key)) {
+                        applied.set(key, spec.get(key));
+                    }
+                }
+                if container.is_some_and(|container| container.has_claimed_limits) {
+                    let targets = std::iter::once(&run.started.target).chain(run.superseded_targets.iter().rev());
+                    let resized = targets.filter_map(|target| target.get(name)).map(|target| baseline.overlaid(target));
+                    applied = with_limits_before(applied, std::iter::once(*baseline).chain(resized));
+                }
+                applied
+            }
+        };
+        (name.clone(), resources)
+    };
+    recorded.baseline.iter().map(container_values).collect()
+}
+
+/// Keeps a higher memory limit of `spec`, and with it the request of a Guaranteed pod, whose class cannot change.
+fn with_memory_limit_of(spec: &Resources, mut restored: Resources, qos: QosClass) -> Resources {
+    let request = (qos == QosClass::Guaranteed).then_some(ResourceKey::RequestsMemory);
+    for key in request.into_iter().chain([ResourceKey::LimitsMemory]) {
+        restored.set(key, restored.get(key).max(spec.get(key)));
+    }
+    restored
+}
+
+/// With DRA claims, status does not show the limits from before a pending resize. Takes those of the first `recorded`
+/// values that have the applied requests, so the result is the same once the withdrawal is in the spec.
+fn with_limits_before(applied: Resources, mut recorded: impl Iterator<Item = Resources>) -> Resources {
+    recorded
+        .find(|values| applied.overlaid(values).requests == applied.requests)
+        .map_or(applied, |values| applied.overlaid(&values))
+}
+
+/// The keys to patch so that the spec matches the desired resources.
+pub(crate) fn changes(desired: ContainerResources, view: &PodView) -> ContainerResources {
+    let container_changes = |(name, resources): (String, Resources)| {
+        let spec = view.containers.get(name.as_str())?.desired;
+        Some((name, resources.changes_from(&spec))).filter(|(_, changes)| !changes.is_empty())
+    };
+    desired.into_iter().filter_map(container_changes).collect()
+}
+
+/// Describes the values that a completed restore has had to keep.
+pub(crate) fn kept_values(baseline: &ContainerResources, view: &PodView) -> Option<String> {
+    let mut out = Vec::new();
+    for (name, resources) in baseline {
+        let spec =
+            view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_zero_limits());
+        for (key, value) in spec.changes_from(resources).present() {
+            let why =
+                if resources.get(key).is_some() { "cannot be lowered" } else { "was added and cannot be removed" };
+            out.push(format!("container {name} {key} {} {why} in place", key.exact(value)));
+        }
+    }
+    (!out.is_empty()).then(|| out.join("; ") + "; replace the pod")
+}
+
+/// Whether resizing between the baseline and the target restarts a container.
+pub(crate) fn causes_restart(run: &Run, recorded: &RecordedPod, view: &PodView) -> bool {
+    restarting_containers(run, recorded, view).next().is_some()
+}
+
+/// The restarts that `resizePolicy` explains: one for this run, and one for each superseded run whose resize may still
+/// be applied.
+pub(crate) fn expected_restarts(run: &Run, recorded: &RecordedPod, view: &PodView) -> Restarts {
+    let mut expected = Restarts::new();
+    for name in restarting_containers(run, recorded, view) {
+        *expected.entry(name.into()).or_default() += 1;
+    }
+    expected
+}
+
+/// The containers that restart, once per run that restarts them.
+fn restarting_containers<'a>(
+    run: &'a Run,
+    recorded: &'a RecordedPod,
+    view: &'a PodView,
+) -> impl Iterator<Item = &'a str> {
+    let targets = std::iter::once(&run.started.target).chain(&run.superseded_targets).flatten();
+    let restarts = move |(name, resources): &(&String, &Resources)| {
+        let before = recorded.baseline.get(*name).copied().unwrap_or_default();
+        view.containers.get(name.as_str()).is_some_and(|c| c.restarts_for(&resources.changes_from(&before)))
+    };
+    targets.filter(restarts).map(|(name, _)| name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::parse_resources;
+
+    #[rstest]
+    #[case::pending_increase("1Gi", "8Gi", "2Gi")]
+    #[case::withdrawn("1Gi", "2Gi", "2Gi")]
+    #[case::pending_rollback("4Gi", "2Gi", "8Gi")]
+    fn a_withdrawal_restores_the_limit_that_claims_hide(
+        #[case] request: &str,
+        #[case] spec: &str,
+        #[case] limit: &str,
+    ) {
+        let memory = |request, limit| parse_resources(&format!("requests.memory={request},limits.memory={limit}"));
+        let recorded = [memory("1Gi", "2Gi"), memory("4Gi", "8Gi")];
+        assert_eq!(with_limits_before(memory(request, spec), recorded.into_iter()), memory(request, limit));
+    }
+}

@@ -1,0 +1,193 @@
+//! Pod selection for a step, and the baselines recorded before any pod is patched.
+//!
+//! A step's share is a hard limit on the number of touched pods, whatever happened to earlier ones. A deleted pod frees
+//! its slot for another pod; a step that keeps losing pods fails the run.
+
+use std::collections::BTreeMap;
+
+use super::counts::PodCounts;
+use super::state::{PodProgress, SpecMatches, TrackedRunPod};
+use crate::core::model::pod::{ContainerView, PodUid, PodView, QosClass};
+use crate::core::model::pod_health;
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::stable_hash::stable_order;
+use crate::core::model::steps::Share;
+use crate::core::record::journal::{Entry, PodDisposition, Run, SelectedPod};
+
+/// The pod slots of a step.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StepSlots {
+    /// Pods to have touched by the end of the step, including earlier steps.
+    pub desired: usize,
+    /// Pods to select now.
+    pub missing: usize,
+    /// The step has lost more pods than it may substitute.
+    pub too_many_lost: bool,
+}
+
+impl StepSlots {
+    pub(crate) fn of(run: &Run, step: usize, counts: &PodCounts) -> Self {
+        let eligible = counts.eligible();
+        let desired = share(run, step).of(eligible);
+        // Lost pods are tolerated if the step covers all pods, because stopping would protect none, and after a
+        // scale-down, which explains their removal.
+        let tolerates_losses = desired == eligible || eligible + counts.reverted < run.started.eligible;
+        let too_many_lost = !tolerates_losses && counts.lost > desired;
+        Self { desired, missing: desired.saturating_sub(counts.touched()), too_many_lost }
+    }
+}
+
+/// The step's cumulative share of the pods. A step beyond the last has the last one's share.
+pub(crate) fn share(run: &Run, step: usize) -> Share {
+    let shares = run.started.policy.steps.shares();
+    shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
+}
+
+/// Whether the last step covers every pod, including pods created later.
+pub(crate) fn covers_all_pods(run: &Run, counts: &PodCounts) -> bool {
+    let last_share = share(run, run.last_step());
+    // The share must also cover one more pod than exist now.
+    last_share.of(counts.eligible() + 1) > counts.eligible()
+}
+
+/// The next pods to select: replacements of evicted pods, then pods touched by a superseded run (those with a
+/// pending restart first), then pods of the newest template, each in stable hash order.
+/// This disrupts the fewest pods and is the same on every machine.
+pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, count: usize) -> Vec<PodUid> {
+    let eligible = pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible).map(|(uid, _)| uid);
+    let mut order = stable_order(&run.started.workload_uid, eligible);
+    let has_evicted = run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Evicted);
+    order.sort_by_key(|uid| {
+        let pod = &pods[uid];
+        // `false` sorts first.
+        (
+            has_evicted && pod.observed.spec != SpecMatches::Target,
+            pod.disposition != Some(PodDisposition::Superseded),
+            !pod.observed.restart_pending,
+            pod.observed.old_template,
+        )
+    });
+    order.truncate(count);
+    order
+}
+
+/// The entry that selects these pods, with their current values as the baselines. `desired` is the step's pod count.
+pub(crate) fn selection_entry(
+    run: &Run,
+    step: usize,
+    desired: usize,
+    uids: &[PodUid],
+    views: &BTreeMap<PodUid, PodView>,
+) -> Entry {
+    let selected = uids.iter().filter_map(|uid| views.get(uid));
+    let mut entry = entry_with_baselines(step, desired, selected.map(|view| (view, baseline(run, view))));
+    if let Entry::PodsSelected { pods, .. } = &mut entry {
+        for pod in pods {
+            // Creation times are in whole seconds.
+            pod.is_late = views[&pod.uid].created_at.is_some_and(|at| at.as_second() > run.at.as_second());
+        }
+    }
+    entry
+}
+
+/// The entry that selects these pods. Each distinct baseline is stored once.
+pub(crate) fn entry_with_baselines<'a>(
+    step: usize,
+    desired: usize,
+    selected: impl Iterator<Item = (&'a PodView, ContainerResources)>,
+) -> Entry {
+    let (mut baselines, mut pods) = (Vec::new(), Vec::new());
+    let mut indexes = BTreeMap::<ContainerResources, usize>::new();
+    for (view, baseline) in selected {
+        let index = *indexes.entry(baseline).or_insert_with_key(|baseline| {
+            baselines.push(baseline.clone());
+            baselines.len() - 1
+        });
+        let restarts = pod_health::restart_counts(view);
+        pods.push(SelectedPod {
+            uid: view.uid.clone(),
+            name: view.name.clone(),
+            baseline: index,
+            restarts,
+            is_late: false,
+        });
+    }
+    Entry::PodsSelected { step, wanted: desired, baselines, pods }
+}
+
+/// The container's effective resources. A CPU decrease in the spec counts as applied, because it always succeeds unless
+/// the whole resize is pending. This keeps a startup boost that was just reverted out of the baseline.
+fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
+    let mut applied = resize::applied_resources(container);
+    for key in [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu] {
+        let requested = container.desired.get(key);
+        if view.resize_pending.is_none() && requested.is_some() && requested < applied.get(key) {
+            applied.set(key, requested);
+        }
+    }
+    // The spec's limit of a pending resize, next to the allocated request, would be another QoS class.
+    let is_guaranteed = view.qos == QosClass::Guaranteed && container.desired.limits == container.desired.requests;
+    if container.has_claimed_limits && is_guaranteed && view.resize_pending.is_some() {
+        applied.limits = applied.requests;
+    }
+    applied.without_zero_limits()
+}
+
+/// The pod's resources before this run, excluding values that were requested but never applied. A pod of a superseded
+/// run keeps that run's baseline, extended by the containers that only this run changes.
+fn baseline(run: &Run, view: &PodView) -> ContainerResources {
+    let container_baseline =
+        |name: &String| Some((name.clone(), effective_resources(view, view.containers.get(name.as_str())?)));
+    let mut baseline = run.started.target.keys().filter_map(container_baseline).collect::<ContainerResources>();
+    if let Some(earlier) = run.pods.get(&view.uid) {
+        baseline.extend(earlier.baseline.iter().map(|(name, resources)| (name.clone(), *resources)));
+    }
+    baseline
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::model::pod::ResizeCondition;
+    use crate::core::testing::{parse_resources, pod};
+
+    fn deferred() -> ResizeCondition {
+        ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None }
+    }
+
+    /// `effective` is the CPU request in the status, and `spec` the one in the spec.
+    #[rstest]
+    #[case::startup_boost_reverted("500m", "100m", false, "100m")]
+    #[case::whole_resize_pending("500m", "100m", true, "500m")]
+    #[case::increase_not_applied("100m", "500m", false, "100m")]
+    fn baseline_is_the_effective_cpu(
+        #[case] effective: &str,
+        #[case] spec: &str,
+        #[case] is_pending: bool,
+        #[case] expected: &str,
+    ) {
+        let [effective, spec, expected] =
+            [effective, spec, expected].map(|cpu| parse_resources(&format!("requests.cpu={cpu}")));
+        let mut pod = pod(&[("app", "")]);
+        pod.resize_pending = is_pending.then(deferred);
+        let container = pod.containers.get_mut("app").unwrap();
+        (container.desired, container.allocated, container.actual) = (spec, Some(effective.requests), Some(effective));
+        let container = &pod.containers["app"];
+        assert_eq!(effective_resources(&pod, container), expected);
+    }
+
+    #[test]
+    fn the_baseline_of_a_guaranteed_pod_with_claims_is_guaranteed() {
+        let mut pod = pod(&[("app", "requests.memory=8Gi,limits.memory=8Gi")]);
+        (pod.qos, pod.resize_pending) = (QosClass::Guaranteed, Some(deferred()));
+        let container = pod.containers.get_mut("app").unwrap();
+        let actual = parse_resources("requests.memory=1Gi,limits.memory=3Gi");
+        (container.has_claimed_limits, container.allocated, container.actual) =
+            (true, Some(actual.requests), Some(actual));
+        let expected = parse_resources("requests.memory=1Gi,limits.memory=1Gi");
+        assert_eq!(effective_resources(&pod, &pod.containers["app"]), expected);
+    }
+}

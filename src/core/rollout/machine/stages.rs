@@ -1,0 +1,466 @@
+//! Stage transitions of a running rollout: between steps, into a rollback, and to the end.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::analysis;
+use super::health::raise;
+use super::persist;
+use super::pods::counts::PodCounts;
+use super::pods::evictions;
+use super::pods::selection::{self, StepSlots};
+use super::pods::state::{PodProgress, TrackedRunPod};
+use super::progress::Progress;
+use super::reconciler::{PendingOutput, ProcessState, Rollout};
+use crate::core::model::pod::PodUid;
+use crate::core::record::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
+use crate::core::record::persist::Persist;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::record::run::policy::Pause;
+use crate::core::record::startup::StartupCheck;
+use crate::core::rollout::control::resized_pods;
+use crate::core::rollout::event::Event;
+use crate::core::rollout::final_check::rollback::ChangedValues;
+use crate::core::rollout::observation::{Observation, ObservedWorkload};
+
+/// By default, Kubernetes evicts a pod from a node that has not been ready for this long.
+const UNREADY_NODE_TOLERATION: Duration = Duration::from_mins(5);
+
+impl Rollout {
+    /// Makes every stage transition that the observation allows.
+    pub(super) fn advance_stages(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        // Pod failures no longer count once the run is validated, and a stopping process makes no decisions.
+        let evaluates_pods = !self.run.is_rolling_back() && !matches!(self.run.stage, Stage::Persisting { .. });
+        if self.is_running() && evaluates_pods {
+            let failed_pod = self.counts.failed.as_ref().and_then(|uid| self.pods.get(uid));
+            if let ObservedWorkload::Gone(message) = observation.workload {
+                self.roll_back(Cause::WorkloadGone { message: message.clone() }, observation, out);
+            } else if !observation.preempted.is_empty() && self.forbids_preemption() {
+                self.roll_back(Cause::Preempted { pods: observation.preempted.clone() }, observation, out);
+            } else if let Some(PodProgress::Failed(_, cause)) = failed_pod.map(|pod| &pod.progress) {
+                self.roll_back((**cause).clone(), observation, out);
+            } else if let Some(cause) = self.early_failure(observation, out) {
+                self.fail_analysis(cause, observation, out);
+            }
+        }
+        while self.is_running() && self.advance(observation, out) == Progress::Changed {
+            self.counts = PodCounts::of(&self.pods, &self.run);
+        }
+        self.start_early_check(observation, out);
+    }
+
+    /// Makes one transition, if one is due.
+    fn advance(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        // An adoption during the steps belongs to a superseded run, which may have left the workload paused.
+        if matches!(self.run.stage, Stage::Stepping { .. }) && self.run.adoption.is_some() {
+            return self.restore_template(observation, out);
+        }
+        let progress = self.advance_startup(observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        match self.run.stage.clone() {
+            Stage::Stepping { step } if step > self.run.last_step() => self.finish_steps(observation, out),
+            Stage::Stepping { step } => self.advance_step(step, observation, out),
+            Stage::Pausing { step, since } => self.advance_pause(step, since, observation, out),
+            Stage::Analyzing { step, .. } => {
+                let progress = self.substitute_lost_pods(step, observation, out);
+                if progress.blocks() {
+                    self.analysis = None;
+                    return progress;
+                }
+                if self.skips_analysis() {
+                    self.pass_if_approved(step, observation, out);
+                    return Progress::Changed;
+                }
+                match analysis::advance(self, step, observation, out) {
+                    analysis::AnalysisStep::Wait => Progress::Waiting,
+                    analysis::AnalysisStep::Pass => {
+                        self.pass_if_approved(step, observation, out);
+                        Progress::Changed
+                    }
+                    analysis::AnalysisStep::Fail(cause) => {
+                        self.fail_analysis(cause, observation, out);
+                        Progress::Changed
+                    }
+                    analysis::AnalysisStep::Stop(stop) => {
+                        self.stop(stop, observation);
+                        Progress::Waiting
+                    }
+                }
+            }
+            Stage::Persisting { .. } => self.advance_persisting(observation, out),
+            Stage::RollingBack { cause, is_abort, .. } => self.advance_rollback(cause, is_abort, observation, out),
+            Stage::Ended { .. } => Progress::Waiting,
+        }
+    }
+
+    fn advance_step(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let progress = self.await_replacements(observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        let Some(slots) = self.select_pods(step, observation, out) else { return Progress::Changed };
+        if self.skip_hopeless_restarts(observation, out).blocks() {
+            return Progress::Changed;
+        }
+        let has_only_unreachable_pods = self.counts.selected == 0 && self.counts.unreachable > 0;
+        if self.counts.eligible() == 0 || has_only_unreachable_pods {
+            return self.wait_for_pods(observation, out);
+        }
+        self.no_pods_since = None;
+        let all_slots_taken = self.counts.touched() >= slots.desired;
+        // A skipped pod frees its slot once it is restored.
+        if self.counts.selected == 0 && all_slots_taken && self.counts.restoring == 0 {
+            let message = "no pod is left to validate this step: all were skipped or changed by other clients";
+            self.roll_back(Cause::NoPodsLeft { message: message.to_owned() }, observation, out);
+            return Progress::Changed;
+        }
+        let is_at_target = all_slots_taken && self.counts.ready == self.counts.selected && self.counts.restoring == 0;
+        if is_at_target {
+            let pods = self.counts.ready;
+            self.record(out, Entry::AtTarget { step, pods, generations: self.generations(observation) });
+            out.events.push(Event::StepAtTarget { step, pods });
+        }
+        Progress::changed_if(is_at_target)
+    }
+
+    /// Selects pods for the step's free slots and reconciles them at once, so that their patches follow the entry.
+    /// Returns `None` after starting a rollback because the step lost too many pods.
+    fn select_pods(
+        &mut self,
+        step: usize,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Option<StepSlots> {
+        let share = selection::share(&self.run, step);
+        let slots = StepSlots::of(&self.run, step, &self.counts);
+        if slots.missing == 0 {
+            return Some(slots);
+        }
+        if slots.too_many_lost {
+            let message = format!("{} pods were lost before this step could validate the change", self.counts.lost);
+            self.roll_back(Cause::NoPodsLeft { message }, observation, out);
+            return None;
+        }
+        let uids = selection::pods_to_select(&self.run, &self.pods, slots.missing);
+        if !uids.is_empty() {
+            let eligible = self.counts.eligible();
+            let entry = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
+            self.record(out, entry);
+            let pods = uids.iter().filter_map(|uid| Some(observation.pods.get(uid)?.name.clone())).collect();
+            out.events.push(Event::StepStarted { step, share, wanted: slots.desired, eligible, pods });
+            self.reconcile_pods(uids.into_iter().collect(), observation, out);
+        }
+        Some(slots)
+    }
+
+    /// The generations that let a resumed run verify that these pods are unchanged.
+    fn generations(&self, observation: &Observation<'_>) -> Generations {
+        let selected = self.pods.iter().filter(|(_, pod)| pod.is_selected_and_present());
+        let generation_of =
+            |(uid, _): (&PodUid, &TrackedRunPod)| Some((uid.clone(), observation.pods.get(uid)?.generation));
+        Generations::of(&selected.filter_map(generation_of).collect::<Vec<_>>())
+    }
+
+    /// The pause ends when its time is up and every pod of the step is ready. A step has no pause if it added no pods,
+    /// or if it passed earlier and only picked up new pods.
+    fn advance_pause(
+        &mut self,
+        step: usize,
+        since: Timestamp,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        let progress = self.substitute_lost_pods(step, observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        let pause_start = self.stage_since(since, observation);
+        let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
+        let has_elapsed = out.deadlines.has_elapsed(pause_start, self.run.started.policy.pause.duration());
+        let skips_pause = has_passed || !(self.has_added_pods(step) || self.owes_analysis(step));
+        let is_over = skips_pause || has_elapsed;
+        if !is_over || self.counts.ready < self.counts.selected {
+            return Progress::Waiting;
+        }
+        if self.run.awaited_approval().is_some() {
+            self.stop(StopReason::AwaitingApproval { step }, observation);
+        } else if skips_pause {
+            self.pass_step(step, out);
+        } else if self.skips_analysis() || !self.is_analyzed(step) {
+            self.pass_if_approved(step, observation, out);
+        } else {
+            self.record(out, Entry::Analyzing { step });
+            self.analysis = None;
+            out.events.push(analysis::started_event(&self.run, step));
+        }
+        Progress::Changed
+    }
+
+    /// With `--pause manual`, stops before more pods are resized. An approved step returns to its pause, so its pods
+    /// and metrics are checked again however long the approval took.
+    fn pass_if_approved(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let policy = &self.run.started.policy;
+        let is_approved =
+            |record: &StepRecord| record.step == step && matches!(record.approval, Some(Approval::Granted { .. }));
+        if policy.pause == Pause::Manual && self.later_step_adds_pods(step) && !self.run.steps.iter().any(is_approved) {
+            self.stop(StopReason::AwaitingApproval { step }, observation);
+        } else {
+            self.pass_step(step, out);
+        }
+    }
+
+    fn pass_step(&mut self, step: usize, out: &mut PendingOutput) {
+        self.record(out, Entry::Passed { step });
+        let share = selection::share(&self.run, step);
+        out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });
+    }
+
+    /// Selects substitutes for pods that a step lost after reaching its target. Selecting a pod restarts the step.
+    fn substitute_lost_pods(
+        &mut self,
+        step: usize,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        let progress = self.await_replacements(observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        let recorded_pods = self.run.steps.iter().find(|record| record.step == step).map_or(0, |record| record.pods);
+        if self.counts.selected < recorded_pods && self.select_pods(step, observation, out).is_none() {
+            // Too many pods were lost, and the rollback has started.
+            return Progress::Changed;
+        }
+        if matches!(self.run.stage, Stage::Stepping { .. }) {
+            // A substitute was selected.
+            return Progress::Changed;
+        }
+        if self.counts.selected == 0 {
+            return self.wait_for_pods(observation, out);
+        }
+        self.no_pods_since = None;
+        Progress::Continue
+    }
+
+    /// Blocks the step until evicted pods have ready replacements.
+    fn await_replacements(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else {
+            // Every evicted pod is replaced. If a replacement disappears later, its timeout starts then.
+            self.restart_replacement_timeouts(observation);
+            return Progress::Continue;
+        };
+        let timed_out = out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout);
+        if timed_out {
+            let cause = awaited.timeout_cause(&self.run, &self.pods, observation.connected_now);
+            self.roll_back(cause, observation, out);
+        }
+        Progress::changed_if(timed_out)
+    }
+
+    fn restart_replacement_timeouts(&mut self, observation: &Observation<'_>) {
+        if self.run.started.policy.evicts() {
+            let evicted = self.pods.values_mut().filter(|pod| pod.disposition == Some(PodDisposition::Evicted));
+            evicted.filter(|pod| pod.is_gone()).for_each(|pod| pod.since = observation.connected_now);
+        }
+    }
+
+    pub(super) const fn no_pods_timeout(&self) -> Duration {
+        let until_eviction = if self.awaits_unreachable_pods { UNREADY_NODE_TOLERATION } else { Duration::ZERO };
+        self.run.started.policy.resize_timeout.saturating_add(until_eviction)
+    }
+
+    /// Waits for an eligible pod, as during a Recreate rollout. Fails the run after `--resize-timeout`.
+    fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let is_unreachable = self.counts.unreachable > 0;
+        // Once the unreachable pods are evicted, their replacements get the whole timeout.
+        if std::mem::replace(&mut self.awaits_unreachable_pods, is_unreachable) != is_unreachable {
+            self.no_pods_since = None;
+        }
+        let since = *self.no_pods_since.get_or_insert(observation.connected_now);
+        let timed_out = out.deadlines.has_elapsed(since, self.no_pods_timeout());
+        if timed_out {
+            let message = if is_unreachable { "the node of every canary pod is not ready" } else { "" };
+            self.roll_back(Cause::NoPodsLeft { message: message.to_owned() }, observation, out);
+        }
+        Progress::changed_if(timed_out)
+    }
+
+    /// After the last step, resizes any pods that were created in the meantime and waits for pods that are starting.
+    /// Ineligible pods are listed in the result.
+    fn finish_steps(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let last = self.run.last_step();
+        let slots = StepSlots::of(&self.run, last, &self.counts);
+        if slots.missing > 0 && self.counts.selectable > 0 {
+            return Progress::changed_if(self.select_pods(last, observation, out).is_some());
+        }
+        let timeout = self.run.started.policy.resize_timeout;
+        let starting = |pod: &&TrackedRunPod| {
+            matches!(pod.progress, PodProgress::Ineligible { temporary: true }) && !pod.observed.is_node_unready
+        };
+        // A starting pod is awaited only if the last step would include it.
+        let mut starting_pods =
+            self.pods.values().filter(starting).filter(|_| selection::covers_all_pods(&self.run, &self.counts));
+        if self.counts.restoring > 0 || starting_pods.any(|pod| !out.deadlines.has_elapsed(pod.since, timeout)) {
+            return Progress::Waiting;
+        }
+        match self.run.started.policy.persist {
+            Persist::None => self.end(RunOutcome::ValidatedWithoutPersistence, out),
+            Persist::Adopt => {
+                let allow_unhealthy = self.run.started.policy.allow_unhealthy;
+                self.record(out, Entry::Adopt { until: None, allow_unhealthy });
+            }
+            Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => {
+                self.record(out, Entry::Persisting);
+            }
+        }
+        Progress::Changed
+    }
+
+    pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let cause = self.shared_failure(&cause, observation).unwrap_or(cause);
+        let cause = raise::unrelated_crash(&self.run, &cause, observation).unwrap_or(cause);
+        let pods = resized_pods(&self.run);
+        self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false });
+        // Deny the revision now, regardless of how the rollback ends.
+        // The exception is a failed replacement pod: the rollback must first show that it starts with the old values.
+        if cause.denies_revision() && !matches!(self.run.startup, Some(StartupCheck::Replacing(_))) {
+            let revision = self.run.started.revision.clone();
+            out.entries.push(Entry::Denied { revision, cause: cause.clone() });
+        }
+        out.events.push(Event::RollbackStarted { cause, pods });
+        // A replacement may need capacity that only the rollback frees.
+        self.restart_replacement_timeouts(observation);
+        self.reconcile_new_goal(observation, out);
+    }
+
+    /// Reconciles every selected pod after the run's goal has changed.
+    fn reconcile_new_goal(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        self.startup.reset_phase();
+        if observation.outage.is_none() {
+            return self.reconcile_pods(self.run.pods.keys().cloned().collect(), observation, out);
+        }
+        // Make every pod due, so that it is reconciled as soon as the connection is back.
+        self.counts.deadline = Some(observation.connected_now);
+        self.pods.values_mut().for_each(|pod| pod.deadline = Some(observation.connected_now));
+    }
+
+    fn advance_rollback(
+        &mut self,
+        cause: Cause,
+        is_abort: bool,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        let progress = self.restore_template(observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        if !is_abort {
+            persist::roll_back_mutated_pods(self, observation, out);
+        }
+        let is_policy_restored = persist::restore_removed_policy(self, observation, out);
+        let progress = self.restore_replacement(&cause, is_abort, observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        if !is_abort && matches!(cause, Cause::Requested { .. }) {
+            self.roll_back_inheriting_pods(observation, out);
+        }
+        if !is_policy_restored || self.counts.restoring > 0 {
+            return Progress::Waiting;
+        }
+        // An abort does not wait for the replacements of evicted pods.
+        if !is_abort && !self.finish_replacement_wait(observation, out) {
+            return Progress::Waiting;
+        }
+        let Some(cause) = self.final_cause(cause, observation, out) else { return Progress::Waiting };
+        let failed_pods = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
+        let not_restored = failed_pods.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
+        let (ending, not_restored) = if let Cause::Requested { by } = &cause
+            && is_abort
+        {
+            (RunOutcome::Aborted { by: by.clone() }, Vec::new())
+        } else if not_restored.is_empty() {
+            (RunOutcome::RolledBack { cause }, not_restored)
+        } else {
+            (RunOutcome::RollbackIncomplete { cause }, not_restored)
+        };
+        self.end_with_unrestored(ending, not_restored, out);
+        Progress::Changed
+    }
+
+    /// Extends a requested rollback to the pods that were created from a pod template with the run's values.
+    fn roll_back_inheriting_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let ObservedWorkload::Present(workload) = observation.workload else { return };
+        // Finding the usual baseline is not free, so the selected pods are examined only once.
+        let is_first_pass = !std::mem::replace(&mut self.has_examined_baselines, true);
+        let candidates = self.pods.iter().filter(|(_, pod)| is_first_pass || pod.disposition.is_none());
+        let mut candidates = candidates.filter_map(|(uid, _)| observation.pods.get(uid)).peekable();
+        if candidates.peek().is_none() {
+            return;
+        }
+        let pods = ChangedValues::of(&self.run, &workload.template).inheriting_pods(workload, candidates);
+        if !pods.is_empty() {
+            let uids = pods.iter().map(|(pod, _)| pod.uid.clone()).collect();
+            self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), pods.into_iter()));
+            self.reconcile_pods(uids, observation, out);
+        }
+    }
+
+    /// Returns whether the wait for replacements of evicted pods is over. On timeout, marks the last evicted pod
+    /// `NotRestored`.
+    fn finish_replacement_wait(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+        let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
+        let uid = awaited.uid.clone();
+        let timed_out = out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout);
+        if let Some(pod) = self.pods.get_mut(&uid).filter(|_| timed_out) {
+            pod.progress = PodProgress::NotRestored("it was evicted, and no replacement is ready".into());
+        }
+        timed_out
+    }
+
+    pub(super) fn end(&mut self, ending: RunOutcome, out: &mut PendingOutput) {
+        self.end_with_unrestored(ending, Vec::new(), out);
+    }
+
+    pub(super) fn end_with_unrestored(
+        &mut self,
+        ending: RunOutcome,
+        not_restored: Vec<Box<str>>,
+        out: &mut PendingOutput,
+    ) {
+        self.record(out, Entry::Ended { ending: ending.clone(), not_restored, preempted: Vec::new() });
+        self.process = ProcessState::Finished(Conclusion::Ended(ending));
+    }
+
+    /// Rechecks the pods, requests persistence once, and ends with the response.
+    fn advance_persisting(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let progress = self.recheck_health(observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        if let ObservedWorkload::Gone(_) = observation.workload {
+            self.end(RunOutcome::ValidatedWithoutPersistence, out);
+            return Progress::Changed;
+        }
+        if self.run.adoption.is_some() {
+            return self.adopt(observation, out);
+        }
+        let Some(persist_outcome) = &observation.persist_outcome else {
+            if self.process == ProcessState::Running {
+                self.process = ProcessState::AwaitingPersistence;
+                out.persist_request = Some(persist::request(self, observation));
+            }
+            return Progress::Waiting;
+        };
+        let (ending, entry, notice) = persist::outcome(self, persist_outcome);
+        self.end(ending, out);
+        out.entries.extend(entry);
+        out.events.extend(notice);
+        Progress::Changed
+    }
+}

@@ -1,0 +1,125 @@
+//! The result of a run, which is its last event.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::revision::Revision;
+use crate::core::model::suggestion::Suggestion;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::record::evidence::Checks;
+use crate::core::record::evidence::problem::Problem;
+use crate::core::record::evidence::scope::CheckScope;
+use crate::core::record::journal::OomKill;
+use crate::core::record::run::outcome::Conclusion;
+use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::final_check::FinalCheck;
+use crate::core::rollout::outcome::Outcome;
+
+/// The last event of a run, and the last line of `-o json`.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, most of them JSON fields")]
+pub struct RunResult {
+    #[serde(flatten)]
+    pub conclusion: Conclusion,
+    /// Serialized as the process's exit code (docs/reference/exit-codes.md).
+    #[serde(rename = "exitCode", serialize_with = "Outcome::serialize_exit")]
+    pub outcome: Outcome,
+    pub workload: WorkloadRef,
+    pub run: u32,
+    pub revision: Revision,
+    /// The recommendation.
+    pub target: ContainerResources,
+    pub pods: Vec<PodResult>,
+    pub checks: Checks,
+    #[serde(skip_serializing_if = "CheckScope::is_empty")]
+    pub check_scope: CheckScope,
+    /// A limit was lowered, and no container has been started with the lower limit.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub startup_untested: bool,
+    /// The template values that differ from the target, per container. New pods get these.
+    #[serde(rename = "bornWith")]
+    pub new_pod_values: ContainerResources,
+    /// The restored values that differ from the template, most frequent first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub old_values: Vec<OldValues>,
+    /// This process reverted an adopted pod template.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub template_restored: bool,
+    /// The values to revert the manifest to. Set if the startup check did not pass and the template has the new values.
+    #[serde(skip_serializing_if = "ContainerResources::is_empty")]
+    pub revert_manifest_to: ContainerResources,
+    /// Values that an earlier run's admission policy persists again after this rollback.
+    #[serde(skip_serializing_if = "ContainerResources::is_empty")]
+    #[serde(rename = "keptAgain")]
+    pub restored_persistence: ContainerResources,
+    /// Pods that the scheduler preempted for this run, as `namespace/name`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub preempted: Vec<String>,
+    /// Those during a rescue.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub oom_kills: Vec<OomKill>,
+    /// The workload and its pods as they were read after the run had ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub final_check: Option<FinalCheck>,
+    /// The first problem of the final check that the run itself had not seen.
+    #[serde(skip)]
+    pub contradiction: Option<Problem>,
+    /// The process stopped during an adoption, so the workload may still be held.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub holds_workload: bool,
+    /// New pods get every value of the target.
+    #[serde(skip)]
+    pub is_in_template: bool,
+    /// This process has adopted the values, and that has restarted or replaced no pod.
+    #[serde(skip)]
+    pub has_kept_pods: bool,
+    /// The process stopped during a rollback.
+    #[serde(skip)]
+    pub is_rolling_back: bool,
+    /// The custom resource that controls the workload, as `Kind name`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// Suggested next commands, most likely first.
+    pub next: Vec<Suggestion>,
+}
+
+impl RunResult {
+    pub const fn exit_code(&self) -> u8 {
+        self.outcome.exit().code()
+    }
+}
+
+/// Values that a rollback restored, limited to the keys of the recommendation that differ from the template.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OldValues {
+    pub values: ContainerResources,
+    /// The number of pods restored to them.
+    pub pods: usize,
+    /// The earlier run that set them, if any.
+    pub left_by: Option<u32>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodResult {
+    pub name: Box<str>,
+    pub uid: Box<str>,
+    pub state: PodState,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
+    /// The pod's baseline; empty if the run did not touch it.
+    #[serde(skip_serializing_if = "ContainerResources::is_empty")]
+    #[serde(rename = "before")]
+    pub baseline: Arc<ContainerResources>,
+}
+
+impl PodResult {
+    /// Whether a completed rollback counts this pod as restored.
+    pub(crate) const fn counts_as_restored(&self) -> bool {
+        !matches!(self.state, PodState::Gone | PodState::Foreign | PodState::Skipped)
+    }
+}
