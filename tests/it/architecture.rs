@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use regex::Regex;
+
 /// The top-level modules that each one may import.
 const LAYERS: &[(&str, &[&str])] = &[
     ("core", &[]),
@@ -45,6 +47,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("lib", &["core", "commands"]),
     ("main", &[]),
 ];
+
+/// The groups of `core`, from the bottom up. Each may import those before it.
+const CORE_GROUPS: [&str; 10] =
+    ["base", "model", "analysis", "record", "preflight", "eviction", "rollout", "status", "recommend", "review"];
 
 /// Identifiers that only the listed modules may use, with the reason.
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
@@ -304,33 +310,81 @@ fn word_matching_respects_identifier_boundaries() {
     assert_eq!(imported_modules("use crate::core::x; crate::store::y").collect::<Vec<_>>(), ["core", "store"]);
 }
 
-/// The modules of `core` that `source` refers to as `crate::core::MODULE` or through `super`, outside of its tests.
-fn imported_core_modules(source: &Source) -> Vec<(usize, &str)> {
+/// The paths below `core` that `source` names as `crate::core::PATH` or through `super`, outside of its tests.
+fn imported_core_paths(source: &Source) -> Vec<(usize, &str)> {
     let depth = source.path.iter().count() - 2 - usize::from(source.path.ends_with("mod.rs"));
-    let prefixes = ["crate::core::".to_owned(), format!("use {}", "super::".repeat(depth))];
-    let production = source.code().take_while(|(_, code)| !code.starts_with("mod tests {"));
-    let imports = production.filter_map(|(line, code)| {
-        let (_, rest) = prefixes.iter().find_map(|prefix| code.split_once(prefix.as_str()))?;
-        Some((line, rest.split(|c: char| !c.is_alphanumeric() && c != '_').next()?))
-    });
-    imports.collect()
+    let path = Regex::new(&format!(r"(?:crate::core::|(?:super::){{{depth}}})([A-Za-z_:]*)")).unwrap();
+
+    let mut imports = Vec::new();
+    for (line, code) in source.code().take_while(|(_, code)| !code.ends_with("mod tests {")) {
+        imports.extend(path.captures_iter(code).map(|found| (line, found.get(1).unwrap().as_str())));
+    }
+    imports
+}
+
+/// The files and folders of the modules that only tests compile, without their extensions.
+fn test_modules(sources: &[Source]) -> Vec<PathBuf> {
+    let declaration = Regex::new(r"#\[cfg\(test\)\]\n(?:pub\S* )?mod (\w+);").unwrap();
+    let mut modules = Vec::new();
+    for source in sources {
+        let mut folder = source.path.with_extension("");
+        if folder.ends_with("mod") {
+            folder.pop();
+        }
+        modules.extend(declaration.captures_iter(&source.text).map(|found| folder.join(&found[1])));
+    }
+    modules
+}
+
+fn core_violations(source: &Source) -> Vec<String> {
+    let rank = |group: &str| CORE_GROUPS.iter().position(|known| *known == group);
+    let group = source.path.iter().nth(2).unwrap().to_str().unwrap();
+    let Some(own_rank) = rank(group) else {
+        return vec![source.violation(1, "put it into one of the groups of docs/architecture.md")];
+    };
+
+    let mut violations = Vec::new();
+    for (line, path) in imported_core_paths(source) {
+        let other = path.split(':').next().unwrap();
+        match rank(other) {
+            None => violations.push(source.violation(line, "name one group in each import")),
+            Some(rank) if rank > own_rank => {
+                violations.push(source.violation(line, format!("{group} is below {other}: move what they share down")));
+            }
+            Some(_) => {}
+        }
+    }
+
+    let may_use_machine = group == "status" || source.path.starts_with("src/core/rollout/machine");
+    if !may_use_machine {
+        let machine = Regex::new(r"\bmachine::|use .*\bmachine\b").unwrap();
+        for (line, _) in source.code().filter(|(_, code)| machine.is_match(code)) {
+            violations.push(source.violation(line, "only status may import the state machine"));
+        }
+    }
+    violations
+}
+
+/// A unit test may build its input with a higher group.
+#[test]
+fn the_groups_of_core_import_only_downward() {
+    let sources = sources();
+    let test_modules = test_modules(&sources);
+    let is_test =
+        |source: &Source| test_modules.iter().any(|module| source.path.with_extension("").starts_with(module));
+
+    let core = sources.iter().filter(|source| source.layer() == Some("core") && !source.path.ends_with("core/mod.rs"));
+    let violations = core.filter(|source| !is_test(source)).flat_map(core_violations).collect::<Vec<_>>();
+    assert_no_violations(&violations);
 }
 
 #[test]
-fn the_model_imports_no_feature_and_only_status_imports_the_state_machine() {
-    let mut violations = Vec::new();
-    for source in sources().iter().filter(|source| !source.path.ends_with("tests.rs")) {
-        let Some(module) = source.path.strip_prefix("src/core").ok().and_then(|path| path.iter().next()) else {
-            continue;
-        };
-        for (line, other) in imported_core_modules(source) {
-            if module == "model" && !["model", "did_you_mean", "digest", "quote"].contains(&other) {
-                violations.push(source.violation(line, format!("model may not import {other}")));
-            }
-            if other == "rollout" && module != "rollout" && module != "status" {
-                violations.push(source.violation(line, "only status may import rollout; shared types are in run"));
-            }
-        }
-    }
-    assert_no_violations(&violations);
+fn an_upward_import_is_found_in_every_form() {
+    let count = |text: &str| core_violations(&Source { path: "src/core/model/pod.rs".into(), text: text.into() }).len();
+    assert_eq!(count("use crate::core::base::time;\nuse super::status;"), 0);
+    assert_eq!(count("use crate::core::status::Status;"), 1);
+    assert_eq!(count("use super::super::status::Status;"), 1);
+    assert_eq!(count("use crate::core::{base, status};"), 1);
+    assert_eq!(count("crate::core::base::f(crate::core::review::g())"), 1);
+    assert_eq!(count("use super::{machine, outcome};"), 1);
 }
