@@ -2,6 +2,9 @@
 //!
 //! No async, clock, environment, files, randomness or Kubernetes types. Time is an input, and effects are returned as
 //! data. The lints below and `tests/it/architecture.rs` enforce this.
+//!
+//! Read it from the bottom up: `base`, `model`, `analysis`, `record`, `preflight`, `eviction`, `rollout`, `status`,
+//! `recommend`, `review`. A group imports only those before it.
 #![deny(
     clippy::disallowed_methods,
     clippy::disallowed_types,

@@ -4,6 +4,8 @@
 //! [`gate`] decides when to measure, [`evaluator`] defines the queries, and [`window`] gives each expected container a
 //! state. `compare` and [`verdict`] reduce the states to a verdict, and [`AnalysisState`](state::AnalysisState) turns
 //! verdicts into a decision. `engine` sends the queries through `metrics`.
+//!
+//! Start with [`evaluator`]. [`usage`] reads days of history instead of minutes, and [`caveat`] says what a check left open.
 
 pub(crate) mod auto;
 mod baseline;

@@ -2,6 +2,8 @@
 //!
 //! `controller` implements the evictionrequest-controller, `evictor` the imperative evictor and `requester` the
 //! requester. Each maps the observed state to the next write. See docs/internals/state-machine.md.
+//!
+//! Start with `requester`. [`respond`] is the other side: it decides when a responder runs its hook.
 
 pub(crate) mod availability;
 pub mod budget;

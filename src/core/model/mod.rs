@@ -1,4 +1,7 @@
 //! Domain types: pods, workloads, resources and recommendations. They import no feature.
+//!
+//! They decide what Kubernetes means, such as how far a resize has come. Start with [`resources`], [`pod`] and
+//! [`workload`]. [`suggestion`] has the commands that kapr suggests.
 
 pub mod add_on;
 pub(crate) mod containers;

@@ -1,5 +1,7 @@
 //! Preflight rules: whether a run may start, its warnings, and its first journal entries. The engine gathers the
 //! inputs.
+//!
+//! Start with [`PreflightReport`], which has those inputs, and `error`, which lists the refusals.
 
 mod analysis;
 pub(crate) mod argo;

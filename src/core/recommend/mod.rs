@@ -1,7 +1,7 @@
 //! Recommendations from usage history: selection of the workloads and containers, and the constraints on their values.
 //!
-//! `sizing` has the rules for the values. Only the bound for a short history scales a current value, so
-//! `recommend` is otherwise idempotent.
+//! Start with `sizing`, which has the rules for the values. Only the bound for a short history scales a current value,
+//! so `recommend` is otherwise idempotent.
 
 mod alternatives;
 mod autoscaler;

@@ -1,7 +1,7 @@
 //! The gate: what a branch that is under review may roll out and merge.
 //!
-//! `Review::of` makes one `Decision` for each object that the merge changes. `Gate` turns that, and the state of the
-//! [`Checkout`], into what a command does.
+//! Start with `Review::of`, which makes one `Decision` for each object that the merge changes. `Gate` turns that, and the
+//! state of the [`Checkout`], into what a command does.
 //!
 //! A pull request lowers a request from 100m to 50m, so the merge base has 100m and HEAD has 50m:
 //!

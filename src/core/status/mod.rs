@@ -1,5 +1,8 @@
 //! The read-only status of a workload: its lease holder, the state of its run, and each pod's template, spec, allocated
 //! and actual resources.
+//!
+//! It decides what needs attention, and what to run next. Start with [`Status`]. [`followup`] judges whether a cut has
+//! held up, and `report` sums up the runs.
 
 pub(crate) mod adoption;
 pub mod followup;

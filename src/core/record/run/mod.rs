@@ -1,4 +1,4 @@
-//! The types of a run that every feature shares: its settings, and the inputs and outputs of its state machine.
+//! The types of a run that every feature shares: its settings, and how it can end.
 
 pub mod cause;
 pub mod outcome;

@@ -1,7 +1,7 @@
 //! The startup check (`--verify-startup`), which tests that a new pod can start with the values. A resize only tests a
 //! process that is already running.
 //!
-//! This module has the recorded state and the rules. `rollout/startup/` runs the check as part of a rollout.
+//! This module has the recorded state and the rules. `rollout/machine/startup/` runs the check.
 
 pub(crate) mod monitor;
 pub(crate) mod trial;
