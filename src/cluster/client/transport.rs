@@ -16,10 +16,12 @@ use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::legacy::connect::{Connection, HttpConnector};
 use hyper_util::client::legacy::{Client as HyperClient, Error as HyperError};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use kube::client::{Body, ConfigExt as _};
 use kube::{Client, Config};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio::net::TcpStream;
+use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt as _};
 use tower_http::decompression::DecompressionLayer;
 
@@ -50,10 +52,10 @@ pub(crate) fn client(config: &Config, identity: Option<CertifiedKey>, http2: boo
     direct.set_nodelay(true);
     direct.set_connect_timeout(config.connect_timeout);
     match &config.proxy_url {
-        None => client_with_connector(direct, &tls, config, http2),
+        None => client_with_connector(over_tcp(direct), &tls, config, http2),
         Some(proxy) => match proxy.scheme_str() {
-            Some("socks5") => client_with_connector(socks(proxy, direct), &tls, config, http2),
-            Some("http") => client_with_connector(tunnel(proxy, direct), &tls, config, http2),
+            Some("socks5") => client_with_connector(over_tcp(socks(proxy, direct)), &tls, config, http2),
+            Some("http") => client_with_connector(over_tcp(tunnel(proxy, direct)), &tls, config, http2),
             Some("https") => {
                 let https =
                     HttpsConnectorBuilder::new().with_tls_config(tls_config_for(config, identity)?).https_or_http();
@@ -62,6 +64,16 @@ pub(crate) fn client(config: &Config, identity: Option<CertifiedKey>, http2: boo
             _ => Err(kube::Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy.clone()) }),
         },
     }
+}
+
+/// Erases the connector's type, because the whole HTTP stack is compiled once for each.
+fn over_tcp<C>(connector: C) -> BoxCloneSyncService<Uri, TokioIo<TcpStream>, BoxError>
+where
+    C: Service<Uri, Response = TokioIo<TcpStream>> + Clone + Send + Sync + 'static,
+    C::Future: Send + 'static,
+    C::Error: Into<BoxError>,
+{
+    BoxCloneSyncService::new(connector.map_err(Into::into))
 }
 
 fn socks<C>(proxy: &Uri, connector: C) -> SocksV5<C> {

@@ -264,6 +264,11 @@ impl PodView {
         &self,
         resources_of: impl Fn(&str, &ContainerView) -> Resources,
     ) -> Resources {
+        self.effective_with(&resources_of)
+    }
+
+    /// Not generic, so that its sort is not compiled for each caller.
+    fn effective_with(&self, resources_of: &dyn Fn(&str, &ContainerView) -> Resources) -> Resources {
         let entry = |(name, view): (&Arc<str>, &ContainerView)| {
             (view.position, view.role, resources_of(name, view).with_implied_requests())
         };

@@ -314,7 +314,10 @@ impl<const N: usize> From<[(String, Resources); N]> for ContainerResources {
 
 impl FromIterator<(String, Resources)> for ContainerResources {
     fn from_iter<I: IntoIterator<Item = (String, Resources)>>(containers: I) -> Self {
-        Self(containers.into_iter().collect())
+        // `collect` would compile a sort for each type of iterator.
+        let mut values = Self::new();
+        values.extend(containers);
+        values
     }
 }
 
