@@ -159,3 +159,19 @@ async fn a_changed_path_of_the_declared_application_is_followed() {
     team.tree.git(&["commit", "--quiet", "--all", "--message=Edit"]);
     assert!(team.kapr("plan -n shop --from git --exit-code", 10).contains("10m"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_after_a_rollback_takes_merged_values_out_of_git() {
+    let team = with_branch().await;
+    team.kapr(&rollout(), 0);
+    team.kapr("adopt deployment/web -n shop --yes", 0);
+    team.tree.git(&["switch", "--quiet", "main"]);
+    team.tree.git(&["merge", "--quiet", "resize"]);
+    team.tree.git(&["push", "--quiet", "origin", "main"]);
+
+    let result = words(&team.kapr("rollback deployment/web -n shop --yes", 0));
+    let commit = "commit deployment/web -n shop";
+    assert!(result.contains(commit), "{result}");
+    team.kapr(&format!("{commit} --yes"), 0);
+    assert!(team.tree.text("web.yaml").contains("cpu: 100m"));
+}

@@ -117,8 +117,15 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
 fn take_out_command(rollout: &Rollout, cause: &Cause, todo: &Todo, is_withdrawn: bool) -> Option<Suggestion> {
     let is_rejected = cause.denies_revision() || is_withdrawn;
     let is_merged = *todo == Todo::Restore || rollout.run.is_adopted_from_manifest();
-    (rollout.run.started.is_from_git() && is_rejected && !is_merged)
-        .then(|| from_git("commit", &rollout.workload.namespace))
+    if !rollout.run.started.is_from_git() || !is_rejected || is_merged {
+        return None;
+    }
+
+    // Adopted values may have been merged too. Only this form also works on the deployed branch.
+    if rollout.adopting.is_restored {
+        return Some(command("commit", &rollout.workload));
+    }
+    Some(from_git("commit", &rollout.workload.namespace))
 }
 
 fn history(rollout: &Rollout) -> Suggestion {
