@@ -1,6 +1,7 @@
 //! `kubectl kapr sandbox`: serves the embedded cluster for use with kubectl.
 
 mod past_run;
+mod tutorial;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValue, TypedValueParser};
 
+use self::tutorial::Tutorial;
 use super::args::global::choice;
 use super::session::{print, write_stderr};
 use crate::commands::environment::{self, Stream};
@@ -27,6 +29,9 @@ pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 /// the kubeconfig goes to a temporary file, and also to stdout if that is not a terminal.
 #[derive(Args, Clone, Debug)]
 pub struct SandboxArgs {
+    /// Also create the tutorial's git repository in this new or empty directory
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["filename", "write_kubeconfig"])]
+    pub tutorial: Option<PathBuf>,
     /// Loopback address to listen on; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     pub listen: SocketAddr,
@@ -62,6 +67,11 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
         let message = format!("{} is not a loopback address: the sandbox has no authentication", args.listen);
         return Err(CommandError::usage(message).hint("use 127.0.0.1:PORT"));
     }
+    let tutorial = match &args.tutorial {
+        Some(directory) => Some(Tutorial::check(directory).await?),
+        None => None,
+    };
+
     let config = SandboxConfig { version: args.kubernetes, lifecycle: args.evictions, ..SandboxConfig::default() };
     let sandbox = Sandbox::start(config).await;
     sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
@@ -75,17 +85,29 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
         let text = std::fs::read_to_string(file).map_err(|error| file_error(error.to_string()))?;
         sandbox.apply_yaml(&text).await.map_err(|failure| file_error(failure.message))?;
     }
+
     let server = sandbox.serve(args.listen).await?;
     let temporary = std::env::temp_dir().join(format!("kapr-sandbox-{}.yaml", std::process::id()));
-    let path = args.write_kubeconfig.as_ref().unwrap_or(&temporary);
+    let in_tutorial = tutorial.as_ref().map(Tutorial::create_directory).transpose()?;
+    let kept = in_tutorial.as_ref().or(args.write_kubeconfig.as_ref());
+    let path = kept.unwrap_or(&temporary);
     server.write_kubeconfig(path)?;
     if args.filename.is_empty() {
         Box::pin(past_run::record(path)).await?;
     }
-    write_stderr(&startup_message(&format!("http://{}", server.address()), path, args.filename.is_empty()));
-    if args.write_kubeconfig.is_none() && !environment::is_terminal(Stream::Stdout) {
+
+    let commands = match &tutorial {
+        Some(tutorial) => format!("{}\n    kubectl kapr recommend -n shop", tutorial.set_up().await?),
+        None => commands_to_try(path, args.filename.is_empty()),
+    };
+    write_stderr(&format!(
+        "serving on http://{} until Ctrl-C; in another terminal:\n\n    {commands}\n\n",
+        server.address()
+    ));
+    if kept.is_none() && !environment::is_terminal(Stream::Stdout) {
         print(&server.kubeconfig())?;
     }
+
     signals::current()?.first().await;
     // A leftover file is harmless.
     let _ = std::fs::remove_file(temporary);
@@ -113,8 +135,7 @@ pub(super) fn embedded_error(problem: &str) -> CommandError {
     CommandError::from_message(ErrorKind::Unexpected, format!("the embedded cluster {problem}"))
 }
 
-/// The startup message, with commands to try.
-fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool) -> String {
+fn commands_to_try(kubeconfig: &Path, has_default_workloads: bool) -> String {
     let export = Shell::NATIVE.export("KUBECONFIG", &kubeconfig.to_string_lossy());
     let commands = if has_default_workloads {
         "kubectl get pods -n shop\n    kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m --pause 5s\n    \
@@ -124,5 +145,5 @@ fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool
         "kubectl get pods -A"
     };
     let commands = Shell::NATIVE.continue_lines(commands);
-    format!("serving on {address} until Ctrl-C; in another terminal:\n\n    {export}\n    {commands}\n\n")
+    format!("{export}\n    {commands}")
 }
