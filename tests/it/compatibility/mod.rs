@@ -4,4 +4,5 @@ mod commit_messages;
 mod records;
 mod release_0_4;
 mod release_0_5;
+mod release_0_6;
 mod wire_names;

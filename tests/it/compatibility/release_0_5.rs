@@ -1,4 +1,4 @@
-//! Reads what version 0.5.0 has written on its sandbox: a record and commit messages.
+//! Reads a record that version 0.5.0 has written on its sandbox.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,6 @@ use kapr::core::status::history::history_entries;
 use serde_json::Value;
 
 use super::records::round_trip;
-use crate::binary::gitops::Shop;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.5.0");
 
@@ -28,16 +27,4 @@ fn a_record_with_runs_from_a_branch_a_rollback_and_an_allow_is_read_completely()
     );
     assert_eq!(record.compacted.denied.len(), 1);
     assert_eq!(record.compacted.allowed_runs, [4].into());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_markers_of_its_commits_are_read() {
-    let shop = Shop::start().await;
-    shop.roll_out("50m");
-    shop.comment(&fixture("validated.txt"));
-    assert!(shop.kapr("commit --yes", 0).contains("the values of run 1 were committed"));
-    shop.edit("50m", "By hand");
-    shop.kapr("rollback deployment/web --yes", 0);
-    shop.comment(&fixture("undone.txt"));
-    assert!(shop.kapr("commit --yes", 0).contains("the values from before run 1 were committed"));
 }

@@ -1,0 +1,32 @@
+//! Reads records that version 0.6.0 has written on its sandbox.
+
+use std::collections::BTreeMap;
+
+use kapr::core::record::journal::{Append, CompactedHistory, Record, Stage};
+use kapr::core::record::run::outcome::RunOutcome;
+use serde_json::Value;
+
+use super::records::round_trip;
+
+/// Fails if a field is lost.
+fn read(text: &str) -> Record {
+    let mut data = serde_json::from_str::<BTreeMap<String, Value>>(text).unwrap();
+    let compacted = round_trip::<CompactedHistory>(&data.remove("folded").unwrap());
+    Record::replay(compacted, data.values().map(round_trip::<Append>).collect::<Vec<_>>()).unwrap()
+}
+
+#[test]
+fn the_rollback_of_a_branch_with_two_runs_is_read_completely() {
+    let record = read(include_str!("../../fixtures/0.6.0/undone-branch.json"));
+    let run = record.run.unwrap();
+    assert_eq!(run.started.run, 3);
+    assert!(matches!(run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. }));
+}
+
+#[test]
+fn a_record_with_timelines_and_accepted_symptoms_is_read_completely() {
+    let record = read(include_str!("../../fixtures/0.6.0/record.json"));
+    assert_eq!(record.compacted.runs.len(), 10);
+    assert_eq!(record.compacted.accepted.len(), 1);
+    assert_eq!(record.run.unwrap().started.run, 12);
+}
