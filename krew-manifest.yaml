@@ -7,13 +7,14 @@ metadata:
 spec:
   version: {{ .TagName }}
   homepage: https://github.com/kapr-dev/kubectl-kapr
-  shortDescription: Roll out in-place pod resizes as a canary
+  shortDescription: Recommend, right-size and resize pods in place
   description: |
-    Changes the CPU and memory of a workload's running pods in place, a few
-    pods at a time. Each step is checked against pod status and, optionally,
-    Prometheus metrics; a failure rolls the pods back. Validated values can go
-    into the pod template and git without a restart. Nothing is installed in
-    the cluster, and an interrupted run can be resumed from any machine.
+    Helps to right-size workloads without restarting them. It can recommend
+    CPU and memory requests from Prometheus, and resize running pods in place
+    as a canary. Each step is checked against pod status and, optionally,
+    metrics; a failure rolls the pods back. Validated values can go into the
+    pod template and git without a restart. Nothing is installed in the
+    cluster, and an interrupted run can be resumed from any machine.
   caveats: |
     Requires Kubernetes 1.33 or newer and permission to patch pods/resize,
     which the edit and admin roles lack.
