@@ -1,6 +1,6 @@
-//! Runs the tutorial on the sandbox, and checks the files in `examples/`.
+//! Runs the tutorial and the first resize on the sandbox, and checks the files in `examples/`.
 //!
-//! Each `sh` block of the tutorial is a step, and the `text` block after it is its output. A line `…` there stands for
+//! Each `sh` block of a page is a step, and the `text` block after it is its output. A line `…` there stands for
 //! any number of lines. `UPDATE_EXPECTED=1` rewrites the outputs that differ.
 //!
 //! A line `<!-- exit code 3 -->` above a block says that its last command must fail with that code.
@@ -14,14 +14,16 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::process::TestDir;
+use super::process::{CommandOutput, TestDir};
 
 const GAP: &str = "…";
 
-/// Stands in for kubectl's plugin lookup and the git configuration, and confirms each prompt.
+const TUTORIAL: &str = "getting-started.md";
+
+/// Stands in for kubectl's plugin lookup, and confirms each prompt.
 const PRELUDE: &str = r#"
 set -e
-export GIT_CONFIG_NOSYSTEM=1 GIT_AUTHOR_NAME=Ana GIT_COMMITTER_NAME=Ana EMAIL=ana@example.com
+export GIT_CONFIG_NOSYSTEM=1
 kubectl() {
     [ "$1" = kapr ]
     subcommand=$2
@@ -68,8 +70,8 @@ struct Step {
     shown: Option<Range<usize>>,
 }
 
-fn tutorial_path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/getting-started.md")
+fn page_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name)
 }
 
 fn steps(tutorial: &str) -> Vec<Step> {
@@ -188,33 +190,58 @@ fn run(directory: &TestDir, steps: &[Step]) -> Vec<String> {
 #[test]
 #[ignore = "needs kubectl"]
 fn the_tutorial_shows_what_its_commands_print() {
-    // Without kubectl nothing deploys, and `adopt` would wait for ten minutes.
-    Command::new("kubectl").args(["version", "--client"]).output().expect("kubectl is not installed");
-    let tutorial = std::fs::read_to_string(tutorial_path()).unwrap();
-    let steps = steps(&tutorial);
+    check_page(TUTORIAL, &[]);
+}
+
+#[test]
+fn the_first_resize_shows_what_its_commands_print() {
+    let cluster = ["kubectl kapr sandbox --write-kubeconfig sandbox.yaml", "export KUBECONFIG=sandbox.yaml"];
+    check_page("first-resize.md", &cluster);
+}
+
+/// Runs the commands of `set_up`, and then the steps of the page.
+fn check_page(name: &str, set_up: &[&str]) {
+    let page = std::fs::read_to_string(page_path(name)).unwrap();
+    let set_up = set_up.iter().map(|script| Step { script: (*script).to_owned(), exit_code: None, shown: None });
+    let steps = set_up.chain(steps(&page)).collect::<Vec<_>>();
     let outputs = run(&TestDir::new(), &steps);
 
-    let mut updated = tutorial.clone();
+    let mut updated = page.clone();
     let mut differences = Vec::new();
     // Backwards, so that a replacement moves none of the remaining ranges.
     for (step, output) in steps.iter().zip(&outputs).rev() {
         let Some(range) = step.shown.clone() else { continue };
-        let shown = &tutorial[range.clone()];
+        let shown = &page[range.clone()];
         if !shows(shown, output) {
             updated.replace_range(range, &excerpt(shown, output));
             differences.push(format!("{}\nis shown with:\n{shown}\nbut prints:\n{output}", step.script));
         }
     }
     if std::env::var_os("UPDATE_EXPECTED").is_some() {
-        std::fs::write(tutorial_path(), updated).unwrap();
+        std::fs::write(page_path(name), updated).unwrap();
     } else {
-        assert!(differences.is_empty(), "{}\nUPDATE_EXPECTED=1 rewrites the tutorial", differences.join("\n"));
+        assert!(differences.is_empty(), "{}\nUPDATE_EXPECTED=1 rewrites {name}", differences.join("\n"));
     }
 }
 
 #[test]
+fn the_tutorial_writes_nothing_where_it_cannot_work() {
+    let directory = TestDir::new();
+    let root = directory.dir.path();
+    directory.put("notes", "mine");
+
+    directory.run(&["sandbox", "--tutorial", "."]).assert_error(2, &["is not empty", "new or empty directory"]);
+    directory.run(&["sandbox", "--tutorial", "notes"]).assert_error(2, &["new or empty directory"]);
+    directory.run(&["sandbox", "--tutorial", "a:b"]).assert_error(2, &["PATH"]);
+    let without_programs = directory.command(&["sandbox", "--tutorial", "new"]).env("PATH", root).output().unwrap();
+    CommandOutput::from(without_programs).assert_error(2, &["the tutorial needs sh"]);
+
+    assert_eq!(std::fs::read_dir(root).unwrap().count(), 1);
+}
+
+#[test]
 fn the_tutorial_runs_each_next_step_that_it_shows() {
-    let tutorial = std::fs::read_to_string(tutorial_path()).unwrap();
+    let tutorial = std::fs::read_to_string(page_path(TUTORIAL)).unwrap();
     let steps = steps(&tutorial);
     let suggestion = Regex::new("kubectl kapr .*").unwrap();
     let mut count = 0;
