@@ -89,30 +89,7 @@ impl AdoptableValues {
             return Ok(reopened);
         }
         let (target, revision) = (reopened.values.clone(), Revision::of(&recommendation));
-        let mut template = workload.template.clone();
-        template.retain(|name, _| target.contains_key(name));
-        let new_run = RunStarted {
-            run: record.next_run_number(),
-            revision: revision.clone(),
-            target: target.clone(),
-            template,
-            policy: Policy::default(),
-            reason: None,
-            origin: origin(run),
-            supersedes: None,
-            metrics: None,
-            history: Vec::new(),
-            reference: None,
-            has_pod_level_resources: false,
-            restarting: [].into(),
-            rescue: None,
-            overruled: [].into(),
-            not_admitted: None,
-            job: None,
-            template_revisions: record.new_revisions_of(workload),
-            not_checked: Vec::new(),
-            ..run.started.clone()
-        };
+        let new_run = run_of(record, run, workload, &target, &revision);
         let first = record.compacted.runs.iter().find(|run| standing.validated.contains_key(&run.started.run));
         Ok(Self {
             target,
@@ -162,6 +139,41 @@ impl AdoptableValues {
             count: 1 + lacking.count(),
             is_managed: workload.managed_by.is_some(),
         })))
+    }
+}
+
+/// The run that adopts `target`, where the last `run` cannot be reopened.
+fn run_of(
+    record: &Record,
+    run: &Run,
+    workload: &WorkloadView,
+    target: &ContainerResources,
+    revision: &Revision,
+) -> RunStarted {
+    let mut template = workload.template.clone();
+    template.retain(|name, _| target.contains_key(name));
+
+    RunStarted {
+        run: record.next_run_number(),
+        revision: revision.clone(),
+        target: target.clone(),
+        template,
+        policy: Policy::default(),
+        reason: None,
+        origin: origin(run),
+        supersedes: None,
+        metrics: None,
+        history: Vec::new(),
+        reference: None,
+        has_pod_level_resources: false,
+        restarting: [].into(),
+        rescue: None,
+        overruled: [].into(),
+        not_admitted: None,
+        job: None,
+        template_revisions: record.new_revisions_of(workload),
+        not_checked: Vec::new(),
+        ..run.started.clone()
     }
 }
 
