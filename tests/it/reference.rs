@@ -62,3 +62,37 @@ fn relative_links_resolve() {
     }
     assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
 }
+
+/// The help and kapr's messages are in `src`, and users copy `examples`.
+#[test]
+fn pages_that_the_program_and_the_examples_name_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mention = Regex::new(r"\b(docs/[a-z/-]+\.(?:md|yaml))(?:#([\w-]+))?").unwrap();
+    let mut paths = ["src", "templates", "examples", "krew-manifest.yaml"].map(|name| root.join(name)).to_vec();
+    let mut count = 0;
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        for found in mention.captures_iter(&String::from_utf8_lossy(&std::fs::read(&path).unwrap())) {
+            let page = root.join(&found[1]);
+            let resolves = page.exists() && found.get(2).is_none_or(|anchor| has_anchor(&page, anchor.as_str()));
+            assert!(resolves, "{} names {}", path.display(), &found[0]);
+            count += 1;
+        }
+    }
+    assert!(count > 0, "no file names a page");
+}
+
+/// The README links to the contents, so every page is at most two links away.
+#[test]
+fn the_contents_list_every_page() {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    let contents = std::fs::read_to_string(docs.join("README.md")).unwrap();
+    for (page, _) in pages() {
+        let Ok(name) = page.strip_prefix(&docs) else { continue };
+        let link = format!("]({}", name.display());
+        assert!(name == Path::new("README.md") || contents.contains(&link), "docs/README.md lacks {}", name.display());
+    }
+}
