@@ -7,6 +7,7 @@ use tokio::process::Command;
 
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::program;
+use crate::render::term::shell::Shell;
 
 const SET_UP: &str = include_str!("tutorial.sh");
 
@@ -68,16 +69,11 @@ impl Tutorial {
         }
 
         let enter = self.directory.join("enter.sh");
-        let directory = quoted(&self.directory);
+        let directory = Shell::Posix.quote(&self.directory.to_string_lossy());
         let script = format!(
             "cd {directory} && export KUBECONFIG=\"$PWD/kubeconfig.yaml\" PATH=\"$PWD/bin:$PATH\" && cd manifests\n"
         );
         std::fs::write(&enter, script)?;
-        Ok(format!(". {}", quoted(&enter)))
+        Ok(format!(". {}", Shell::Posix.quote(&enter.to_string_lossy())))
     }
-}
-
-/// For a POSIX shell, on every platform.
-fn quoted(path: &Path) -> String {
-    shlex::try_quote(&path.to_string_lossy()).expect("the path of a directory has no NUL").into_owned()
 }
