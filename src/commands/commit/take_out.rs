@@ -2,8 +2,8 @@
 //!
 //! | command | the rejected values come from | the old ones come from |
 //! |---|---|---|
-//! | `commit` on a review branch | the gate, whoever wrote them | the merge base |
-//! | `commit -f`, which also works without a merge base | the trailers of its own commits | those trailers |
+//! | `commit` on a review branch | the gate, regardless of their author | the merge base |
+//! | `commit -f`, which also works without a merge base | the trailers of its own commits | the values that stand, those trailers, or the template |
 
 use super::choice::{Choice, Chooser, evidence};
 use super::history::History;
