@@ -11,8 +11,8 @@ use crate::cluster::json_api::{core_requests, get_workload, list_items, send_jso
 use crate::cluster::resources::pdbs::PdbList;
 use crate::cluster::resources::workloads::selects;
 use crate::core::eviction::objects::TargetPod;
-use crate::core::eviction::surge::detachment::HASH_LABEL;
 use crate::core::eviction::surge::refusal::SurgeFacts;
+use crate::core::model::pod::POD_TEMPLATE_HASH;
 use crate::core::model::workload::WorkloadRef;
 
 pub(crate) struct SurgeReader<'a> {
@@ -88,7 +88,7 @@ impl<'a> SurgeReader<'a> {
         }
 
         let mut detached = pod.labels.clone();
-        detached.remove(HASH_LABEL);
+        detached.remove(POD_TEMPLATE_HASH);
         let differs = |one: &&NamedSelector| selects(&one.selector, &pod.labels) != selects(&one.selector, &detached);
         let selected_by_hash = self.selectors.iter().find(differs).map(|one| one.object.clone());
         let adopter =

@@ -13,7 +13,7 @@ use crate::cluster::resources::pdbs::PdbList;
 use crate::commands::session::Session;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::objects::TargetPod;
-use crate::core::eviction::surge::detachment::HASH_LABEL;
+use crate::core::model::pod::POD_TEMPLATE_HASH;
 use crate::core::preflight::PermissionPurpose;
 use crate::error::{CommandError, CommandResult};
 
@@ -29,8 +29,8 @@ pub(super) async fn plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
 ) -> CommandResult<Vec<NamespacePlan>> {
-    if args.surge && args.selector.as_ref().is_some_and(|selector| selector.contains(HASH_LABEL)) {
-        let message = format!("--surge removes the label {HASH_LABEL}, so a rerun would select other pods");
+    if args.surge && args.selector.as_ref().is_some_and(|selector| selector.contains(POD_TEMPLATE_HASH)) {
+        let message = format!("--surge removes the label {POD_TEMPLATE_HASH}, so a rerun would select other pods");
         return Err(CommandError::usage(message).hint("name the pods, or select them by other labels"));
     }
     if let Some(node) = &args.node {

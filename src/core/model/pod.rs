@@ -9,6 +9,9 @@ use super::containers::Containers;
 use super::effective_resources::effective_resources;
 use super::resources::{Amounts, ContainerResources, ResourceKey, Resources};
 
+/// The label by which a Deployment's ReplicaSet selects its pods.
+pub(crate) const POD_TEMPLATE_HASH: &str = "pod-template-hash";
+
 /// A pod's UID. Pods are tracked by UID because names can be reused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]

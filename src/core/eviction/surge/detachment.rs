@@ -6,8 +6,7 @@ use serde_json::{Value, json};
 
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::write::Write;
-
-pub(crate) const HASH_LABEL: &str = "pod-template-hash";
+use crate::core::model::pod::POD_TEMPLATE_HASH;
 
 /// The label by which `status` finds a detached pod, and the annotation with its [`Detachment`].
 pub(crate) const DETACHED: &str = "kapr.dev/detached";
@@ -49,12 +48,12 @@ impl Detachment {
     pub(super) fn detach(&self, pod: &TargetPod) -> Write {
         let DeploymentId { name, uid } = &self.deployment;
         let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name, "uid": uid});
-        self.write(pod, owner, &json!({HASH_LABEL: null, DETACHED: "true"}), Some(&json!(self).to_string()))
+        self.write(pod, owner, &json!({POD_TEMPLATE_HASH: null, DETACHED: "true"}), Some(&json!(self).to_string()))
     }
 
     /// The ReplicaSet then deletes its surplus pod: see [`mark_as_surplus`].
     pub(super) fn put_back(&self, pod: &TargetPod) -> Write {
-        self.write(pod, self.controller.clone(), &json!({HASH_LABEL: self.template_hash, DETACHED: null}), None)
+        self.write(pod, self.controller.clone(), &json!({POD_TEMPLATE_HASH: self.template_hash, DETACHED: null}), None)
     }
 
     fn write(&self, pod: &TargetPod, owner: Value, labels: &Value, annotation: Option<&str>) -> Write {

@@ -16,12 +16,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use self::detachment::{DeploymentId, Detachment, HASH_LABEL, mark_as_surplus};
+use self::detachment::{DeploymentId, Detachment, mark_as_surplus};
 use super::objects::TargetPod;
 use super::owner::OwnerView;
 use super::requester::{DesiredEviction, PodEviction};
 use super::write::Write;
 use crate::core::base::time::elapsed;
+use crate::core::model::pod::POD_TEMPLATE_HASH;
 
 /// That of a Deployment that cannot be read.
 const DEFAULT_PROGRESS_DEADLINE: Duration = Duration::from_mins(10);
@@ -231,7 +232,7 @@ impl PodMove {
         if eviction.desired == DesiredEviction::Queued
             && !self.was_detached
             && let Some(OwnerView { revision, .. }) = replicas.deployment
-            && let Some(template_hash) = pod.labels.get(HASH_LABEL).cloned()
+            && let Some(template_hash) = pod.labels.get(POD_TEMPLATE_HASH).cloned()
             && let Some(controller) = pod.owners.iter().find(|owner| owner["controller"] == true).cloned()
         {
             let deployment = self.deployment.clone();
@@ -285,7 +286,9 @@ impl PodMove {
             (Some(_), Some(reason)) => Some(format!("it stays detached ({reason}): {RERUN}")),
             (Some(_), None) => Some(format!("it stays detached: {RERUN}")),
             (None, _) if !self.was_detached => None,
-            (None, _) if pod.is_active() && pod.labels.contains_key(HASH_LABEL) => Some("it was put back".to_owned()),
+            (None, _) if pod.is_active() && pod.labels.contains_key(POD_TEMPLATE_HASH) => {
+                Some("it was put back".to_owned())
+            }
             (None, _) => Some("a controller has adopted or deleted it".to_owned()),
         }
     }

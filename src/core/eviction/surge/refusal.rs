@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::detachment::HASH_LABEL;
 use crate::core::eviction::budget::BudgetView;
+use crate::core::model::pod::POD_TEMPLATE_HASH;
 
 /// What decides about one pod.
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl SurgeFacts {
             return Some("its maxSurge is 0, so no extra pod may run".to_owned());
         }
         if let Some(object) = &self.selected_by_hash {
-            return Some(format!("{object} selects it by {HASH_LABEL}, which it would lose"));
+            return Some(format!("{object} selects it by {POD_TEMPLATE_HASH}, which it would lose"));
         }
         if let Some(controller) = &self.adopter {
             return Some(format!("{controller} selects it too, and would adopt it"));

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::argo;
 use super::canonical::canonical;
 use crate::core::base::digest::hex_digest;
-use crate::core::model::pod::PodView;
+use crate::core::model::pod::{POD_TEMPLATE_HASH, PodView};
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::record::persist::{ResourceBlocks, TemplateResources};
@@ -19,9 +19,6 @@ pub(super) const HOLD_PARTITION: i64 = i32::MAX as i64;
 
 /// The annotation in which client-side apply stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-
-/// The label that the Deployment controller adds to a ReplicaSet's template.
-const POD_TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// A workload and everything that determines whether its pods are replaced.
 #[derive(Clone, Debug)]
