@@ -50,7 +50,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
                 .hint(hint!["fetch the whole history, or name the workload: ", command("rollback", &workload)])
         })?;
         let own = OwnRuns { commits: &git.commits_after(&deployed.base, &reader.head).await?, values: values.as_ref() };
-        for undo in own.undo(&present.record, &present.standing, &live.template, &present.pods) {
+        for undo in own.undo(deployed.checkout, &present.record, &present.standing, &live.template, &present.pods) {
             match undo {
                 Undo::RollBack => cuts.to_roll_back.push(workload.clone()),
                 Undo::OnlyRaised { run } => {

@@ -2,6 +2,7 @@
 
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting};
+use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::values::{BranchValues, defaulted};
 use crate::core::record::journal::{GIT_ORIGIN, Record, RunStarted};
 use crate::core::record::run::outcome::RunOutcome;
@@ -48,6 +49,7 @@ impl OwnRuns<'_> {
 
     pub(crate) fn undo(
         &self,
+        checkout: Checkout,
         record: &Record,
         standing: &Standing,
         template: &ContainerResources,
@@ -73,9 +75,10 @@ impl OwnRuns<'_> {
         let is_rolled_back = steps == [Undo::RollBack];
         let is_undone = |one: &Setting| is_rolled_back && last.started.target.amount(&one.slot).is_some();
         let stays = |one: &Setting| !is_merged(one) && !is_undone(one) && pods.iter().any(|pod| is_on_pod(pod, one));
+        // On the deployed branch, nothing says which pull request the user means.
+        let may_mean_any_run = checkout.is_deployed_branch() || self.values.is_some_and(BranchValues::has_changes);
         for run in record.all_runs() {
-            let may_be_own = self.contains(&run.started)
-                || (run.started.is_from_git() && self.values.is_some_and(BranchValues::has_changes));
+            let may_be_own = self.contains(&run.started) || (run.started.is_from_git() && may_mean_any_run);
             let cut: ContainerResources = lowered(&run.started.target, [template]).settings().filter(stays).collect();
             if may_be_own && !cut.is_empty() && !matches!(run.outcome, RunOutcome::RolledBack { .. }) {
                 steps.push(Undo::Stays { run: run.started.run, cut });

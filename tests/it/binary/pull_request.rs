@@ -142,6 +142,17 @@ async fn only_the_unmerged_cuts_of_this_branch_are_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_on_the_deployed_branch_names_the_cuts_that_stay() {
+    let team = with_branch().await;
+    team.kapr(&rollout(), 0);
+    team.tree.git(&["switch", "--quiet", "main"]);
+    assert_has(&words(&team.kapr(ROLLBACK, 8)), &["the cut of run 1 stays", "requests.cpu=100m"]);
+
+    team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=100m --yes {PACE}"), 0);
+    assert_has(&team.kapr(ROLLBACK, 0), &["nothing to roll back"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_an_owner_the_next_steps_read_the_branch_and_deploy_before_the_merge() {
     let team = Team::start().await;
     team.recommend(&[("web", "50m")]);
