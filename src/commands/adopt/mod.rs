@@ -276,8 +276,37 @@ struct Checked<'a> {
     unchanged: Vec<String>,
     /// All that have values, held or not.
     expected: Vec<Expected<'a>>,
-    /// A workload that is left out has values that its template lacks.
+    /// A workload that is left out has values that its template lacks, or is still held.
     has_skipped: bool,
+}
+
+impl<'a> Checked<'a> {
+    /// Prints the warnings of a workload that has passed, and keeps it as a target unless its template has the values.
+    fn add(&mut self, args: &AdoptArgs, target: AdoptTarget<'a>) -> CommandResult<()> {
+        let session = target.session;
+        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
+        self.expected.push(Expected::new(session, &target.label, workload, &validated.values));
+
+        let name = workload.reference.to_string();
+        let warnings = warnings
+            .iter()
+            .map(|warning| if warning.starts_with(&name) { warning.clone() } else { format!("{name}: {warning}") });
+        session.warn(&warnings.collect::<Vec<_>>());
+        session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
+
+        if target.adoptable.is_already_adopted(args.verify_startup) {
+            let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
+            let line = format!("{} unchanged: the template has the values of its pods{hold_note}", target.label);
+            // stdout may share the terminal with the progress bar.
+            let mut printed = Ok(());
+            progress::suspend(|| printed = session.print_notice(&line));
+            printed?;
+            self.unchanged.push(target.label);
+        } else {
+            self.targets.push(target);
+        }
+        Ok(())
+    }
 }
 
 /// Checks every selected workload before any is changed.
@@ -291,7 +320,6 @@ async fn check_all<'a>(
         if result.is_err() {
             fail_if_locked(session, &reference).await?;
         }
-        let label = label(args, session, &reference);
         let checked = match result {
             // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
             Err(PreflightFailure::Refused(error))
@@ -302,47 +330,34 @@ async fn check_all<'a>(
                 AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, kept: None }
             }
             Err(error) if args.contexts_arg.is_set() => {
+                let label = label(args, session, &reference);
                 return Err(CommandError::from(error).hint(format!("the affected workload is {label}")));
             }
             result => result?,
         };
-        Ok((session, label, checked))
+        Ok((session, reference, checked))
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let mut checked = Checked::default();
-    while let Some((session, label, check)) = checks.next().await.transpose()? {
+    while let Some((session, reference, check)) = checks.next().await.transpose()? {
         progress::advance();
-        let target = match check {
-            AdoptionCheck::Ready(adoptable) => AdoptTarget { session, label, adoptable: *adoptable },
+        let label = label(args, session, &reference);
+        match check {
+            AdoptionCheck::Ready(adoptable) => {
+                checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
+            }
             AdoptionCheck::LeftOut { reason, lacks_values, kept } => {
                 warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
                 checked.has_skipped |= lacks_values;
                 checked.expected.extend(
                     kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values).not_held()),
                 );
-                continue;
             }
-        };
-        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
-        checked.expected.push(Expected::new(session, &target.label, workload, &validated.values));
-        let name = workload.reference.to_string();
-        let warnings = warnings
-            .iter()
-            .map(|warning| if warning.starts_with(&name) { warning.clone() } else { format!("{name}: {warning}") });
-        target.session.warn(&warnings.collect::<Vec<_>>());
-        target
-            .session
-            .warn(preflight::early_release_warning(workload, &target.session.cluster.workload_manager).as_slice());
-        if target.adoptable.is_already_adopted(args.verify_startup) {
-            let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
-            let line = format!("{} unchanged: the template has the values of its pods{hold_note}", target.label);
-            // stdout may share the terminal with the progress bar.
-            let mut printed = Ok(());
-            progress::suspend(|| printed = target.session.print_notice(&line));
-            printed?;
-            checked.unchanged.push(target.label);
-        } else {
-            checked.targets.push(target);
+            AdoptionCheck::StillHeld => {
+                session.warn(&[format!("{label} is still held by an adoption that has not finished")]);
+                session.suggest(hint!["to finish it: ", command("resume", &reference)]);
+                checked.has_skipped = true;
+            }
         }
     }
     Ok(checked)

@@ -12,6 +12,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::next_pod::TemplateChange;
+use crate::core::record::journal::Run;
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::Adoptable;
@@ -39,6 +40,8 @@ pub enum AdoptionCheck {
         /// The workload and the values that stand, if there are any.
         kept: Option<(Box<WorkloadView>, ContainerResources)>,
     },
+    /// It needs no new hold, but an earlier command has not ended its own, so a deploy may not reach the pods.
+    StillHeld,
 }
 
 impl PreflightRunner<'_> {
@@ -58,7 +61,8 @@ impl PreflightRunner<'_> {
         let standing = if selected == Selected::Implicitly { standing } else { standing.revived(&record) };
         let standing = standing.for_template(&workload.template);
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
-        if !has_values && !is_named {
+        let is_still_held = record.active().is_some_and(Run::may_hold_workload);
+        if !has_values && !is_named && !is_still_held {
             return Ok(AdoptionCheck::LeftOut {
                 reason: standing.last_lapse().map(ToString::to_string),
                 lacks_values: false,
@@ -94,6 +98,7 @@ impl PreflightRunner<'_> {
             }
         };
         match checked {
+            Err(PreflightFailure::Refused(_)) if is_optional && is_still_held => Ok(AdoptionCheck::StillHeld),
             Err(PreflightFailure::Refused(error)) if is_optional => {
                 let lacks_values = lacks_values || options.verify_startup.is_some();
                 let kept = Some((Box::new(workload), standing.values()));

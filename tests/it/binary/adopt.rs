@@ -76,6 +76,27 @@ async fn after_a_signal_adopt_waits_for_the_command_and_replaces_no_pod() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_workload_that_a_killed_adopt_has_left_paused_fails_the_next_deploy() {
+    let workdir = TestDir::new();
+    let labelled = |manifest: &str| manifest.replace("{name: web, ", "{name: web, labels: {team: shop}, ");
+    let cluster = Cluster::with_manifest(&workdir, labelled).await;
+    let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"];
+    assert_eq!(workdir.run(&[&rollout[..], &QUICK[..]].concat()).code, Some(0));
+
+    let mut adopt = AdoptProcess::start(&workdir, &cluster).await;
+    adopt.child.kill().unwrap();
+    adopt.deploy("150m").await;
+    assert_eq!(cluster.sandbox.view().list("deployments", "shop")[0]["spec"]["paused"], true);
+
+    for selection in ["deploy/web", "--selector=team=shop"] {
+        let output = workdir.run(&["adopt", selection, "-n", "shop", "--yes", "--", "echo", "deployed"]);
+        assert_eq!(output.code, Some(8), "{output:?}");
+        assert!(output.stdout.contains("deployed"), "{output:?}");
+        assert!(output.stderr.contains("kubectl kapr resume deployment/web"), "{output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pods_created_since_the_run_are_resized_first() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
