@@ -286,7 +286,7 @@ fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
             ]
         }
         E::ManifestSetsHoldField { .. } => {
-            vec!["remove that field from the manifest first; removing it does not replace any pods".into()]
+            vec!["remove that field from the manifest first, and deploy that without the new values, which replaces no pod".into()]
         }
         E::AdoptionRefused { .. } => Vec::new(),
     }
