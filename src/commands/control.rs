@@ -214,7 +214,8 @@ impl<'a> ControlRequest<'a> {
                 .extend(workloads.into_iter().map(|workload| Target::new(session, Operation::Control(self, workload))));
         }
         if targets.is_empty() && self.branch.is_some() {
-            clusters.sessions[0].print_notice("nothing to roll back")?;
+            let notice = if coverage.is_partial { "nothing was rolled back" } else { "nothing to roll back" };
+            clusters.sessions[0].print_notice(notice)?;
             return Ok(if coverage.is_partial { Exit::PartiallyDone } else { Exit::Done });
         }
         match fleet {

@@ -146,7 +146,8 @@ async fn a_rollback_on_the_deployed_branch_names_the_cuts_that_stay() {
     let team = with_branch().await;
     team.kapr(&rollout(), 0);
     team.tree.git(&["switch", "--quiet", "main"]);
-    assert_has(&words(&team.kapr(ROLLBACK, 8)), &["the cut of run 1 stays", "requests.cpu=100m"]);
+    let output = words(&team.kapr(ROLLBACK, 8));
+    assert_has(&output, &["the cut of run 1 stays", "requests.cpu=100m", "nothing was rolled back"]);
 
     team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=100m --yes {PACE}"), 0);
     assert_has(&team.kapr(ROLLBACK, 0), &["nothing to roll back"]);
