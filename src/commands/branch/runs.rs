@@ -1,6 +1,6 @@
 //! The runs of a branch: for its pull request, and for `rollback --from git`.
 
-use super::{GitArgs, Reading, Survey};
+use super::{BranchReader, GitArgs, Reading, Survey};
 use crate::commands::commit::proposal::Proposal;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
@@ -40,7 +40,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
             return Err(error.into());
         }
         let Some(live) = &present.workload else { continue };
-        let (deployed, values) = match Box::pin(reader.read_with_owners(&workload)).await?.reading {
+        let (deployed, values) = match Box::pin(read_for_rollback(&reader, &workload)).await? {
             Reading::Read(source) => (Some(source.deployed), Some(source.values)),
             Reading::Untouched(deployed) | Reading::Removed(deployed) => (Some(deployed), None),
             Reading::Absent | Reading::Unreadable(_) => (reader.default_deployed().await?, None),
@@ -70,6 +70,14 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
         }
     }
     Ok(cuts)
+}
+
+/// On the deployed branch, an untouched source is rendered too, because it may have a cut that is not synced yet.
+async fn read_for_rollback(reader: &BranchReader<'_>, workload: &WorkloadRef) -> CommandResult<Reading> {
+    match reader.read_with_owners(workload).await?.reading {
+        Reading::Untouched(deployed) if deployed.checkout.is_deployed_branch() => reader.read(workload, true).await,
+        reading => Ok(reading),
+    }
 }
 
 impl Survey {

@@ -149,7 +149,8 @@ async fn a_rollback_on_the_deployed_branch_names_the_cuts_that_stay() {
     let output = words(&team.kapr(ROLLBACK, 8));
     assert_has(&output, &["the cut of run 1 stays", "requests.cpu=100m", "nothing was rolled back"]);
 
-    team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=100m --yes {PACE}"), 0);
+    // Merged, but not yet in the template.
+    edit(&team, "cpu: 100m", "cpu: 50m");
     assert_has(&team.kapr(ROLLBACK, 0), &["nothing to roll back"]);
 }
 
