@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 
 use self::after_deploy::Expected;
 use self::deploy_command::DeployCommand;
-use self::selection::{Selection, how_selected, select, warn_left_out};
+use self::selection::{Selection, how_selected, select, warn_left_out, warn_still_held};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
@@ -167,7 +167,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let Selection { workloads: selected, waiting, not_held } = select(args, &sessions).await?;
+    let Selection { workloads: selected, waiting, not_held, has_earlier_hold } = select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
     let mut checked =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
@@ -183,7 +183,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     } else {
         confirm(prompt(args, &checked.targets, restarted).with_flags(&flags), args.yes)?
     };
-    let min_exit = if is_partial || checked.has_skipped { Exit::PartiallyDone } else { Exit::Done };
+    let min_exit = if is_partial || has_earlier_hold || checked.has_skipped { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
         return Ok(min_exit);
     }
@@ -354,8 +354,7 @@ async fn check_all<'a>(
                 );
             }
             AdoptionCheck::StillHeld => {
-                session.warn(&[format!("{label} is still held by an adoption that has not finished")]);
-                session.suggest(hint!["to finish it: ", command("resume", &reference)]);
+                warn_still_held(args, session, &reference);
                 checked.has_skipped = true;
             }
         }

@@ -10,7 +10,7 @@ use crate::commands::branch::merge;
 use crate::commands::commit::guard::check_deploy;
 use crate::commands::session::{Session, warn};
 use crate::commands::ui::progress;
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
@@ -23,6 +23,8 @@ pub(super) struct Selection<'a> {
     pub waiting: Vec<String>,
     /// See [`merge::Merge::not_held`].
     pub not_held: Vec<Expected<'a>>,
+    /// The hold of an earlier command may keep the merge from reaching a workload's pods.
+    pub has_earlier_hold: bool,
 }
 
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
@@ -69,6 +71,10 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
         retain_with_a_run(args, session, &mut merge.to_hold).await?;
         selection.workloads.extend(merge.to_hold.into_iter().map(|workload| (session, workload)));
         selection.waiting.extend(merge.waiting);
+        for held in &merge.still_held {
+            warn_still_held(args, session, &held.workload);
+            selection.has_earlier_hold |= held.concerns_merge;
+        }
         for (reference, values) in &merge.not_held {
             let workload = session.workload(reference).await?;
             selection
@@ -140,6 +146,12 @@ async fn retain_with_a_run(
         warn_left_out(args, session, "no validated run", &without_run.join(", "));
     }
     Ok(exists)
+}
+
+pub(super) fn warn_still_held(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) {
+    let label = label(args, session, workload);
+    session.warn(&[format!("{label} is still held by an adoption that has not finished")]);
+    session.suggest(hint!["if its process has died: ", command("resume", workload)]);
 }
 
 pub(super) fn warn_left_out(args: &AdoptArgs, session: &Session, reason: &str, names: &str) {

@@ -8,9 +8,11 @@ use crate::commands::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::record::journal::Run;
 use crate::core::review::{Action, Gate, Passage};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
+use crate::store::Store as _;
 
 /// A merge that may go ahead.
 pub(crate) struct Merge {
@@ -19,6 +21,15 @@ pub(crate) struct Merge {
     pub not_held: BTreeMap<WorkloadRef, ContainerResources>,
     /// On the deployed branch, a line for each workload whose validated values wait on another one.
     pub waiting: Vec<String>,
+    /// Without those of `to_hold`, whose preflight reports the hold.
+    pub still_held: Vec<StillHeld>,
+}
+
+/// A workload whose hold an earlier command has not ended.
+pub(crate) struct StillHeld {
+    pub workload: WorkloadRef,
+    /// The branch changes the workload, or is merged already and may have changed it.
+    pub concerns_merge: bool,
 }
 
 pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bool) -> CommandResult<Merge> {
@@ -46,7 +57,28 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     let held = survey.reviews().filter(|(_, review)| gate.action(review) == Action::Hold);
     let not_held = survey.reviews().filter(|(_, review)| review.not_held.is_some());
     let not_held = not_held.map(|(workload, review)| (workload.clone(), review.target.clone())).collect();
-    Ok(Merge { not_held, to_hold: held.map(|(workload, _)| workload.clone()).collect(), waiting })
+    let to_hold = held.map(|(workload, _)| workload.clone()).collect::<Vec<_>>();
+
+    let mut still_held = Box::pin(find_still_held(session, &survey)).await;
+    still_held.retain(|one| !to_hold.contains(&one.workload));
+    Ok(Merge { to_hold, not_held, waiting, still_held })
+}
+
+async fn find_still_held(session: &Session, survey: &Survey) -> Vec<StillHeld> {
+    let records = session.store.list(Some(&session.connection.namespace)).await.unwrap_or_else(|error| {
+        session.warn(&[format!("cannot check whether a workload is still held: {error}")]);
+        Vec::new()
+    });
+    let is_ahead = survey.deployed.iter().any(|deployed| matches!(deployed.checkout, Checkout::Ahead { .. }));
+
+    let mut still_held = Vec::new();
+    for (owner, stored) in records {
+        if stored.is_ok_and(|stored| stored.record.active().is_some_and(Run::may_hold_workload)) {
+            let is_changed = survey.reviews().any(|(workload, _)| *workload == owner.workload);
+            still_held.push(StillHeld { workload: owner.workload, concerns_merge: is_changed || !is_ahead });
+        }
+    }
+    still_held
 }
 
 async fn not_pushed(git: &Git, deployed: &Deployed) -> CommandError {

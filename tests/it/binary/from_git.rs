@@ -175,3 +175,21 @@ async fn the_command_after_a_rollback_takes_merged_values_out_of_git() {
     team.kapr(&format!("{commit} --yes"), 0);
     assert!(team.tree.text("web.yaml").contains("cpu: 100m"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hold_of_a_killed_adopt_fails_only_the_merges_that_it_concerns() {
+    let team = with_branch().await;
+    team.kapr(&rollout(), 0);
+    team.home.run(&["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", "kill -KILL $PPID"]);
+    let warning = "deployment/web is still held";
+
+    team.tree.git(&["switch", "--quiet", "main"]);
+    assert!(team.kapr(ADOPT, 8).contains(warning));
+
+    team.tree.git(&["switch", "--quiet", "--create", "release"]);
+    edit(&team, "apiVersion:", "# A comment\napiVersion:");
+    assert!(team.kapr(ADOPT, 0).contains(warning));
+
+    edit(&team, "image: ", "image: new-");
+    assert!(team.kapr(ADOPT, 8).contains(warning));
+}
