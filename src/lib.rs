@@ -29,7 +29,7 @@ use crate::commands::environment::ProcessEnvironment;
 use crate::core::base::exit::Exit;
 
 /// The main thread has only 1 MiB on Windows, and a debug build needs three. Unused pages cost no memory.
-const STACK_SIZE: usize = 16 << 20;
+pub const STACK_SIZE: usize = 16 << 20;
 
 /// Runs the command line of this process, or answers a shell completion request.
 pub fn main() -> ExitCode {

@@ -217,7 +217,7 @@ mod tests {
         let saved = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));
         if let Some(scenario) = saved.or_else(|| env_number("SEED").map(case_of)) {
             let verdict = evaluate(&scenario);
-            println!("{scenario}");
+            println!("{scenario}\n{}", serde_json::to_string(&scenario).unwrap());
             for (at, line) in &verdict.trace {
                 println!("  {:7.2} s  {line}", at.as_secs_f64());
             }

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeSet;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::thread;
 use std::time::Duration;
 
 use kapr::core::record::run::policy::OnDeferred;
@@ -26,7 +26,11 @@ pub fn evaluate(case: &Case) -> Verdict {
         Case::Sequence(steps) => sequence::simulate(steps),
         Case::Months(steps) => crate::months::simulate(steps),
     };
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| panicked(&*panic))
+
+    // Commands get the stack that they have in the binary.
+    let builder = thread::Builder::new().stack_size(kapr::STACK_SIZE);
+    let ended = thread::scope(|scope| builder.spawn_scoped(scope, run).unwrap().join());
+    ended.unwrap_or_else(|panic| panicked(&*panic))
 }
 
 fn evaluate_run(scenario: &Scenario) -> Verdict {
