@@ -25,11 +25,29 @@ pub struct LastRun {
     pub awaits_rollback: bool,
     /// Its startup check failed, and the template has not had the values since.
     pub failed_to_start: bool,
+    /// The values of the earlier runs that were rolled back, or may have been unseen.
+    pub rolled_back: Vec<Value>,
 }
 
 impl LastRun {
     pub fn is_validated(&self) -> bool {
         is_validated(&self.outcome)
+    }
+
+    fn into_rolled_back(mut self) -> Vec<Value> {
+        if matches!(self.outcome.as_str(), "RolledBack" | "RollbackIncomplete" | "") {
+            self.rolled_back.push(self.values);
+        }
+        self.rolled_back
+    }
+
+    /// Whether the template still has a value of an earlier, rolled-back run, in a key that this run does not set.
+    pub fn leaves_undo_unfinished(&self, now: &Snapshot) -> bool {
+        let keys = ["/requests/cpu", "/requests/memory", "/limits/cpu", "/limits/memory"];
+        keys.into_iter().filter(|key| self.values.pointer(key).is_none()).any(|key| {
+            let in_template = now.template.pointer(key);
+            in_template.is_some() && self.rolled_back.iter().any(|values| values.pointer(key) == in_template)
+        })
     }
 
     /// Takes note of a command.
@@ -40,7 +58,16 @@ impl LastRun {
             if last.as_ref().is_none_or(|last| last.number != number || last.owner != after.uid) {
                 let had_values_before =
                     contains(&before.template, &values) || before.pods.iter().any(|pod| contains(&pod.spec, &values));
-                *last = Some(Self { number, owner: after.uid.clone(), values, had_values_before, ..Self::default() });
+                let earlier = last.take().filter(|last| last.owner == after.uid);
+                let rolled_back = earlier.map(Self::into_rolled_back).unwrap_or_default();
+                *last = Some(Self {
+                    number,
+                    owner: after.uid.clone(),
+                    values,
+                    had_values_before,
+                    rolled_back,
+                    ..Self::default()
+                });
             }
         }
         let Some(last) = last else { return };

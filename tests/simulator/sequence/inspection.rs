@@ -64,6 +64,9 @@ impl Inspection<'_> {
         if pods.iter().all(is_lost) || pods.iter().any(|pod| pod.is_crash_looping && pod.has(&target["app"])) {
             return Some(false);
         }
+        if run.leaves_undo_unfinished(self.now) {
+            return None;
+        }
         let is_well = |pod: &Pod| pod.is_ready && pod.has(&target["app"]) && !pod.has_restarted;
         let is_overwritten = self.report["state"] == "Persisted" && !contains(&self.now.template, &run.values);
         // A pod that differs from the others may lack what an earlier run has validated, which is worth an alarm.
