@@ -176,9 +176,9 @@ impl Checker {
         let Some(run) = self.run.clone().filter(|_| result.has_ended()) else { return };
         self.check_no_trial_pod();
         let template = self.workload.template.clone();
-        if result.outcome == "Persisted" {
+        if result.outcome == "Persisted" || run.only_checks_startup {
             if !contains(&template, &run.target) {
-                self.violate(Invariant::NewPodValues, format!("Persisted, but the template has {template}"));
+                self.violate(Invariant::NewPodValues, format!("{}, but the template has {template}", result.outcome));
             }
             return;
         }

@@ -57,6 +57,8 @@ pub struct Run {
     pub evictions: usize,
     /// `adopt` has reopened the run.
     pub has_adopt_command: bool,
+    /// It has done so only for a startup check of adopted values, and no rollback has followed. An abort keeps them.
+    pub only_checks_startup: bool,
 }
 
 impl Run {
@@ -105,6 +107,13 @@ impl Run {
 
     fn apply(&mut self, kind: &str, entry: &Value, template: &Value) {
         let step = entry["step"].as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or_default();
+        self.only_checks_startup = match kind {
+            "startupPending" => self.only_checks_startup || self.ending == "Persisted",
+            "rollbackStarted" => self.only_checks_startup && entry["keeps"] == true,
+            "adopt" => false,
+            _ => self.only_checks_startup,
+        };
+
         match kind {
             "taken" => {
                 self.step = step;

@@ -133,6 +133,11 @@ impl Run {
         !self.is_ended() && matches!(self.adoption, Some(AdoptionState::InProgress(_)))
     }
 
+    /// Whether an abort has stopped only a later startup check, of values that were adopted before it.
+    pub(crate) const fn keeps_adoption(&self) -> bool {
+        self.keeps_validation && matches!(self.adoption, Some(AdoptionState::Finished(_)))
+    }
+
     /// How the run ended, if it has.
     pub(crate) const fn outcome(&self) -> Option<&RunOutcome> {
         if let Stage::Ended { outcome, .. } = &self.stage { Some(outcome) } else { None }

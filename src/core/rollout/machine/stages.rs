@@ -355,14 +355,15 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Progress {
-        let progress = self.restore_template(observation, out);
+        let keeps_adoption = self.run.keeps_adoption();
+        let progress = if keeps_adoption { Progress::Continue } else { self.restore_template(observation, out) };
         if progress.blocks() {
             return progress;
         }
         if !is_abort {
             persist::roll_back_mutated_pods(self, observation, out);
         }
-        let is_policy_restored = persist::restore_removed_policy(self, observation, out);
+        let is_policy_restored = keeps_adoption || persist::restore_removed_policy(self, observation, out);
         let progress = self.restore_replacement(&cause, is_abort, observation, out);
         if progress.blocks() {
             return progress;
