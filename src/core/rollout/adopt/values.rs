@@ -71,7 +71,7 @@ impl AdoptableValues {
         let recommendation = Recommendation::new(reference.clone(), values.clone()).map_err(|_| none_stand())?;
         let mut own = run.started.template_target();
         own.retain(|name, _| !injected.contains_key(name));
-        let ended_as_persisted = *outcome == RunOutcome::Persisted;
+        let ended_as_persisted = *outcome == RunOutcome::Persisted || run.keeps_adoption();
         let (revision, since) = (run.started.revision.clone(), run.at);
         let finishes_undo = !run.is_validated() && standing.restored.is_some();
         let reopened = Self {
