@@ -91,7 +91,10 @@ impl Rollout {
                     self.detect_replaced_pods(observation, out);
                 }
                 self.track_written_values();
-                self.clear_pending_policy(out);
+                // A policy that stays suspended for the startup check applies again if the adoption is undone.
+                if !(self.is_provisional() && self.has_suspended_policies()) {
+                    self.clear_pending_policy(out);
+                }
                 self.adopting.adopted_at = Some(observation.connected_now);
                 return Progress::Changed;
             }
@@ -140,6 +143,15 @@ impl Rollout {
         }
     }
 
+    /// Whether the startup check may still undo the adoption.
+    fn is_provisional(&self) -> bool {
+        self.run.startup == Some(StartupCheck::Pending { mode: StartupMode::Replace })
+    }
+
+    const fn has_suspended_policies(&self) -> bool {
+        matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if !adoption.policies.is_empty())
+    }
+
     /// Records that the run's pending policy no longer applies.
     fn clear_pending_policy(&mut self, out: &mut PendingOutput) {
         if std::mem::take(&mut self.adopting.has_pending_policy) {
@@ -151,7 +163,7 @@ impl Rollout {
     /// carried out once more, which only removes them.
     pub(super) fn confirm_adoption(&mut self, out: &mut PendingOutput) {
         self.adopting.has_replaced_pod = true;
-        if matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if !adoption.policies.is_empty()) {
+        if self.has_suspended_policies() {
             self.adopting.adopted_at = None;
         } else {
             self.end(RunOutcome::Persisted, out);
@@ -279,7 +291,7 @@ impl Rollout {
             task,
             values: self.values_for_template(observation),
             is_withdrawn: !matches!(self.run.stage, Stage::Persisting { .. }),
-            is_provisional: self.run.startup == Some(StartupCheck::Pending { mode: StartupMode::Replace }),
+            is_provisional: self.is_provisional(),
         }
     }
 
