@@ -21,6 +21,7 @@ use super::commit::planner::tools_for;
 use super::session::Session;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::text::shell_quote;
 use crate::repository::Tools;
 use crate::repository::git::Git;
 
@@ -50,6 +51,11 @@ pub struct GitArgs {
 impl GitArgs {
     pub(crate) const fn is_set(&self) -> bool {
         self.repo.is_some() || self.offline || self.require_canary
+    }
+
+    /// For a suggested command that reads the same work tree.
+    fn repo_flag(&self) -> String {
+        self.repo.as_ref().map(|repo| format!(" --repo {}", shell_quote(&repo.to_string_lossy()))).unwrap_or_default()
     }
 
     async fn open<'a>(&self, session: &'a Session) -> CommandResult<(Git, BranchReader<'a>)> {

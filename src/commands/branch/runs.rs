@@ -1,18 +1,21 @@
 //! The runs of a branch: for its pull request, and for `rollback --from git`.
 
+use std::collections::BTreeSet;
+
 use super::{BranchReader, GitArgs, Reading, Survey};
 use crate::commands::commit::proposal::Proposal;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
-use crate::core::model::suggestion::{command, hint};
+use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::review::{OwnRuns, Undo};
+use crate::core::record::journal::Record;
+use crate::core::review::{OwnRuns, Undo, may_await_merge};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::reasons_in;
 use crate::render::review::{BranchReview, BranchRun};
 use crate::repository::git::Git;
-use crate::store::Store as _;
+use crate::store::{ListedRecord, Store as _};
 
 #[derive(Default)]
 pub(crate) struct Cuts {
@@ -21,10 +24,20 @@ pub(crate) struct Cuts {
     pub is_partial: bool,
 }
 
+/// What the branch has to do with the runs of one workload.
+struct Finding {
+    present: Present,
+    steps: Vec<Undo>,
+    has_own_run: bool,
+    /// The branch changes CPU or memory, of this workload or another.
+    changes_values: bool,
+}
+
 /// Selects the workloads whose pods have a cut of this branch that is not merged, and names the runs that stay.
 pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandResult<Cuts> {
     let (git, reader) = args.open(session).await?;
     let mut cuts = Cuts::default();
+    let mut findings = Vec::new();
     for (owner, stored) in session.store.list(Some(&session.connection.namespace)).await? {
         let workload = owner.workload;
         let Ok(stored) = stored else {
@@ -32,50 +45,134 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
             cuts.is_partial = true;
             continue;
         };
-        if !stored.record.all_runs().iter().any(|run| run.started.is_from_git()) {
-            continue;
-        }
-        let present = Box::pin(Present::read(session, &workload, stored.record, false)).await?;
-        if let Some(error) = present.pods_error {
-            return Err(error.into());
-        }
-        let Some(live) = &present.workload else { continue };
-        let (deployed, values) = match Box::pin(read_for_rollback(&reader, &workload)).await? {
-            Reading::Read(source) => (Some(source.deployed), Some(source.values)),
-            Reading::Untouched(deployed) | Reading::Removed(deployed) => (Some(deployed), None),
-            Reading::Absent | Reading::Unreadable(_) => (reader.default_deployed().await?, None),
-        };
-        let deployed = deployed.ok_or_else(|| {
-            CommandError::refused("HEAD has no known merge base with the deployed branch, so its runs are unknown")
-                .hint(hint!["fetch the whole history, or name the workload: ", command("rollback", &workload)])
-        })?;
-        let own = OwnRuns { commits: &git.commits_after(&deployed.base, &reader.head).await?, values: values.as_ref() };
-        for undo in own.undo(deployed.checkout, &present.record, &present.standing, &live.template, &present.pods) {
-            match undo {
-                Undo::RollBack => cuts.to_roll_back.push(workload.clone()),
-                Undo::OnlyRaised { run } => {
-                    session.print_notice(&format!("{workload}: run {run} only raised values, and stays"))?;
-                }
-                Undo::Merged { run } => session.print_notice(&format!("{workload}: run {run} is merged, and stays"))?,
-                Undo::Stays { run, cut } => {
-                    let old = format_set_flags(&restrict_to_keys(&live.template, &cut));
-                    let restore = command("rollout", &workload).with_flags(&old);
-                    present.warn([format!(
-                        "the cut of run {run} stays, because it is not the last run, or may be of another branch; to undo it: {}",
-                        session.connection_flags.show(restore)
-                    )]);
-                    cuts.is_partial = true;
-                }
-            }
+        findings.extend(Box::pin(examine(session, &git, &reader, &workload, stored.record)).await?);
+    }
+
+    // Without a run of the branch, the user may be on the wrong branch or in the wrong namespace.
+    let has_own_run = findings.iter().any(|finding| finding.has_own_run);
+    for finding in &findings {
+        cuts.add(session, finding, has_own_run || finding.changes_values)?;
+    }
+    if !has_own_run {
+        for namespace in Box::pin(other_namespaces(session, &git, &reader)).await? {
+            let rollback =
+                session.connection_flags.show(from_git("rollback", &namespace).with_flags(&args.repo_flag()));
+            session.warn(&[format!("the cuts of this branch in namespace {namespace} stay; to undo them: {rollback}")]);
+            cuts.is_partial = true;
         }
     }
     Ok(cuts)
 }
 
-/// On the deployed branch, an untouched source is rendered too, because it may have a cut that is not synced yet.
+impl Cuts {
+    fn add(&mut self, session: &Session, finding: &Finding, is_resize_branch: bool) -> CommandResult<()> {
+        let Finding { present, steps, .. } = finding;
+        let Some(live) = &present.workload else { return Ok(()) };
+        let workload = &present.reference;
+        for undo in steps {
+            match undo {
+                Undo::RollBack => self.to_roll_back.push(workload.clone()),
+                Undo::OnlyRaised { run } => {
+                    session.print_notice(&format!("{workload}: run {run} only raised values, and stays"))?;
+                }
+                Undo::Merged { run } => session.print_notice(&format!("{workload}: run {run} is merged, and stays"))?,
+                Undo::Foreign { .. } if is_resize_branch => {}
+                Undo::Stays { run, cut } | Undo::Foreign { run, cut } => {
+                    let old = format_set_flags(&restrict_to_keys(&live.template, cut));
+                    let restore = command("rollout", workload).with_flags(&old);
+                    present.warn([format!(
+                        "the cut of run {run} stays, because it is not the last run, or may be of another branch; to undo it: {}",
+                        session.connection_flags.show(restore)
+                    )]);
+                    self.is_partial = true;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `None` if the workload is gone, or has had no run of any branch.
+async fn examine(
+    session: &Session,
+    git: &Git,
+    reader: &BranchReader<'_>,
+    workload: &WorkloadRef,
+    record: Record,
+) -> CommandResult<Option<Finding>> {
+    let runs = record.all_runs();
+    if !runs.iter().any(|run| run.started.is_from_git()) {
+        return Ok(None);
+    }
+    let present = Box::pin(Present::read(session, workload, record, false)).await?;
+    if let Some(error) = present.pods_error {
+        return Err(error.into());
+    }
+    let Some(live) = &present.workload else { return Ok(None) };
+
+    let (deployed, values) = match Box::pin(read_for_rollback(reader, workload)).await? {
+        Reading::Read(source) => (Some(source.deployed), Some(source.values)),
+        Reading::Untouched(deployed) | Reading::Removed(deployed) => (Some(deployed), None),
+        Reading::Absent | Reading::Unreadable(_) => (reader.default_deployed().await?, None),
+    };
+    let deployed = deployed.ok_or_else(|| {
+        CommandError::refused("HEAD has no known merge base with the deployed branch, so its runs are unknown")
+            .hint(hint!["fetch the whole history, or name the workload: ", command("rollback", workload)])
+    })?;
+
+    let own = OwnRuns { commits: &git.commits_after(&deployed.base, &reader.head).await?, values: values.as_ref() };
+    let steps = own.undo(deployed.checkout, &present.record, &present.standing, &live.template, &present.pods);
+    let has_own_run = runs.iter().any(|run| own.contains(&run.started));
+    Ok(Some(Finding { present, steps, has_own_run, changes_values: !deployed.with_resources.is_empty() }))
+}
+
+/// The namespaces, besides the selected one, in which the command would roll something back.
+async fn other_namespaces(session: &Session, git: &Git, reader: &BranchReader<'_>) -> CommandResult<BTreeSet<String>> {
+    let mut namespaces = BTreeSet::new();
+    for (owner, stored) in readable_records(session, reader).await? {
+        let Ok(stored) = stored else { continue };
+        let namespace = &owner.workload.namespace;
+        let is_known = *namespace == session.connection.namespace || namespaces.contains(namespace);
+        if is_known || !may_await_merge(&stored.record) {
+            continue;
+        }
+
+        // Another team's workload must not fail the command.
+        if let Ok(Some(finding)) = Box::pin(examine(session, git, reader, &owner.workload, stored.record)).await
+            && finding.steps.contains(&Undo::RollBack)
+        {
+            namespaces.insert(namespace.clone());
+        }
+    }
+    Ok(namespaces)
+}
+
+/// Those of the cluster, or without that permission, those of the namespaces that the changed manifests name.
+async fn readable_records(session: &Session, reader: &BranchReader<'_>) -> CommandResult<Vec<ListedRecord>> {
+    if let Ok(all) = session.store.list(None).await {
+        return Ok(all);
+    }
+    let Some(deployed) = reader.default_deployed().await? else { return Ok(Vec::new()) };
+    let changed = reader.changed_objects(&deployed).await?;
+
+    let mut records = Vec::new();
+    for namespace in changed.into_keys().filter_map(|object| object.namespace).collect::<BTreeSet<_>>() {
+        match session.store.list(Some(&namespace)).await {
+            Ok(listed) => records.extend(listed),
+            Err(error) => session.warn(&[format!("not checked: the branch changes namespace {namespace}: {error}")]),
+        }
+    }
+    Ok(records)
+}
+
+/// Where any cut may be meant, an untouched source is rendered too, because it may have a cut that is not synced yet.
 async fn read_for_rollback(reader: &BranchReader<'_>, workload: &WorkloadRef) -> CommandResult<Reading> {
     match reader.read_with_owners(workload).await?.reading {
-        Reading::Untouched(deployed) if deployed.checkout.is_deployed_branch() => reader.read(workload, true).await,
+        Reading::Untouched(deployed)
+            if deployed.checkout.is_deployed_branch() || deployed.with_resources.is_empty() =>
+        {
+            reader.read(workload, true).await
+        }
         reading => Ok(reading),
     }
 }

@@ -32,6 +32,17 @@ pub(crate) enum Undo {
         run: u32,
         cut: ContainerResources,
     },
+    /// Pods keep this cut of another branch.
+    Foreign {
+        run: u32,
+        cut: ContainerResources,
+    },
+}
+
+/// Whether the last run is of some branch, and has been neither undone nor adopted.
+pub(crate) fn may_await_merge(record: &Record) -> bool {
+    let Some(last) = &record.run else { return false };
+    last.started.is_from_git() && !matches!(last.outcome(), Some(RunOutcome::RolledBack { .. } | RunOutcome::Persisted))
 }
 
 impl OwnRuns<'_> {
@@ -80,8 +91,13 @@ impl OwnRuns<'_> {
         for run in record.all_runs() {
             let may_be_own = self.contains(&run.started) || (run.started.is_from_git() && may_mean_any_run);
             let cut: ContainerResources = lowered(&run.started.target, [template]).settings().filter(stays).collect();
-            if may_be_own && !cut.is_empty() && !matches!(run.outcome, RunOutcome::RolledBack { .. }) {
+            if cut.is_empty() || matches!(run.outcome, RunOutcome::RolledBack { .. }) {
+                continue;
+            }
+            if may_be_own {
                 steps.push(Undo::Stays { run: run.started.run, cut });
+            } else if run.started.is_from_git() {
+                steps.push(Undo::Foreign { run: run.started.run, cut });
             }
         }
         steps

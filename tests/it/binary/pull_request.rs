@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kapr::sandbox::DenyRule;
+use rstest::rstest;
 
 use super::commit::GIT_ENV;
 use super::from_git::{edit, rollout, with_branch, words};
@@ -121,6 +122,8 @@ async fn only_the_unmerged_cuts_of_this_branch_are_rolled_back() {
     let team = with_branch().await;
     team.kapr(&rollout(), 0);
     team.tree.git(&["switch", "--quiet", "--create", "another", "main"]);
+    team.tree.put("api.yaml", &team.tree.text("api.yaml").replace("cpu: 100m", "cpu: 70m"));
+    push_all(&team);
     assert!(team.kapr(ROLLBACK, 0).contains("nothing to roll back"));
     team.tree.git(&["switch", "--quiet", "resize"]);
     assert!(!team.kapr(ROLLBACK, 0).contains("kapr commit"));
@@ -152,6 +155,36 @@ async fn a_rollback_on_the_deployed_branch_names_the_cuts_that_stay() {
     // Merged, but not yet in the template.
     edit(&team, "cpu: 100m", "cpu: 50m");
     assert_has(&team.kapr(ROLLBACK, 0), &["nothing to roll back"]);
+}
+
+#[rstest]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_on_a_branch_without_values_names_the_cuts_that_stay(
+    #[values("--create=undo", "--detach")] checkout: &str,
+) {
+    let team = with_branch().await;
+    team.kapr(&rollout(), 0);
+    team.tree.git(&["switch", "--quiet", checkout, "main"]);
+    team.kapr(ROLLBACK, 8);
+
+    team.tree.git(&["commit", "--quiet", "--allow-empty", "--message=Unrelated"]);
+    assert_has(&words(&team.kapr(ROLLBACK, 8)), &["the cut of run 1 stays", "requests.cpu=100m"]);
+
+    team.kapr(&format!("rollout deployment/web -n shop --set=requests.cpu=100m --yes {PACE}"), 0);
+    team.kapr(ROLLBACK, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_in_another_namespace_names_the_one_with_the_cut() {
+    let team = with_branch().await;
+    let elsewhere = "rollback -n default --from git --yes";
+    team.kapr(elsewhere, 0);
+
+    team.kapr(&rollout(), 0);
+    assert_has(&words(&team.kapr(elsewhere, 8)), &["kapr rollback -n shop --from git", "nothing was rolled back"]);
+
+    team.kapr(ROLLBACK, 0);
+    team.kapr(elsewhere, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
