@@ -22,6 +22,7 @@ pub(crate) mod git;
 pub(crate) mod git_change;
 pub(crate) mod git_commits;
 mod git_history;
+mod git_remote;
 mod git_tree;
 mod json;
 pub mod live;

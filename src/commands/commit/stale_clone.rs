@@ -1,16 +1,78 @@
-//! Having nothing to write is a success only if the cluster agrees: a template with rejected values needs an undo commit.
+//! Having nothing to write is a success only if the cluster and the remote agree: rejected values in either need an
+//! undo commit.
+
+use std::collections::BTreeSet;
 
 use super::choice::{Choice, Chooser, evidence};
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_values, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
+use crate::core::review::Retraction;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::undo_marker;
+use crate::render::term::text::shell_quote;
+use crate::repository::git_commits::RemoteBranch;
 
 impl Chooser<'_> {
+    pub(super) async fn require_current_clone(&self, present: &Present) -> CommandResult<()> {
+        self.require_deployed_commit(present).await?;
+        self.require_pushed_commit(present).await
+    }
+
+    /// Without GitOps, a rollback restores the template too. Only the remote then shows that git has the values.
+    async fn require_pushed_commit(&self, present: &Present) -> CommandResult<()> {
+        let Some(live) = &present.workload else { return Ok(()) };
+        let retraction = Retraction::find(&present.record, &present.standing.values(), &live.template);
+        let Some(retraction) = retraction else { return Ok(()) };
+        let Some(branch) = self.branch_to_pull().await? else { return Ok(()) };
+
+        let tip = self.tip_of(&branch, present).await;
+        let Some(head) = self.git.commit_of("HEAD").await? else { return Ok(()) };
+        let base = self.git.merge_base(&tip, &head).await?.unwrap_or_else(|| head.clone());
+        if base == tip {
+            return Ok(());
+        }
+
+        let at_base = self.reader.values_at(&present.reference, &base).await?.unwrap_or_default();
+        let at_tip = self.reader.values_at(&present.reference, &tip).await?.unwrap_or_default();
+        let unpulled = retraction.unpulled(&at_base, &at_tip);
+        if unpulled.is_empty() {
+            return Ok(());
+        }
+
+        let message = format!(
+            "{} has the rolled-back values of run {} ({}), but this checkout lacks their commit",
+            branch.name(),
+            retraction.run.started.run,
+            format_values(&unpulled)
+        );
+        let rebase = if base == head { "" } else { " --rebase" };
+        let pull = format!("git pull{rebase} {} {}", shell_quote(&branch.remote), shell_quote(&branch.branch));
+        Err(CommandError::refused(message).hint(format!("run `{pull}`, then commit again")))
+    }
+
+    /// The pushed branch, or the default one if this branch is new.
+    async fn branch_to_pull(&self) -> CommandResult<Option<RemoteBranch>> {
+        if let Some(pushed) = self.git.pushed_branch().await? {
+            return Ok(Some(pushed));
+        }
+        let remote = self.git.main_remote(&BTreeSet::new()).await?;
+        Ok(self.git.remote_default(&remote).await?)
+    }
+
+    async fn tip_of(&self, branch: &RemoteBranch, present: &Present) -> String {
+        if !self.args.offline
+            && let Some(tip) = self.git.current_tip(branch).await
+        {
+            return tip;
+        }
+        present.warn([format!("{} was checked for rolled-back values only as of the last fetch", branch.name())]);
+        branch.commit.clone()
+    }
+
     /// Refuses if the template has rejected values that the checkout has not had. If it has had them, it has the commit
     /// that takes them out, and that only awaits its deploy.
-    pub(super) async fn require_current_clone(&self, present: &Present) -> CommandResult<()> {
+    async fn require_deployed_commit(&self, present: &Present) -> CommandResult<()> {
         let (Some(restored), Some(live)) = (&present.standing.restored, &present.workload) else { return Ok(()) };
         let Some(run) = present.record.summary_of(restored.run) else { return Ok(()) };
         if self.git.remotes().await.is_empty() {

@@ -19,11 +19,13 @@ mod decision;
 mod facts;
 mod gate;
 mod own_runs;
+mod retraction;
 
 pub(crate) use self::decision::{Decision, Untested};
 use self::facts::{BranchFacts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub(crate) use self::own_runs::{OwnRuns, Undo, may_await_merge};
+pub(crate) use self::retraction::Retraction;
 use super::model::pod::PodView;
 use super::model::resources::{ContainerResources, Setting, Slot, contains_values};
 use super::model::workload::WorkloadView;

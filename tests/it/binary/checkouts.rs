@@ -2,9 +2,9 @@
 
 use rstest::rstest;
 
-use super::from_git::{ADOPT, words};
+use super::from_git::{ADOPT, edit, words};
 use super::gate::push_all;
-use super::review::Team;
+use super::review::{PACE, Team};
 
 /// `web` is linked into `prod/`, which its Application syncs at this revision.
 async fn with_application(revision: &str) -> Team {
@@ -64,4 +64,44 @@ async fn a_promotion_is_read_at_its_tag() {
     let plan = team.kapr("plan -n shop --from git --exit-code", 10);
     assert!(plan.contains("not checked: the branch changes notes.md\n"), "{plan}");
     assert!(words(&team.kapr(ADOPT, 7)).contains("no run has validated app: requests.cpu 50m"));
+}
+
+/// Without GitOps, a cut of `web` is adopted and rolled back. Another clone has pushed this edit meanwhile.
+async fn behind_a_push(from: &str, to: &str) -> Team {
+    let mut team = Team::start().await;
+    team.tree.git(&["clone", "--quiet", "--branch=main", "../remote.git", "../second"]);
+    team.recommend(&[("web", "50m")]);
+    team.kapr(&format!("rollout -f ../shop.yaml --persist=adopt --yes {PACE}"), 0);
+    edit(&team, from, to);
+
+    team.tree.root.set_file_name("second");
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+    team
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_has_to_pull_a_cut_that_only_the_remote_still_has() {
+    let team = behind_a_push("cpu: 100m", "cpu: 50m").await;
+    let refs = team.tree.git(&["for-each-ref"]);
+    for selection in ["-n shop", "deployment/web -n shop", "-f ../shop.yaml"] {
+        assert!(words(&team.kapr(&format!("commit {selection} --yes"), 7)).contains("git pull origin main"));
+    }
+    assert_eq!(team.tree.git(&["for-each-ref"]), refs);
+
+    team.tree.git(&["fetch", "--quiet"]);
+    team.kapr("commit -n shop --offline --yes", 7);
+
+    team.tree.git(&["pull", "--quiet", "origin", "main"]);
+    team.kapr("commit -n shop --yes", 0);
+    assert!(team.has("web", "100m"));
+    team.kapr("commit -n shop --yes", 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_needs_neither_unrelated_commits_nor_a_reachable_remote() {
+    let team = behind_a_push("app:1", "app:2").await;
+    team.kapr("commit -n shop --yes", 0);
+
+    team.tree.git(&["remote", "set-url", "origin", "../missing.git"]);
+    assert!(words(&team.kapr("commit -n shop --yes", 0)).contains("only as of the last fetch"));
 }
