@@ -380,6 +380,21 @@ merge() {
   : >"$scratch/merged"
 }
 
+# A job that is killed under `adopt` leaves its workloads paused, and no release reaches their pods.
+require_released() {
+  local workload held=()
+  kapr status -o json >"$scratch/records"
+  for workload in $(jq -r "$name"'.items[] | select(.run and .run.state != "Persisted") | name' "$scratch/records"); do
+    kapr status "$workload" -o json >"$scratch/status"
+    # A killed job seems to be at work until its lease expires.
+    if jq -e '.run.holdsWorkload and (.holder.atWork != true or (.run.origin | startswith("git HEAD ")))' "$scratch/status" >/dev/null; then
+      held+=("$workload")
+    fi
+  done
+  [ "${#held[@]}" = 0 ] || stop 8 "the pull request is merged, but an unfinished adopt still holds ${held[*]}.
+Unless its job is still running: kubectl kapr resume ${held[*]} -n $NAMESPACE --supersede"
+}
+
 apply() {
   local approved status=0
   pass_on plan_flags '-y|--yes|-o|--output|--dry-run|--supersede|--follow|--reason|--timeout' "$@"
@@ -387,7 +402,10 @@ apply() {
   number=$(forge_find)
   [ -n "$number" ] || stop 1 "$branch has no pull request"
   view
-  [ "$state" != MERGED ] || stop 0 "the pull request is already merged"
+  if [ "$state" = MERGED ]; then
+    require_released
+    stop 0 "the pull request is already merged"
+  fi
   is_applying=true
   require_mergeable
   choose_method
@@ -403,6 +421,7 @@ apply() {
   { declare -p branch number head scratch MERGE_METHOD && declare -f && echo merge; } >"$scratch/merge"
   fetch
   kapr adopt "${from_git[@]}" --hold-timeout "$HOLD_TIMEOUT" --yes -- bash -uo pipefail "$scratch/merge"
+  require_released
   return "$status"
 }
 

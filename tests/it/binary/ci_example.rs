@@ -1,5 +1,6 @@
 //! The script of `examples/ci` and those of earlier releases, with a stand-in for `gh`.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -66,7 +67,7 @@ impl Workflow {
     /// Starts `apply`, and returns once it has merged and waits for the sync.
     async fn apply_until_merged(&self) -> Child {
         let log = std::fs::File::create(self.team.home.dir.path().join("apply.log")).unwrap();
-        let mut child = self.job(APPLY).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        let mut child = self.job(APPLY).process_group(0).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         let is_merged = async || {
             assert!(child.try_wait().unwrap().is_none(), "{}", self.file("apply.log"));
             (self.file("state") == "MERGED").then_some(())
@@ -189,6 +190,23 @@ async fn a_signal_to_the_script_releases_the_workloads() {
     assert_eq!(apply.wait().unwrap().code(), Some(143), "{}", workflow.file("apply.log"));
     assert!(!is_paused());
     assert_eq!(workflow.state_of("web"), "ValidatedWithoutPersistence");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs jq"]
+async fn a_repeated_job_fails_while_a_killed_one_holds_a_workload() {
+    let workflow = Workflow::start(SCRIPT, "propose deployment/web").await;
+    let mut apply = workflow.apply_until_merged().await;
+    let kill = format!("kill -KILL -{}", apply.id());
+    assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
+    apply.wait().unwrap();
+    workflow.team.cluster.sandbox.apply_yaml(&workflow.remote(&["show", "main:web.yaml"])).await.unwrap();
+
+    let resume = "resume deployment/web -n shop --supersede";
+    assert!(workflow.run(APPLY, 8).contains(resume));
+
+    workflow.team.kapr(&format!("{resume} --yes"), 0);
+    workflow.run(APPLY, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
