@@ -204,6 +204,34 @@ async fn a_signal_at_any_write_leaves_no_pod_detached(
     }
 }
 
+#[rstest]
+#[case::replaced(STARTUP, 30)]
+#[case::past_the_progress_deadline(Duration::from_mins(3), 125)]
+#[tokio::test(start_paused = true)]
+async fn a_move_that_no_command_continues_needs_attention(
+    #[case] startup: Duration,
+    #[case] seconds: u64,
+    #[values("status --exit-code", "status deployment/web --exit-code")] check: &str,
+) {
+    let shop = Shop::new(Version::V1_38, &[deployment(1)]).await;
+    shop.sandbox.behave(NAMESPACE, "", move |pod| pod.ready_delay = startup);
+    let during_the_move = async {
+        sleep(Duration::from_secs(5)).await;
+        shop.run(check, 0).await
+    };
+    tokio::select! {
+        output = during_the_move => assert!(output.contains("is being moved"), "{output}"),
+        code = shop.start(EVICT) => panic!("ended with {code} before the kill"),
+    }
+
+    sleep(Duration::from_secs(seconds)).await;
+    let finish = format!("evict pod/{} -n shop --surge", shop.original_pods[0]);
+    assert!(shop.run(check, 10).await.contains(&finish));
+
+    shop.run(&format!("{finish} --yes"), 0).await;
+    shop.run(check, 0).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_pod_is_put_back_at_the_progress_deadline() {
     let shop = Shop::new(Version::V1_38, &[deployment(2)]).await;

@@ -4,7 +4,7 @@ pub mod assignments;
 pub(crate) mod client;
 pub(crate) mod convert;
 pub(crate) mod nodes;
-mod owners;
+pub(crate) mod owners;
 pub(crate) mod partial_pod;
 pub(crate) mod pending;
 pub(crate) mod permissions;

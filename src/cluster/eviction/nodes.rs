@@ -39,6 +39,11 @@ pub(crate) async fn detached_pods(client: &Client, namespace: Option<&str>) -> R
     Ok(labeled.into_iter().map(|one| one.pod).filter(|pod| pod.detachment.is_some() && pod.is_active()).collect())
 }
 
+pub(crate) async fn pods_in(client: &Client, namespace: &str) -> Result<Vec<TargetPod>, ClusterError> {
+    let listed = pods(client, Some(namespace), ListParams::default()).await?;
+    Ok(listed.into_iter().map(|one| one.pod).collect())
+}
+
 async fn pods(
     client: &Client,
     namespace: Option<&str>,

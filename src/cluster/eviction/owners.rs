@@ -17,7 +17,7 @@ const DESIRED_REPLICAS: [&str; 2] =
     ["deployment.kubernetes.io/desired-replicas", "rollout.argoproj.io/desired-replicas"];
 
 /// `None` if the owner is deleted or being deleted.
-pub(super) async fn read(
+pub(crate) async fn read(
     client: &Client,
     namespace: &str,
     owner: &OwnerRef,

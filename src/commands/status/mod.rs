@@ -169,7 +169,9 @@ fn print_status(
         detached::add_to_document(document, detached)
     };
     show(session, document, text)?;
-    Ok(if args.exit_code { scheduled_check_exit(&status.record, &status.final_check) } else { Exit::Done })
+
+    let exit = scheduled_check_exit(&status.record, &status.final_check).max(detached::exit(detached));
+    Ok(if args.exit_code { exit } else { Exit::Done })
 }
 
 /// Appends the section of `--verify`, except to output that is meant for scripts.
@@ -217,8 +219,8 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
         (Ok(_), None) => Exit::Done,
         (Err(_), _) => Exit::Unexpected,
     };
-    let exit =
-        all_rows.iter().filter(|_| args.exit_code).map(row_exit).fold(combined_exit(failed, sessions)?, Exit::max);
+    let exits = all_rows.iter().map(row_exit).chain([detached::exit(&detached)]);
+    let exit = exits.filter(|_| args.exit_code).fold(combined_exit(failed, sessions)?, Exit::max);
     let text = |_, columns| {
         if first.output.output == OutputFormat::Name {
             return all_rows.iter().map(|row| name_line(&row.workload)).collect();

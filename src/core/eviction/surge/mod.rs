@@ -17,8 +17,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use self::detachment::{DeploymentId, Detachment, mark_as_surplus};
+use super::availability::Availability;
 use super::objects::TargetPod;
-use super::owner::OwnerView;
+use super::owner::{OwnerState, OwnerView};
 use super::requester::{DesiredEviction, PodEviction};
 use super::write::Write;
 use crate::core::base::time::elapsed;
@@ -128,6 +129,24 @@ impl Replicas {
         let desired = self.deployment.and_then(|deployment| Some(deployment.replicas? + deployment.surplus));
         desired.is_some_and(|desired| self.available >= detachment.ready.min(desired))
     }
+
+    fn progress_deadline(&self) -> Duration {
+        self.deployment.and_then(|view| view.progress_deadline).unwrap_or(DEFAULT_PROGRESS_DEADLINE)
+    }
+}
+
+/// Whether a running command would have evicted this detached pod by now, or put it back. A move holds no lease, so
+/// nothing else shows that its command is gone. `pods` are those of its namespace.
+pub(crate) fn is_stalled(pod: &TargetPod, pods: &[TargetPod], deployment: OwnerState, now: Timestamp) -> bool {
+    let (Some(detachment), Some(controller)) = (&pod.detachment, &pod.controller) else { return false };
+
+    let mut availability = Availability::default();
+    availability.advance(now);
+    availability.replace(pods, |uid| *uid == pod.target.uid);
+    availability.set_state(controller, deployment);
+
+    let replicas = availability.replicas_of(&pod.target.uid, |_| true);
+    replicas.have_replaced(detachment) || elapsed(detachment.since, now) >= replicas.progress_deadline()
 }
 
 impl PodMove {
@@ -203,7 +222,7 @@ impl PodMove {
         };
         self.was_detached = true;
         let is_replaced = replicas.have_replaced(detachment);
-        let deadline = replicas.deployment.and_then(|view| view.progress_deadline).unwrap_or(DEFAULT_PROGRESS_DEADLINE);
+        let deadline = replicas.progress_deadline();
         match eviction.desired {
             DesiredEviction::Queued if is_replaced => return MoveStep::Evict,
             DesiredEviction::Queued if elapsed(since, now) >= deadline => {
