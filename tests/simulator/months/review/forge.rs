@@ -160,6 +160,12 @@ impl Forge {
         self.world.git(&["push", "--quiet", "origin", DEPLOYED]);
     }
 
+    /// Publishes the clone's commits on the deployed branch, where the next sync finds them.
+    pub fn push_deployed_from_clone(&self) {
+        self.in_clone(&["push", "--quiet", "origin", DEPLOYED]);
+        self.world.git(&["pull", "--quiet", "--ff-only", "origin", DEPLOYED]);
+    }
+
     /// Fetches the pushed branch into the team's repository, and returns its tip.
     fn fetch_branch(&self) -> String {
         self.world.git(&["fetch", "--quiet", "origin", &self.branch()]);

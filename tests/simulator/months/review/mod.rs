@@ -4,7 +4,7 @@
 mod account;
 pub mod actions;
 pub mod detours;
-mod forge;
+pub mod forge;
 mod gate;
 mod lived_in;
 
@@ -22,7 +22,7 @@ use super::{PACE, Ran, Simulation};
 use crate::command_line::{items, text};
 use crate::invariants::Invariant;
 
-const MERGE: &str = "--from git -o json --hold-timeout 10s -- merge";
+pub const MERGE: &str = "--from git -o json --hold-timeout 10s -- merge";
 
 pub struct Review {
     forge: Forge,
@@ -129,7 +129,7 @@ impl Simulation {
     }
 
     /// Runs a command in the clone. Its deploy command squashes the pushed branch, and syncs.
-    async fn run_in_clone(&mut self, forge: &Forge, verb: &str, flags: &str) -> Ran {
+    pub(super) async fn run_in_clone(&mut self, forge: &Forge, verb: &str, flags: &str) -> Ran {
         self.run_unconfirmed(forge, verb, &format!("--yes {flags}")).await
     }
 
