@@ -67,6 +67,15 @@ pub enum Invariant {
     WrongBranchStops,
     MergedAsPlanned,
     MergedCutChecked,
+    PastPlays,
+    UnmergedCutStaysOut,
+    UndoEnds,
+    UndoRestores,
+    UndoLowersNothing,
+    UndoCarriesNothing,
+    UndoSettlesStatus,
+    UndoSurvivesSync,
+    UndoRepeats,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -128,6 +137,15 @@ impl Invariant {
                 "adopt merges a branch that the plan accepts, and restarts exactly what it announces"
             }
             Self::MergedCutChecked => "status --verify examines a cut that was merged without kapr",
+            Self::PastPlays => "a harmless cut can be rolled out and committed",
+            Self::UnmergedCutStaysOut => "a commit on the deployed branch picks up no cut of an unmerged branch",
+            Self::UndoEnds => "an undo takes at most five commands",
+            Self::UndoRestores => "after an undo, git, the template and every pod have the earlier amounts",
+            Self::UndoLowersNothing => "an undo lowers no value",
+            Self::UndoCarriesNothing => "an undo changes only the values of the last change",
+            Self::UndoSettlesStatus => "after an undo, status --exit-code exits with 0",
+            Self::UndoSurvivesSync => "a sync after an undo changes nothing",
+            Self::UndoRepeats => "a second rollback exits with 0 and changes nothing",
             Self::WrongBranchStops => "a command on the wrong or an outdated branch refuses, or asks first",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }

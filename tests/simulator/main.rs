@@ -212,6 +212,11 @@ mod tests {
         explore(|seed| Case::Months(Months::of(seed)), 40, &required);
     }
 
+    #[test]
+    fn an_undo_works_after_any_past() {
+        explore(|seed| Case::Months(Months::before_undo(seed)), 24, crate::months::UNDO_COVERAGE);
+    }
+
     /// Evaluates the cases that the environment selects, and prints a minimized trace for each violated invariant.
     fn explore(case_of: fn(u64) -> Case, default_seeds: u64, required_coverage: &[&str]) {
         let saved = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));

@@ -15,8 +15,15 @@ impl Simulation {
     }
 
     async fn with_layout(layout: Layout, steps: &[Step]) -> Self {
-        let mut simulation =
-            Self::start(&Months { seed: 1, is_gitops: true, replicas: vec![1, 1], layout, steps: Vec::new() }).await;
+        let mut simulation = Self::start(&Months {
+            seed: 1,
+            is_gitops: true,
+            replicas: vec![1, 1],
+            layout,
+            undone: None,
+            steps: Vec::new(),
+        })
+        .await;
         simulation.then(steps).await;
         simulation
     }

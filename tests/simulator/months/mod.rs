@@ -1,11 +1,12 @@
 //! Months in the life of a namespace: recommendation files that change, a git repository with a sync, and releases,
 //! reverts, scaling and kills between the commands. `intent.rs` keeps the account by which they are judged.
-//! `review/` has the months in which the values come from pull requests.
+//! `review/` has the months in which the values come from pull requests, and `undo/` those that end in an undo.
 
 mod cases;
 mod intent;
 mod review;
 mod steps;
+mod undo;
 mod world;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -21,6 +22,7 @@ use self::intent::{Intent, Values};
 use self::review::Review;
 pub use self::steps::Months;
 use self::steps::{NAMES, SLOTS, Step, Verb, quantity};
+pub use self::undo::UNDO_COVERAGE;
 use self::world::{HOSTNAME, NODE, State, World, kind, paused_runtime, reference, set};
 use crate::command_line::{items, recommendation, text};
 use crate::invariants::{Invariant, Violation};
@@ -57,6 +59,10 @@ struct Ran {
 pub fn simulate(months: &Months) -> Verdict {
     paused_runtime().block_on(async {
         let mut simulation = Simulation::start(months).await;
+        if let Some(workload) = months.undone {
+            return Box::pin(undo::simulate(simulation, months, workload)).await;
+        }
+
         for step in &months.steps {
             Box::pin(simulation.take(step)).await;
             if !simulation.verdict.violations.is_empty() {
@@ -110,6 +116,7 @@ impl Simulation {
             }
             Step::Kapr(verb, kill) => self.kapr(verb, kill, &before).await,
             Step::Review(ref action) => Box::pin(self.take_review(action)).await,
+            Step::Past(_) => unreachable!("a past needs a workload to undo"),
             Step::Sync => self.sync(&before).await,
             Step::Release { workload, value, is_broken } => {
                 let values = value.map(|value| (value.0, quantity(value))).into_iter().collect::<Values>();

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::review::actions::{self, Action};
 use super::review::detours;
+use super::undo::events::Event;
 use crate::generator::between;
 
 pub const NAMES: [&str; 3] = ["ash", "birch", "cedar"];
@@ -23,6 +24,9 @@ pub struct Months {
     pub replicas: Vec<usize>,
     #[serde(default)]
     pub layout: Layout,
+    /// The workload whose last change is undone after the steps. If there is one, pods can move to a spare node.
+    #[serde(default)]
+    pub undone: Option<usize>,
     /// Any subset is valid, which shrinking relies on.
     #[serde(rename = "months")]
     pub steps: Vec<Step>,
@@ -68,6 +72,8 @@ pub enum Step {
     },
     /// A step of the review path. A scenario has only these, or none of them.
     Review(Action),
+    /// What happens to the workload before its undo. A scenario has only these, or none of them.
+    Past(Event),
 }
 
 /// All but `RollbackOne`, `Commit` and `DeployByLabel` select by the file.
@@ -113,12 +119,13 @@ impl Months {
             let lived_in = SeededRng(rng.0.rotate_left(17));
             let actions = detours::insert(SeededRng(!rng.0), layout, &actions::draw(rng, replicas.len()));
             let actions = detours::add_ended_pods(lived_in, actions);
-            return Self { seed, is_gitops, replicas, layout, steps: actions.into_iter().map(Step::Review).collect() };
+            let steps = actions.into_iter().map(Step::Review).collect();
+            return Self { seed, is_gitops, replicas, layout, undone: None, steps };
         }
         let mut generator = Generator { rng, workloads: replicas.len(), last_amount: 200, steps: Vec::new() };
         (0..generator.rng.pick(&[2, 2, 3])).for_each(|_| generator.month(is_gitops));
         generator.steps.push(Step::Kapr(Verb::Commit, None));
-        Self { seed, is_gitops, replicas, layout: Layout::default(), steps: generator.steps }
+        Self { seed, is_gitops, replicas, layout: Layout::default(), undone: None, steps: generator.steps }
     }
 }
 

@@ -20,9 +20,13 @@ use crate::process::WallClock;
 /// Longer than a rolling update of two pods.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 
-/// Every pod selects the only node by this label.
+/// Every pod selects the only node by this label, unless there is a spare one.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 pub const NODE: &str = "node-1";
+/// The scheduler uses it only when the first is full.
+const SPARE_NODE: &str = "node-2";
+pub const NODE_CORES: u32 = 16;
+pub const NODE_GIBIBYTES: u32 = 64;
 
 /// The namespace of the twins. The sync leaves it out.
 pub const OTHER_NAMESPACE: &str = "billing";
@@ -120,6 +124,9 @@ fn manifest(workload: usize, months: &Months) -> Value {
     }
     let selector = json!({"matchLabels": {"app": name}});
     let mut spec = json!({"replicas": months.replicas[workload], "selector": selector, "template": template});
+    if months.undone.is_some() {
+        spec["template"]["spec"].as_object_mut().unwrap().remove("nodeSelector");
+    }
     if months.layout.is_first_unheld && workload == 0 {
         spec["paused"] = false.into();
         // Unlike kubectl's, the sandbox's apply does not note which fields it has set.
@@ -131,7 +138,10 @@ fn manifest(workload: usize, months: &Months) -> Value {
 
 impl World {
     pub async fn start(months: &Months, clock: WallClock) -> Self {
-        let sandbox = Sandbox::start(sandbox_config(months.seed, 37, vec![NodeConfig::new(NODE, "16", "64Gi")])).await;
+        let names = std::iter::once(NODE).chain(months.undone.map(|_| SPARE_NODE));
+        let nodes =
+            names.map(|name| NodeConfig::new(name, &NODE_CORES.to_string(), &format!("{NODE_GIBIBYTES}Gi"))).collect();
+        let sandbox = Sandbox::start(sandbox_config(months.seed, 37, nodes)).await;
         sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
         let world = Self {
             sandbox,
@@ -175,7 +185,7 @@ impl World {
         }
     }
 
-    fn read(&self, workload: usize) -> Value {
+    pub fn read(&self, workload: usize) -> Value {
         own_manifest(&mut read_file(self.repository.path(), workload)).take()
     }
 
@@ -271,13 +281,21 @@ impl World {
         let view = self.sandbox.view();
         let is_mended = self.read(1)["spec"]["template"]["spec"]["nodeSelector"][HOSTNAME] == NODE;
         for pod in self.pods(&view, 1).filter(|pod| is_mended && pod["spec"]["nodeName"].is_null()) {
-            let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", text(&pod["metadata"]["name"]));
-            self.sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
-            sleep(SETTLE_TIME).await;
+            self.replace_pod(pod).await;
         }
     }
 
-    fn pods<'a>(&self, view: &'a kapr::sandbox::ClusterSnapshot, workload: usize) -> impl Iterator<Item = &'a Value> {
+    pub async fn replace_pod(&self, pod: &Value) {
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", text(&pod["metadata"]["name"]));
+        self.sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
+        sleep(SETTLE_TIME).await;
+    }
+
+    pub fn pods<'a>(
+        &self,
+        view: &'a kapr::sandbox::ClusterSnapshot,
+        workload: usize,
+    ) -> impl Iterator<Item = &'a Value> {
         let name = NAMES[..self.workloads][workload];
         let pods = view.list("pods", NAMESPACE).into_iter();
         pods.filter(move |pod| {

@@ -1,0 +1,113 @@
+//! The oracle's own account of the last change, and its judgement of the amounts after the undo.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::snapshot::{Amounts, Key, Snapshot};
+use crate::invariants::{Invariant, Violation};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Origin {
+    Direct,
+    Branch,
+    Release,
+}
+
+#[derive(Default)]
+pub struct Account {
+    /// Of the last change. `None` before the first.
+    pub origin: Option<Origin>,
+    /// The values of the last change that no release has set since, and their amounts before it. There are several if
+    /// pods then had a cut that the template lacked, and the undo may return to any of them.
+    pub earlier: BTreeMap<Key, BTreeSet<u32>>,
+    /// The cuts of all branches.
+    proposed: Vec<Amounts>,
+}
+
+/// Git, the template or a pod, around the undo.
+struct Place<'a> {
+    name: &'a str,
+    /// `None` for a pod that the undo has created.
+    before: Option<&'a Amounts>,
+    after: &'a Amounts,
+}
+
+fn places<'a>(before: &'a Snapshot, after: &'a Snapshot) -> Vec<Place<'a>> {
+    let mut places = vec![
+        Place { name: "git", before: Some(&before.git), after: &after.git },
+        Place { name: "the template", before: Some(&before.template), after: &after.template },
+    ];
+    for (uid, pod) in &after.pods {
+        places.push(Place { name: &pod.name, before: before.pods.get(uid).map(|old| &old.actual), after: &pod.actual });
+    }
+    places
+}
+
+impl Account {
+    pub fn begin_change(&mut self, origin: Origin, cut: &Amounts, before: &Snapshot) {
+        self.origin = Some(origin);
+        self.earlier.clear();
+        self.extend_change(cut, before);
+    }
+
+    pub fn extend_change(&mut self, cut: &Amounts, before: &Snapshot) {
+        for key in cut.keys() {
+            let in_pods = before.pods.values().map(|pod| pod.actual[key]);
+            let in_pods = in_pods.filter(|amount| self.may_return_to(*key, *amount));
+            let amounts = in_pods.chain([before.template[key]]).collect();
+            self.earlier.entry(*key).or_insert(amounts);
+        }
+
+        if self.origin == Some(Origin::Branch) {
+            self.proposed.push(cut.clone());
+        }
+    }
+
+    /// A branch or a release starts from the deployed branch, which never had the cut of an abandoned one.
+    fn may_return_to(&self, key: Key, amount: u32) -> bool {
+        self.origin == Some(Origin::Direct) || !self.is_from_branch(key, amount)
+    }
+
+    pub fn is_from_branch(&self, key: Key, amount: u32) -> bool {
+        self.proposed.iter().any(|cut| cut.get(&key) == Some(&amount))
+    }
+
+    pub fn note_hotfix(&mut self, key: Key) {
+        self.earlier.remove(&key);
+    }
+
+    pub fn is_restored(&self, amounts: &Amounts) -> bool {
+        self.earlier.iter().all(|(key, earlier)| earlier.contains(&amounts[key]))
+    }
+
+    /// The first violation of each invariant.
+    pub fn judge(&self, before: &Snapshot, after: &Snapshot) -> Vec<Violation> {
+        let mut violations = Vec::new();
+        for place in places(before, after) {
+            violations
+                .extend(Key::OF_APP.into_iter().filter_map(|key| self.judge_value(key, &place, &before.template)));
+        }
+
+        violations.sort_by_key(|violation| violation.invariant);
+        violations.dedup_by_key(|violation| violation.invariant);
+        violations
+    }
+
+    fn judge_value(&self, key: Key, place: &Place<'_>, template: &Amounts) -> Option<Violation> {
+        let old = place.before.unwrap_or(template)[&key];
+        let new = place.after[&key];
+        let message = format!("{key:?} of {} goes from {old} to {new}", place.name);
+
+        match self.earlier.get(&key) {
+            _ if new < old => Some(Violation { invariant: Invariant::UndoLowersNothing, message }),
+            Some(earlier) if !earlier.contains(&new) => Some(Violation {
+                invariant: Invariant::UndoRestores,
+                message: format!("{message}, not to {earlier:?}"),
+            }),
+            // A pod may lose a cut that was never kept, as it would with any restart.
+            None if new != old && new != template[&key] => {
+                Some(Violation { invariant: Invariant::UndoCarriesNothing, message })
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! A user who runs `rollback`, and after it only what the newest result suggests.
+
+use std::collections::VecDeque;
+
+use serde_json::Value;
+
+use super::Team;
+use crate::command_line::{items, text};
+use crate::invariants::Invariant;
+use crate::months::Ran;
+use crate::months::world::reference;
+
+/// With the first `rollback`, and without git's.
+const MAX_COMMANDS: usize = 5;
+const READ_ONLY: [&str; 6] = ["history", "status", "report", "plan", "export", "denied"];
+
+#[derive(PartialEq, Eq, Debug)]
+enum Suggestion {
+    /// Without `kubectl kapr`.
+    Kapr(String),
+    Push,
+    /// A deploy outside `adopt`.
+    Deploy,
+}
+
+/// The `next` of the last JSON object that has one, or else the lines of the text form.
+fn next_lines(ran: &Ran) -> Vec<String> {
+    let objects = serde_json::Deserializer::from_str(&ran.output.stdout).into_iter::<Value>().map_while(Result::ok);
+    if let Some(result) = objects.filter(|object| object["next"].is_array()).last() {
+        return items(&result["next"]).iter().map(|line| text(line).to_owned()).collect();
+    }
+
+    let block = ran.output.stderr.lines().skip_while(|line| !line.starts_with("next "));
+    let lines = block.map_while(|line| line.strip_prefix("next ").or_else(|| line.strip_prefix(' ')));
+    lines.map(|line| line.trim().to_owned()).collect()
+}
+
+impl Suggestion {
+    /// `None` for prose, and for commands that change nothing.
+    fn parse(line: &str) -> Option<Self> {
+        if let Some(command) = line.strip_prefix("kubectl kapr ") {
+            let is_read_only = READ_ONLY.iter().any(|verb| command.starts_with(verb));
+            let command =
+                command.strip_suffix(" --hold").map_or_else(|| command.to_owned(), |adopt| format!("{adopt} -- sync"));
+            return (!is_read_only).then_some(Self::Kapr(command));
+        }
+
+        if line.starts_with("git ") && line.split(' ').any(|word| word == "push") {
+            return Some(Self::Push);
+        }
+        let deploys = ["kubectl apply", "deploy the commit", "make the cluster sync"];
+        deploys.iter().any(|start| line.starts_with(start)).then_some(Self::Deploy)
+    }
+
+    fn has_verb(&self, verb: &str) -> bool {
+        matches!(self, Self::Kapr(command) if command.starts_with(verb))
+    }
+}
+
+impl Team {
+    pub(super) async fn undo(&mut self) {
+        self.pull();
+        let mut steps = VecDeque::from([Suggestion::Kapr(format!("rollback {}", reference(self.workload)))]);
+        let mut commands = Vec::new();
+
+        while let Some(step) = steps.pop_front() {
+            if step != Suggestion::Push && commands.len() == MAX_COMMANDS {
+                return self.violate(Invariant::UndoEnds, &format!("after {commands:?}, the next step is {step:?}"));
+            }
+
+            match &step {
+                Suggestion::Kapr(command) => steps = self.follow(command).await,
+                Suggestion::Push if !self.is_gitops => self.forge.push_deployed_from_clone(),
+                Suggestion::Push | Suggestion::Deploy => {
+                    self.deploy()().await;
+                }
+            }
+            self.settle(&format!("{step:?}")).await;
+
+            if step != Suggestion::Push {
+                commands.push(step);
+            }
+        }
+        self.cover(&format!("commands needed: {}", commands.len()));
+    }
+
+    /// Runs a command, and returns the steps that its result lists.
+    async fn follow(&mut self, command: &str) -> VecDeque<Suggestion> {
+        let verb = command.split(' ').next().unwrap();
+        let ran = self.kapr(command).await;
+        let exit_code = ran.exit_code.unwrap();
+        let lines = next_lines(&ran);
+        self.simulation.log(format!("suggested: {lines:?}"));
+        self.cover(&format!("{verb} exits with {exit_code}"));
+
+        if !matches!(exit_code, 0 | 4 | 8) {
+            let error = ran.output.stderr.lines().find(|line| line.starts_with("error")).unwrap_or_default();
+            self.violate(Invariant::SuggestionWorks, &format!("{verb} exits with {exit_code}: {error}"));
+        }
+        if verb == "rollback" && exit_code == 0 {
+            self.check_pods_restored();
+        }
+
+        // A successful run offers `rollback` as the way back, and not as a step that remains.
+        let offers_way_back = exit_code == 0 && matches!(verb, "adopt" | "rollout");
+        let steps = lines.iter().filter_map(|line| Suggestion::parse(line));
+        steps.filter(|step| !(offers_way_back && step.has_verb("rollback"))).collect()
+    }
+
+    fn check_pods_restored(&mut self) {
+        let now = self.snapshot();
+        if let Some(pod) = now.pods.values().find(|pod| !self.account.is_restored(&pod.actual)) {
+            self.violate(Invariant::RollbackSucceeded, &format!("{} has {:?}", pod.name, pod.actual));
+        }
+    }
+}
