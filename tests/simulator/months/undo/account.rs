@@ -20,7 +20,13 @@ pub struct Account {
     /// pods then had a cut that the template lacked, and the undo may return to any of them.
     pub earlier: BTreeMap<Key, BTreeSet<u32>>,
     /// The cuts of all branches.
-    proposed: Vec<Amounts>,
+    proposed: Vec<Proposal>,
+}
+
+struct Proposal {
+    key: Key,
+    amount: u32,
+    earlier: BTreeSet<u32>,
 }
 
 /// Git, the template or a pod, around the undo.
@@ -50,25 +56,32 @@ impl Account {
     }
 
     pub fn extend_change(&mut self, cut: &Amounts, before: &Snapshot) {
-        for key in cut.keys() {
-            let in_pods = before.pods.values().map(|pod| pod.actual[key]);
-            let in_pods = in_pods.filter(|amount| self.may_return_to(*key, *amount));
-            let amounts = in_pods.chain([before.template[key]]).collect();
-            self.earlier.entry(*key).or_insert(amounts);
-        }
+        for (&key, &amount) in cut {
+            let template = before.template[&key];
+            let unkept = before.pods.values().map(|pod| pod.actual[&key]).filter(|in_pod| *in_pod != template);
+            let amounts = unkept.flat_map(|in_pod| self.starting_points(key, in_pod)).chain([template]).collect();
+            let earlier = self.earlier.entry(key).or_insert(amounts);
 
-        if self.origin == Some(Origin::Branch) {
-            self.proposed.push(cut.clone());
+            if self.origin == Some(Origin::Branch) {
+                self.proposed.push(Proposal { key, amount, earlier: earlier.clone() });
+            }
         }
     }
 
-    /// A branch or a release starts from the deployed branch, which never had the cut of an abandoned one.
-    fn may_return_to(&self, key: Key, amount: u32) -> bool {
-        self.origin == Some(Origin::Direct) || !self.is_from_branch(key, amount)
+    /// A branch or a release does not start from the cut of an abandoned branch, but from what came before that.
+    fn starting_points(&self, key: Key, in_pod: u32) -> BTreeSet<u32> {
+        match self.proposal(key, in_pod) {
+            Some(abandoned) if self.origin != Some(Origin::Direct) => abandoned.earlier.clone(),
+            _ => BTreeSet::from([in_pod]),
+        }
+    }
+
+    fn proposal(&self, key: Key, amount: u32) -> Option<&Proposal> {
+        self.proposed.iter().find(|proposal| proposal.key == key && proposal.amount == amount)
     }
 
     pub fn is_from_branch(&self, key: Key, amount: u32) -> bool {
-        self.proposed.iter().any(|cut| cut.get(&key) == Some(&amount))
+        self.proposal(key, amount).is_some()
     }
 
     pub fn note_hotfix(&mut self, key: Key) {
