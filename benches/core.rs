@@ -21,6 +21,7 @@ use kapr::core::model::resources::{ContainerResources, Resources};
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::plan::plan;
+use kapr::core::record::journal::RunTask;
 use kapr::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
 use kapr::core::record::run::policy::Policy;
 use kapr::core::rollout::machine::{Rollout, reconcile};
@@ -149,6 +150,7 @@ fn started_rollout(count: usize) -> Rollout {
         rescue: None,
         overruled: [].into(),
         not_admitted: None,
+        task: RunTask::Rollout,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -18,6 +18,8 @@ use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
+use crate::clock::Clock as _;
+use crate::commands::args::workload::names_other_type;
 use crate::core::base::exit::Exit;
 use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -27,8 +29,8 @@ use crate::core::record::journal::{Record, Run};
 use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::EarlyDeploy;
 use crate::core::rollout::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
-use crate::core::rollout::final_check::rollback;
 use crate::core::rollout::intent::{Declined, RunIntent};
+use crate::core::rollout::undo::{RollbackScope, SelectedRollback, Undo};
 use crate::engine::RunRequest;
 use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
@@ -51,9 +53,9 @@ pub struct ResumeArgs {
     pub prometheus: PrometheusFlags,
 }
 
-/// Restore the previous values of every pod that has the last run's values
+/// Undo the last change of a workload's requests and limits
 ///
-/// Also works after a validated run, and on pods that were created since. Completes when the status of every pod shows its previous values.
+/// That is its last run, or a later cut by a release. The running pods get their previous values in place, and the result lists what is left for git and the template.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::help::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
 pub struct RollbackArgs {
@@ -187,7 +189,7 @@ pub struct SelectedRun {
     pub run: Run,
     intent: ControlIntent,
     metrics: Option<Box<dyn Metrics>>,
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 impl<'a> ControlRequest<'a> {
@@ -208,7 +210,7 @@ impl<'a> ControlRequest<'a> {
                 coverage.is_partial |= cuts.is_partial;
                 cuts.to_roll_back.into_iter().map(ControlTarget::from).collect()
             } else {
-                args.resolve(session).await?
+                args.resolve(session).await.map_err(|error| self.with_edit_hint(error))?
             };
             targets
                 .extend(workloads.into_iter().map(|workload| Target::new(session, Operation::Control(self, workload))));
@@ -226,6 +228,14 @@ impl<'a> ControlRequest<'a> {
         }
     }
 
+    fn with_edit_hint(self, error: CommandError) -> CommandError {
+        if self.action != ControlAction::RollBack || !names_other_type(&self.args.workload) {
+            return error;
+        }
+        error
+            .hint("to undo a change of a CronJob or a custom resource, put the old values back in git, and deploy them")
+    }
+
     pub(crate) const fn consent(self) -> ConsentFlags {
         ConsentFlags { yes: self.args.yes, supersede: self.args.supersede }
     }
@@ -239,25 +249,12 @@ impl<'a> ControlRequest<'a> {
         (workload, record): (&WorkloadView, &Record),
         warn: Warn<'_>,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
-        let refuse =
-            |error: ControlError| CommandError::declined(&workload.reference, Declined::Control(self.action, error));
-        if self.action == ControlAction::RollBack
-            && let Some(loaded) = &target.recommendation
-            && let Some(deploy) = EarlyDeploy::find(workload, record, loaded.recommendation.containers())
-        {
-            return Err(refuse(ControlError::DeployedEarly(deploy)));
+        if self.action == ControlAction::RollBack {
+            return Box::pin(self.select_rollback(session, target, workload, record)).await;
         }
-        let to_roll_back = record.run.as_ref().filter(|_| self.action == ControlAction::RollBack);
-        if let Some(run) = to_roll_back.filter(|run| is_persisted(run, workload))
-            && !target.has_values_of(run, session).await
-        {
-            return Ok(Err(refuse(ControlError::OtherValues { run: run.started.run })));
-        }
-        let pods = if to_roll_back.is_some() { session.cluster.cached_pods(workload).await? } else { Vec::new() };
-        let has_pods_to_restore = to_roll_back.is_some_and(|run| rollback::has_pods_to_restore(run, workload, &pods));
-        let (run, mut intent) = match self.action.select_given_pods(record, self.skip_analysis, has_pods_to_restore) {
-            Err(error) if error.is_noop() => return Ok(Err(refuse(error))),
-            selected => selected.map_err(refuse)?,
+        let (run, intent) = match self.action.select(record, self.skip_analysis) {
+            Err(error) if error.is_noop() => return Ok(Err(self.refusal(workload, error))),
+            selected => selected.map_err(|error| self.refusal(workload, error))?,
         };
         let mut metrics = None;
         if self.action.needs_metrics(run) {
@@ -269,24 +266,63 @@ impl<'a> ControlRequest<'a> {
             let guard = CredentialGuard { session, trusted_source: from_flags.as_ref(), yes: self.args.yes, warn };
             metrics = guard.metrics(&analysis, &workload.reference)?;
         }
-        let mut run = run.clone();
         let mut warnings = Vec::new();
-        if self.action == ControlAction::RollBack {
-            let timelines = Standing::of(record, Some(workload), pods.iter()).timelines;
-            intent = intent.undoing_edits(&run, &timelines);
-            if self.branch.is_some() {
-                intent = intent.for_unmerged_branch();
-            }
-            run = rollback::with_current_pods(&intent.applied_to(&run), workload, &pods);
-            warnings.extend(control::rollback_warnings(&run));
-            let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
-            check_preemption(&capacity, &run, self.allow_preemption).map_err(refuse)?;
-            warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
-        }
         if self.action == ControlAction::Resume {
             warnings.extend(session.preflight().check_resumed_persistence(workload, record).await?);
         }
-        Ok(Ok(SelectedRun { run, intent, metrics, warnings }))
+        Ok(Ok(SelectedRun { run: run.clone(), intent, metrics, warnings }))
+    }
+
+    async fn select_rollback(
+        self,
+        session: &Session,
+        target: &ControlTarget,
+        workload: &WorkloadView,
+        record: &Record,
+    ) -> CommandResult<Result<SelectedRun, CommandError>> {
+        if let Some(loaded) = &target.recommendation
+            && let Some(deploy) = EarlyDeploy::find(workload, record, loaded.recommendation.containers())
+        {
+            return Err(self.refusal(workload, ControlError::DeployedEarly(deploy)));
+        }
+        if let Some(run) = record.run.as_ref().filter(|run| is_persisted(run, workload))
+            && !target.has_values_of(run, session).await
+        {
+            return Ok(Err(self.refusal(workload, ControlError::OtherValues { run: run.started.run })));
+        }
+
+        let now = session.clock.now();
+        let pods = session.cluster.cached_pods(workload).await?;
+        let standing = Standing::of(record, Some(workload), pods.iter());
+        let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);
+        let scope = match (self.branch, &target.recommendation) {
+            (Some(_), _) => RollbackScope::Branch,
+            (None, Some(_)) => RollbackScope::File,
+            (None, None) => RollbackScope::Name,
+        };
+        let SelectedRollback { run, intent } = match undo.select(scope, record, workload, &pods, now) {
+            Ok(selected) => selected,
+            Err(error) if error.is_noop() => {
+                // A fleet shows no hints.
+                if self.args.is_fleet() {
+                    control::undo_hints(&undo).into_iter().for_each(|hint| session.suggest(hint));
+                }
+                return Ok(Err(control::undo_hints(&undo)
+                    .into_iter()
+                    .fold(self.refusal(workload, error), CommandError::hint)));
+            }
+            Err(error) => return Err(self.refusal(workload, error)),
+        };
+
+        let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
+        check_preemption(&capacity, &run, self.allow_preemption).map_err(|error| self.refusal(workload, error))?;
+        let mut warnings = control::rollback_warnings(&run, &undo);
+        warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
+        Ok(Ok(SelectedRun { run, intent, metrics: None, warnings }))
+    }
+
+    fn refusal(self, workload: &WorkloadView, error: ControlError) -> CommandError {
+        CommandError::declined(&workload.reference, Declined::Control(self.action, error))
     }
 
     pub async fn preflight(

@@ -14,6 +14,7 @@ use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::persist::drop_injected;
 use crate::core::record::standing::Standing;
+use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 
 /// A workload with its record, as it is now.
@@ -26,6 +27,8 @@ pub(crate) struct Present {
     pub pods: Vec<PodView>,
     pub pods_error: Option<ClusterError>,
     pub standing: Standing,
+    /// `None` if it was deleted.
+    pub undo: Option<Undo>,
     /// The pods that have crashed at the validated values.
     pub unhealthy: Vec<UnhealthyPod>,
 }
@@ -48,7 +51,15 @@ impl Present {
         let standing = Standing::of(&record, workload.as_ref(), pods.iter());
         let standing = if is_named { standing.revived(&record) } else { standing };
         let unhealthy = recheck::since_validation(&record, pods.iter(), session.clock.now());
-        Ok(Self { reference: reference.clone(), record, workload, pods, pods_error, standing, unhealthy })
+        let undo = workload
+            .as_ref()
+            .map(|live| Undo::of(record.run.as_ref(), &standing, live, pods.iter(), session.clock.now()));
+        Ok(Self { reference: reference.clone(), record, workload, pods, pods_error, standing, undo, unhealthy })
+    }
+
+    /// Whether `commit` is a step of its undo.
+    pub(crate) fn is_undoing(&self) -> bool {
+        self.standing.is_undoing || self.undo.as_ref().is_some_and(Undo::may_be_in_git)
     }
 
     /// A workload that need not exist or have a record.

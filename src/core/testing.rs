@@ -86,6 +86,7 @@ pub(crate) fn run_started() -> RunStarted {
         rescue: None,
         overruled: [].into(),
         not_admitted: None,
+        task: crate::core::record::journal::RunTask::Rollout,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

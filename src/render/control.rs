@@ -4,11 +4,14 @@ use super::prompt::Prompt;
 use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
 use crate::core::model::resources::format_values;
+use crate::core::record::standing::timeline::Author;
+use crate::core::rollout::undo::Undo;
+use crate::render::command_label::command_label;
 use std::collections::BTreeSet;
 
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::record::journal::Run;
+use crate::core::record::journal::{Run, RunTask};
 use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
 use crate::core::rollout::fleet::approval::Incomplete;
 use crate::render::rollout::change::key_label;
@@ -55,17 +58,38 @@ pub(crate) fn short_changes(action: ControlAction, run: &Run, has_several_contai
 }
 
 /// What a user may not expect of this run's rollback.
-pub(crate) fn rollback_warnings(run: &Run) -> Vec<String> {
+pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
     let mut warnings = Vec::new();
     let lowered = lowered_by_rollback(run);
     if !lowered.is_empty() {
         warnings.push(format!("the rollback lowers values, on all pods at once, to {}", format_values(&lowered)));
     }
-    if !run.undone_edits.is_empty() {
-        warnings
-            .push(format!("the rollback also undoes the branch's earlier runs ({})", format_values(&run.undone_edits)));
+    if !run.undone_edits.is_empty() && run.started.task.is_rollout() {
+        let runs = if run.started.is_from_git() { "the branch's earlier runs" } else { "the run that it has repeated" };
+        warnings.push(format!("the rollback also undoes {runs} ({})", format_values(&run.undone_edits)));
+    }
+    if let Some(change) = undo.change.as_ref().filter(|_| run.started.task.before().is_some()) {
+        if change.by == Author::Release && !change.is_undone() {
+            let date = change.since.map(|since| format!(" of {}", since.strftime("%Y-%m-%d %H:%M UTC")));
+            warnings.push(format!("a release{} has made this cut, without a run", date.unwrap_or_default()));
+        }
+
+        let added = change.added_values();
+        if !added.is_empty() {
+            warnings.push(format!("no resize can remove {}: revert that in git", format_values(&added)));
+        }
+    }
+    if let Some(rollout) = undo.of_other_cut.as_ref().filter(|_| run.is_ended()) {
+        warnings.push(format!("no pod has the run's values, and another cut stays; to undo that: {rollout}"));
     }
     warnings
+}
+
+/// What a user can do if `rollback` has nothing to do.
+pub(crate) fn undo_hints(undo: &Undo) -> Vec<Hint> {
+    let steps = undo.commands().into_iter().map(|step| hint![command_label(&step), ": ", step]);
+    let other_cut = undo.of_other_cut.clone().map(|rollout| hint!["to undo an earlier cut: ", rollout]);
+    undo.edit().map(Hint::from).into_iter().chain(steps).chain(other_cut).collect()
 }
 
 /// What confirming the action does to the pods.
@@ -78,11 +102,16 @@ pub(crate) fn prompt(action: ControlAction, run: &Run, view: &WorkloadView, cont
         _ if action.restores(run) => format!("{resized}, all at once"),
         _ => format!("{} ({resized} already started)", run.started.eligible),
     };
+    let subject = match &run.started.task {
+        RunTask::Undo { of_run: Some(number), .. } => format!("run {number}"),
+        RunTask::Undo { of_run: None, .. } => "the cut by a release".to_owned(),
+        RunTask::Rollout | RunTask::Adoption { .. } => {
+            format!("run {} (revision {})", run.started.run, run.started.revision)
+        }
+    };
     let title = format!(
-        "{} run {} (revision {}) of {workload} in namespace {} of context {}.",
+        "{} {subject} of {workload} in namespace {} of context {}.",
         label_of(action),
-        run.started.run,
-        run.started.revision,
         workload.namespace,
         context.unwrap_or("none"),
     );
@@ -139,6 +168,23 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         ControlError::RolledBack { run } => {
             (format!("run {run} of {workload} is already rolled back: there is nothing to {verb}"), history())
         }
+        ControlError::Undone => {
+            (format!("the last change of {workload} is already undone: there is nothing to {verb}"), history())
+        }
+        ControlError::UndoUnfinished => {
+            (format!("{workload} is already rolled back, but its undo is not finished"), Vec::new())
+        }
+        ControlError::Overtaken { undo } => (
+            format!("a release has changed {workload} since its last run, and a cut stays; to undo that: {undo}"),
+            Vec::new(),
+        ),
+        ControlError::NotRestorable { old } => (
+            format!(
+                "the limits of {workload} do not allow {}; `git revert` the change and deploy it",
+                format_values(old)
+            ),
+            Vec::new(),
+        ),
         ControlError::Persisted { run } => (
             format!("the template of {workload} already has the values of run {run}"),
             vec![hint![command("persist clear", workload), ", then apply a manifest with other values"]],

@@ -192,6 +192,7 @@ impl EventScript {
             check_scope: crate::core::record::evidence::scope::CheckScope::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
+            remaining_edit: None,
             template_restored: false,
             restored_persistence: ContainerResources::new(),
             final_check: None,

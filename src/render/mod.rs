@@ -5,6 +5,7 @@
 
 pub(crate) mod adopt;
 pub(crate) mod analysis;
+mod command_label;
 pub(crate) mod commit_message;
 pub mod connection_flags;
 pub(crate) mod control;

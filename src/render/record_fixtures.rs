@@ -12,7 +12,7 @@ use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::journal::{
-    Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod,
+    Append, CompactedHistory, Entry, Generations, Record, RunStarted, RunTask, SCHEMA, SelectedPod,
 };
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::cause::Cause;
@@ -139,6 +139,7 @@ impl RecordBuilder {
             rescue: None,
             overruled: [].into(),
             not_admitted: None,
+            task: RunTask::Rollout,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),

@@ -11,7 +11,7 @@ use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::record::journal::{
-    Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
+    Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, RunTask, SCHEMA, SelectedPod,
 };
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
@@ -65,6 +65,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         rescue: None,
         overruled: [].into(),
         not_admitted: None,
+        task: RunTask::Rollout,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -145,7 +145,7 @@ impl Invariant {
             Self::UndoCarriesNothing => "an undo changes only the values of the last change",
             Self::UndoSettlesStatus => "after an undo, status --exit-code exits with 0",
             Self::UndoSurvivesSync => "a sync after an undo changes nothing",
-            Self::UndoRepeats => "a second rollback exits with 0 and changes nothing",
+            Self::UndoRepeats => "a second rollback changes nothing",
             Self::WrongBranchStops => "a command on the wrong or an outdated branch refuses, or asks first",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }

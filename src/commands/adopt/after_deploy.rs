@@ -11,7 +11,6 @@ use crate::commands::session::{Session, inform};
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::evidence::problem::Problem;
 use crate::core::rollout::final_check::Live;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
@@ -31,6 +30,8 @@ pub(super) struct Expected<'a> {
     values: ContainerResources,
     /// No restart was announced, so other values are a failure.
     keeps_pods: bool,
+    /// No hold has waited for its manifest, which must bring the values.
+    awaits_manifest: bool,
 }
 
 /// Corrects the `results`, which are by label. A workload that was left out gets one if it fails.
@@ -59,7 +60,14 @@ impl<'a> Expected<'a> {
     pub(super) fn new(session: &'a Session, label: &str, workload: &WorkloadView, values: &ContainerResources) -> Self {
         // New pods get the injector's values for an injected container.
         let values = values.settings().filter(|value| workload.template.contains_key(&value.slot.container)).collect();
-        Self { session, label: label.to_owned(), workload: workload.clone(), values, keeps_pods: true }
+        Self {
+            session,
+            label: label.to_owned(),
+            workload: workload.clone(),
+            values,
+            keeps_pods: true,
+            awaits_manifest: false,
+        }
     }
 
     /// It is judged at whatever values the deploy brings, which may be a fix.
@@ -67,9 +75,35 @@ impl<'a> Expected<'a> {
         Self { keeps_pods: false, ..self }
     }
 
+    /// Its undo is deployed without a hold.
+    pub(super) fn restarted(self) -> Self {
+        Self { awaits_manifest: true, ..self.not_held() }
+    }
+
+    /// Returns whether the template has got the values within `--hold-timeout`.
+    async fn await_manifest(&self, args: &AdoptArgs, shutdown: &Shutdown) -> CommandResult<bool> {
+        let deadline = Instant::now() + args.hold_timeout;
+        let mut has_waited = false;
+        while !self.session.workload(&self.workload.reference).await?.template.gives_all(&self.values) {
+            if Instant::now() >= deadline || shutdown.reason().is_some() {
+                return Ok(false);
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                inform(&[format!("waiting until the manifest of {} is applied", self.label)]);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(true)
+    }
+
     /// Names what is wrong, and returns the outcome if that fails the command.
     async fn failure(&self, args: &AdoptArgs, shutdown: &Shutdown) -> CommandResult<Option<Outcome>> {
         let Self { session, label, workload: before, values, .. } = self;
+        if self.awaits_manifest && !self.await_manifest(args, shutdown).await? {
+            self.report(&"the template still has the rolled-back values");
+            return Ok(Some(Outcome::Unconfirmed));
+        }
+
         let record = session.record(before).await?;
         let time_to_start = record.run.as_ref().map_or(Duration::ZERO, |run| run.started.policy.resize_timeout);
         let deadline = Instant::now() + time_to_start.min(args.hold_timeout);
@@ -106,7 +140,7 @@ impl<'a> Expected<'a> {
         Ok(None)
     }
 
-    fn report(&self, problem: &Problem) {
+    fn report(&self, problem: &dyn std::fmt::Display) {
         let status = command("status", &self.workload.reference);
         self.session.warn(&[format!("{}: {problem}", self.label)]);
         self.session.suggest(hint!["for its pods, and the command that helps: ", status]);

@@ -29,6 +29,7 @@ use super::ui::progress;
 use super::ui::screen::Screen;
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
@@ -40,7 +41,7 @@ use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::adopt::{Adoptable, preflight};
 use crate::core::rollout::fleet::Parallel;
 use crate::core::rollout::intent::RunIntent;
-use crate::core::rollout::outcome::Outcome;
+use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
@@ -172,7 +173,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let mut checked =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
             .await?;
-    let restarted = not_held.iter().map(|one| one.label.clone()).collect();
+    let restarted = not_held.iter().map(|one| one.label.clone()).chain(checked.restarted.clone()).collect();
     checked.expected.extend(not_held);
 
     let flags = shared_flags(&sessions);
@@ -198,7 +199,7 @@ async fn execute(
     output: OutputFlag,
     flags: &ConnectionFlags,
 ) -> CommandResult {
-    let Checked { targets, unchanged, expected, .. } = checked;
+    let Checked { targets, unchanged, restarted, expected, .. } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command, flags.clone(), output);
     let notes = SharedNotes::default();
@@ -207,8 +208,9 @@ async fn execute(
     let deploy_exit = deploy.exit_code(command_result);
 
     let unchanged = unchanged.into_iter().map(|label| (label, Ok(Outcome::Unchanged)));
-    let mut results = labels.into_iter().zip(outcomes).chain(unchanged).collect();
+    let mut results = labels.into_iter().zip(outcomes).chain(unchanged).collect::<Vec<_>>();
     if args.waits_for_manifest() && !was_command_skipped && matches!(deploy_exit, Ok(Exit::Done)) {
+        results.extend(restarted.into_iter().map(|label| (label, Ok(Outcome::Done(Goal::Persisted)))));
         after_deploy::check(args, &deploy.shutdown, expected, &mut results).await;
     }
 
@@ -274,6 +276,8 @@ struct Checked<'a> {
     targets: Vec<AdoptTarget<'a>>,
     /// The labels of those whose templates already have the values.
     unchanged: Vec<String>,
+    /// The labels of those whose undo is deployed without a hold.
+    restarted: Vec<String>,
     /// All that have values, held or not.
     expected: Vec<Expected<'a>>,
     /// A workload that is left out has values that its template lacks, or is still held.
@@ -309,6 +313,26 @@ impl<'a> Checked<'a> {
     }
 }
 
+/// The manifest of a deploy lacks the cuts of a pull request, unless the checkout has them.
+async fn check_one(
+    args: &AdoptArgs,
+    session: &Session,
+    workload: &WorkloadRef,
+    how: Selected,
+) -> Result<AdoptionCheck, PreflightFailure> {
+    let preflight = session.preflight();
+    let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
+    let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
+    let cuts = &adoptable.validated.unmerged_cuts;
+    if cuts.is_empty() || !args.waits_for_manifest() {
+        return Ok(check);
+    }
+
+    let Some(in_git) = Box::pin(args.git.values_at_head(session, workload)).await else { return Ok(check) };
+    let lacking = cuts.settings().filter(|cut| !in_git.gives(cut)).collect();
+    Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
+}
+
 /// Checks every selected workload before any is changed.
 async fn check_all<'a>(
     args: &AdoptArgs,
@@ -316,7 +340,7 @@ async fn check_all<'a>(
     how: Selected,
 ) -> CommandResult<Checked<'a>> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let result = Box::pin(session.preflight().check_adoption(&reference, args.options(), how)).await;
+        let result = Box::pin(check_one(args, session, &reference, how)).await;
         if result.is_err() {
             fail_if_locked(session, &reference).await?;
         }
@@ -352,6 +376,11 @@ async fn check_all<'a>(
                 checked.expected.extend(
                     kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values).not_held()),
                 );
+            }
+            AdoptionCheck::Restarted { reason, workload, values } => {
+                warn_left_out(args, session, &reason, &label);
+                checked.expected.push(Expected::new(session, &label, &workload, &values).restarted());
+                checked.restarted.push(label);
             }
             AdoptionCheck::StillHeld => {
                 warn_still_held(args, session, &reference);
@@ -433,16 +462,13 @@ async fn adopt(
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
         OutputFlag::Text => Screen::new(
-            Box::new(
-                AdoptReporter::new(
-                    label,
-                    adoptable.workload.deployer.clone(),
-                    shared,
-                    session.streams(),
-                    stderr_columns(),
-                )
-                .with_undo_of(&adoptable),
-            ),
+            Box::new(AdoptReporter::new(
+                label,
+                adoptable.workload.deployer.clone(),
+                shared,
+                session.streams(),
+                stderr_columns(),
+            )),
             session.clock.clone(),
         ),
     };

@@ -82,6 +82,13 @@ fn parse_each(words: &[String], namespace: &str, also: Option<WorkloadKind>) -> 
     Ok(workloads)
 }
 
+/// Whether the words name a type that is neither a pod nor a workload that can be resized.
+pub(crate) fn names_other_type(words: &[String]) -> bool {
+    let leading = words.first().filter(|word| words.len() > 1 && !word.contains('/')).map(String::as_str);
+    let mut types = words.iter().filter_map(|word| Some(word.split_once('/')?.0)).chain(leading);
+    refuse_pods(words, "").is_ok() && types.any(|kind| WorkloadKind::parse(kind).is_none())
+}
+
 /// Parses one workload.
 pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandError> {
     parse_with(words, namespace, None)

@@ -19,6 +19,7 @@ pub(crate) use self::survey::Survey;
 use super::args::global::DEFAULT_HEADING;
 use super::commit::planner::tools_for;
 use super::session::Session;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
@@ -56,6 +57,12 @@ impl GitArgs {
     /// For a suggested command that reads the same work tree.
     fn repo_flag(&self) -> String {
         self.repo.as_ref().map(|repo| format!(" --repo {}", shell_quote(&repo.to_string_lossy()))).unwrap_or_default()
+    }
+
+    /// `None` if there is no work tree, or if it does not render the workload.
+    pub(crate) async fn values_at_head(&self, session: &Session, workload: &WorkloadRef) -> Option<ContainerResources> {
+        let (_, reader) = self.open(session).await.ok()?;
+        reader.values_at(workload, &reader.head).await.ok()?
     }
 
     async fn open<'a>(&self, session: &'a Session) -> CommandResult<(Git, BranchReader<'a>)> {

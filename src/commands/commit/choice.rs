@@ -2,21 +2,26 @@
 //!
 //! The record does not see git, so the values are placed once to learn what git has, and again if that changes them.
 
+use std::collections::BTreeSet;
+
 use super::CommitArgs;
 use super::history::History;
+use super::next_steps::Checkout;
 use super::output::CommitItem;
 use super::planner::{Planner, Refusal};
 use crate::commands::branch::BranchReader;
 use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
 use crate::commands::validated_values::{Present, recommendation_of};
-use crate::core::model::resources::{ContainerResources, restrict_to_keys};
+use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::persist::defaulting::with_live_requests;
-use crate::core::record::standing::{Restored, Standing};
+use crate::core::record::standing::{Restored, Standing, lowered};
+use crate::core::rollout::undo::Undo;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::Placement;
+use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 
 pub(super) enum Choice {
@@ -46,6 +51,16 @@ pub(super) struct Chooser<'a> {
     pub signals: &'a Signals,
 }
 
+/// The values that git is to get, given what it has.
+struct Chosen {
+    standing: Standing,
+    restored: Option<Restored>,
+    /// Why other values are left out.
+    left_out: Vec<String>,
+    /// Git lacks nothing but what a rollback has restored.
+    is_undo: bool,
+}
+
 impl Chooser<'_> {
     pub(super) async fn choose(&self, present: &Present) -> CommandResult<Choice> {
         let mut standing = present.standing.clone();
@@ -53,52 +68,161 @@ impl Chooser<'_> {
             standing = standing.for_template(&workload.template);
         }
         let mut values = standing.values_with_all_restored();
-        let (mut reason, mut restored) = (standing.last_lapse().map(ToString::to_string), standing.restored.clone());
+        let lapse = standing.last_lapse().map(ToString::to_string);
         if values.is_empty() {
-            return Ok(Choice::Nothing(reason));
+            return Ok(Choice::Nothing(lapse));
         }
         present.drop_injected(&mut values)?;
-        let first = self.place(present, values.clone(), evidence(present, &standing, restored.as_ref())).await?;
-        let mut replaced = Vec::new();
-        let with_hint = |how: String| format!("{how}; to commit them anyway, name the workload");
-        if let Choice::Placed(item) = &first {
-            let history = History::read(self, present, item).await?;
-            // Values that `allow` has lifted may stay in git for another canary, unless they are deployed.
-            let is_deployed = standing.restored.is_some();
-            let is_allowed = |restored: &Restored| present.record.compacted.allowed_runs.contains(&restored.run);
-            restored = history.restored().filter(|restored| is_deployed || !is_allowed(restored));
-            if self.args.workloads.is_empty()
-                && let Some(how) = restored.as_ref().and_then(|restored| history.undo_replaced(restored))
-            {
-                restored = None;
-                replaced.push(with_hint(how));
-            }
-            let rejected = restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
-            for run in present.standing.validated.keys().filter(|_| self.args.workloads.is_empty()) {
-                if let Some(how) = history.replaced(*run, &rejected) {
-                    standing.validated.remove(run);
-                    replaced.push(with_hint(how));
-                }
-            }
-        }
+
+        let may_be_undo = present.is_undoing();
+        let first_evidence = evidence(present, &standing, standing.restored.as_ref());
+        let first = self.place_as(may_be_undo, present, values.clone(), first_evidence).await?;
+        let Chosen { standing, restored, mut left_out, is_undo } = match &first {
+            Choice::Placed(item) => self.compare_with_git(present, standing, item).await?,
+            Choice::Refused(..) | Choice::Nothing(_) => Chosen {
+                restored: standing.restored.clone(),
+                is_undo: standing.is_undoing,
+                standing,
+                left_out: Vec::new(),
+            },
+        };
+
         let chosen = restrict_to_keys(&standing.values_with(restored.as_ref()), &values);
-        if chosen.is_empty() {
-            reason = replaced.pop().or(reason);
-        }
-        present.warn(replaced);
+        let is_awaited = standing.restored.is_some() || !self.args.workloads.is_empty();
+        let reason = if chosen.is_empty() && !(is_undo && is_awaited) { left_out.pop().or(lapse) } else { None };
+        present.warn(left_out);
         let evidence = evidence(present, &standing, restored.as_ref());
         match first {
-            Choice::Refused(_, refusal) if chosen.is_empty() && !refusal.error.is_about_the_edit() => {
+            Choice::Refused(_, refusal)
+                if chosen.is_empty() && !refusal.error.is_about_the_edit() && !(may_be_undo && is_awaited) =>
+            {
                 Ok(Choice::Nothing(reason))
             }
             Choice::Refused(..) if chosen.is_empty() || chosen == values => Ok(first),
-            // Git has the restored values, and the template does not yet.
+            // Git has the restored values, and the template may not yet.
             Choice::Placed(item) if standing.restored.is_some() && item.placement.changes.is_empty() => {
                 Ok(Choice::Placed(item))
             }
+            Choice::Placed(item) if chosen.is_empty() && is_undo && is_awaited => {
+                let mut placement = Placement::default();
+                placement.deploy.clone_from(&item.placement.deploy);
+                Ok(Choice::Placed(Box::new(CommitItem {
+                    evidence,
+                    placement,
+                    is_adopted: standing.restored.is_none(),
+                    ..*item
+                })))
+            }
             _ if chosen.is_empty() => Ok(Choice::Nothing(reason)),
-            Choice::Placed(item) if chosen == values => Ok(Choice::Placed(Box::new(CommitItem { evidence, ..*item }))),
-            _ => self.place(present, chosen, evidence).await,
+            Choice::Placed(item) if chosen == values && is_undo == may_be_undo => {
+                Ok(Choice::Placed(Box::new(CommitItem { evidence, ..*item })))
+            }
+            _ => self.place_as(is_undo, present, chosen, evidence).await,
+        }
+    }
+
+    async fn compare_with_git(
+        &self,
+        present: &Present,
+        mut standing: Standing,
+        item: &CommitItem,
+    ) -> CommandResult<Chosen> {
+        const ANYWAY: &str = "to commit them anyway, name the workload";
+        let history = History::read(self, present, item).await?;
+        let is_named = !self.args.workloads.is_empty();
+        let mut left_out = Vec::new();
+
+        // Values that `allow` has lifted may stay in git for another canary, unless they are deployed.
+        let allowed_runs = &present.record.compacted.allowed_runs;
+        let mut restored =
+            history.restored().filter(|restored| standing.restored.is_some() || !allowed_runs.contains(&restored.run));
+        if !is_named && let Some(how) = restored.as_ref().and_then(|restored| history.undo_replaced(restored)) {
+            restored = None;
+            left_out.push(format!("{how}; {ANYWAY}"));
+        }
+
+        let rejected = restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
+        for run in present.standing.validated.keys().filter(|_| !is_named) {
+            if let Some(how) = history.replaced(*run, &rejected) {
+                standing.validated.remove(run);
+                left_out.push(format!("{how}; {ANYWAY}"));
+            }
+        }
+
+        let validated = standing.values_with(None);
+        let unmerged = standing.unmerged.settings().filter(|value| validated.has(value) && !rejected.has(value));
+        let cuts = lowered(&unmerged.collect(), [&history.in_git]);
+        if !cuts.is_empty() && (restored.is_some() || self.is_on_deployed_branch(item).await) {
+            standing = standing.without(&cuts);
+            left_out.push(format!(
+                "{} is the cut of a pull request that this branch lacks; merge it and pull",
+                format_values(&cuts)
+            ));
+        }
+
+        let hotfix = undeployed_hotfix(present, &history.in_git);
+        if !hotfix.is_empty() {
+            left_out.push(format!(
+                "git has {}, which replaces the rolled-back value and stays; deploy it as any release",
+                format_values(&hotfix)
+            ));
+        }
+
+        let old = present.undo.as_ref().map(Undo::restored_values).unwrap_or_default();
+        let kept = restrict_to_keys(&standing.values_with(None), item.recommendation.containers());
+        let has_others =
+            kept.settings().any(|value| !history.in_git.gives(&value) && !old.has(&value) && !rejected.has(&value));
+        let is_undo = present.is_undoing()
+            && !has_others
+            && restored == history.restored()
+            && (hotfix.is_empty() || restored.is_some());
+        Ok(Chosen { standing, restored, left_out, is_undo })
+    }
+
+    async fn is_on_deployed_branch(&self, item: &CommitItem) -> bool {
+        let checkout = Checkout::read(self.git, self.session.connection_flags.clone(), self.args, &[]).await;
+        checkout.deployed_branch([&item.placement.deploy]).is_some()
+    }
+
+    /// An undo may change what its merge could: whatever follows the values, and the containers that share their key.
+    async fn place_as(
+        &self,
+        is_undo: bool,
+        present: &Present,
+        values: ContainerResources,
+        evidence: CommitEvidence,
+    ) -> CommandResult<Choice> {
+        if !is_undo {
+            return self.place(present, values, evidence).await;
+        }
+
+        let mut sharers = BTreeSet::new();
+        loop {
+            let planner = self.planner.allowing_followers(true).sharing(sharers.clone(), self.args.allow_shared);
+            let mut choice =
+                Chooser { planner: &planner, ..*self }.place(present, values.clone(), evidence.clone()).await?;
+            if let Choice::Refused(_, refusal) = &choice
+                && let PlacementError::SideEffect { shared: Some(shared), .. } = &refusal.error
+                && !shared.sharers.is_subset(&sharers)
+            {
+                sharers.extend(shared.sharers.iter().cloned());
+                continue;
+            }
+
+            if let Choice::Placed(item) = &mut choice {
+                item.undo.clone_from(&present.undo);
+                let named = sharers
+                    .iter()
+                    .map(|sharer| format!("{sharer}, whose pods are replaced unless it is rolled back and held too"));
+                let lower = lowered(&values, present.workload.iter().map(|live| &live.template));
+                let warning = if lower.is_empty() {
+                    String::new()
+                } else {
+                    format!("; they get less: {}", format_values(&lower))
+                };
+                item.placement.shared_with.extend(named.map(|sharer| sharer + &warning));
+            }
+            return Ok(choice);
         }
     }
 
@@ -124,6 +248,7 @@ impl Chooser<'_> {
             placement: Placement::default(),
             sharers: self.planner.options().sharers.clone(),
             left_out: Vec::new(),
+            undo: None,
             commit: None,
             is_staged: false,
             objection: None,
@@ -133,6 +258,19 @@ impl Chooser<'_> {
             Err(refusal) => Choice::Refused(Box::new(item), refusal),
         })
     }
+}
+
+/// What git has in place of both a rolled-back value and the restored one.
+fn undeployed_hotfix(present: &Present, in_git: &ContainerResources) -> ContainerResources {
+    let (Some(restored), Some(live)) = (&present.standing.restored, &present.workload) else {
+        return ContainerResources::new();
+    };
+    let in_slots = restrict_to_keys(in_git, &restored.values);
+    let known = present.standing.values();
+    in_slots
+        .settings()
+        .filter(|value| !restored.values.has(value) && !known.has(value) && !live.template.gives(value))
+        .collect()
 }
 
 pub(super) fn evidence(present: &Present, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {

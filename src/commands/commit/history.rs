@@ -20,7 +20,7 @@ const MAX_COMMITS: usize = 25;
 pub(super) struct History<'a> {
     present: &'a Present,
     /// What git has for the containers of the edit.
-    in_git: ContainerResources,
+    pub in_git: ContainerResources,
     /// The commits since the oldest run that git disagrees with.
     contents: SourceHistory,
     /// Neither a shallow clone nor the limit hides any of those commits.

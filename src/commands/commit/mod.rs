@@ -161,7 +161,10 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     if selected.is_empty() && args.from.is_none() {
         write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
     }
-    Box::pin(finish(&chooser, edits, unread)).await
+    let evictions = next_steps::other_evictions(&selected, &edits.items, &session.connection_flags);
+    let exit = Box::pin(finish(&chooser, edits, unread)).await?;
+    write_stderr(&evictions);
+    Ok(exit)
 }
 
 /// Shows or commits the planned edits. `unread`: the workloads that were refused before planning.
@@ -204,11 +207,13 @@ async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items
     }
 }
 
-/// After the rollout, the earlier commits of `commit -f` or of a review branch still have to be deployed.
+/// After the rollout, the earlier commits of `commit -f`, of a review branch or of an undo still have to be deployed.
 async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
     let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
     let is_reviewed = |item: &CommitItem| item.evidence.review.is_some() || checkout.git_flags.is_some();
-    let waiting = items.iter().filter(|item| !item.is_adopted && is_reviewed(item));
+    let waiting = items.iter().filter(|item| {
+        (!item.is_adopted && is_reviewed(item)) || item.undo.as_ref().is_some_and(|undo| !undo.steps.is_empty())
+    });
     let waiting = waiting.map(Committed::in_git).collect::<Vec<_>>();
     if !waiting.is_empty() {
         write_stderr(&admission::unless_objected(items, checkout.next_steps(&waiting)));

@@ -14,6 +14,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{sanitize, wrap_hanging};
@@ -42,6 +43,8 @@ pub(crate) struct CommitItem {
     pub sharers: BTreeSet<Sharer>,
     /// Why the values of some containers are not part of the edit.
     pub left_out: Vec<PlacementError>,
+    /// Set if the edit is a step of this undo, and nothing else.
+    pub undo: Option<Undo>,
     /// The commit ID, once committed.
     pub commit: Option<String>,
     /// `--no-commit` has staged the edit.

@@ -61,7 +61,9 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
         if present.standing.values_with_all_restored().is_empty() {
             return Err(present.standing.refusal(&workload).into());
         }
-        reject_unhealthy(args, &present)?;
+        if !present.is_undoing() {
+            reject_unhealthy(args, &present)?;
+        }
         selected.push(present);
     }
     if !args.workloads.is_empty() {
@@ -119,7 +121,8 @@ pub(super) fn workload_label(workload: &WorkloadRef) -> String {
     format!("{workload} in {}", workload.namespace)
 }
 
-/// Plans each workload's edit. If workloads were named on the command line, a failure ends the command.
+/// Plans each workload's edit. If workloads were named on the command line, a failure ends the command, unless it
+/// would stop the undo of others.
 pub(super) async fn plan_edits(
     chooser: &Chooser<'_>,
     selected: &[Present],
@@ -158,14 +161,18 @@ async fn plan_each(
         let item = match choice {
             Ok(Choice::Placed(item)) => {
                 // A named workload has been checked, even if git has its values.
-                let is_unchecked = args.workloads.is_empty() || proposed.is_some();
-                let writes_validated = !item.placement.changes.is_empty() && !item.evidence.validated.is_empty();
+                let is_unchecked = args.workloads.is_empty() || proposed.is_some() || present.is_undoing();
+                let writes_validated =
+                    !item.placement.changes.is_empty() && !item.evidence.validated.is_empty() && item.undo.is_none();
                 let health = if is_unchecked && writes_validated { reject_unhealthy(args, present) } else { Ok(()) };
                 health.and(reject_dirty(git, &planner.dirty, &item.placement)).map(|()| *item)
             }
             Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || args.from.is_some() || proposed.is_some() => {
                 report_left_out(&name, reason);
                 continue;
+            }
+            Ok(Choice::Nothing(Some(reason))) if !present.standing.unmerged.is_empty() => {
+                Err(CommandError::refused(format!("nothing to commit for {name}: {reason}")))
             }
             Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
             Ok(Choice::Refused(item, refusal))
@@ -195,7 +202,9 @@ async fn plan_each(
                 planner.update(|repository| repository.apply(item.placement.files.clone()));
                 items.push(item);
             }
-            Err(error) if args.workloads.is_empty() => refused.push(Refused::skip(&present.reference, &error)),
+            Err(error) if args.workloads.is_empty() || (selected.len() > 1 && present.is_undoing()) => {
+                refused.push(Refused::skip(&present.reference, &error))
+            }
             Err(error) => return Err(error),
         }
     }

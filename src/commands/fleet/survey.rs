@@ -4,7 +4,7 @@ use futures::stream::{StreamExt as _, iter};
 use tokio::time::Instant;
 
 use crate::commands::args::rollout::RolloutArgs;
-use crate::commands::control::{ControlRequest, ControlTarget, require_permissions};
+use crate::commands::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
 use crate::commands::session::{CONCURRENT_READS, Session, inform};
@@ -207,14 +207,14 @@ async fn survey_control(
     let is_unvalidated = record.run.as_ref().and_then(Run::outcome).is_some_and(|outcome| !outcome.is_validated());
     member.doubt = is_unvalidated.then_some("its last run was not validated");
     // Preflight prints the warnings when the workload starts.
-    let run = match request.select_run(session, selected, (&workload, &record), &|_| {}).await? {
-        Ok(selected) => selected.run,
-        Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
-    };
+    let SelectedRun { run, warnings, .. } =
+        match request.select_run(session, selected, (&workload, &record), &|_| {}).await? {
+            Ok(selected) => selected,
+            Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
+        };
     if request.action == ControlAction::RollBack && !request.args.yes {
         // These belong before the prompt too.
-        let named =
-            control::rollback_warnings(&run).into_iter().map(|warning| format!("{}: {warning}", member.workload));
+        let named = warnings.into_iter().map(|warning| format!("{}: {warning}", member.workload));
         session.warn(&named.collect::<Vec<_>>());
     }
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();

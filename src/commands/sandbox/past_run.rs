@@ -12,7 +12,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::record::journal::{Entry, Generations, RunStarted, SelectedPod};
+use crate::core::record::journal::{Entry, Generations, RunStarted, RunTask, SelectedPod};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
 use crate::error::CommandResult;
@@ -58,6 +58,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         rescue: None,
         overruled: [].into(),
         not_admitted: None,
+        task: RunTask::Rollout,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -33,6 +33,7 @@ use crate::core::record::journal::Record;
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::standing::{Standing, Todo};
 use crate::core::rollout::final_check::FinalCheck;
+use crate::core::rollout::undo::Undo;
 use crate::core::status::followup::{FollowUp, Purpose};
 use crate::core::status::{Status, next_subcommands, scheduled_check_exit};
 use crate::engine::final_check::read_cached;
@@ -344,12 +345,13 @@ async fn read_present(session: &Session, rows: &mut [StatusRow]) {
             Ok(Some((workload, pods))) => {
                 let check = FinalCheck::of(record, &workload, pods.iter(), session.clock.now());
                 let standing = Standing::of(record, Some(&workload), pods.iter());
+                let undo = Undo::of(record.run.as_ref(), &standing, &workload, pods.iter(), session.clock.now());
                 // `status` names the owner.
                 let names_owner =
                     (workload.owner().is_some() && standing.todo == Todo::Keep && record.active().is_none())
                         .then(|| vec!["status"]);
-                row.subcommands =
-                    names_owner.or_else(|| Some(next_subcommands(&workload, record, &row.holder, &standing, &check)));
+                row.subcommands = names_owner
+                    .or_else(|| Some(next_subcommands(&workload, record, &row.holder, &standing, &check, &undo)));
                 check
             }
             Ok(None) => FinalCheck::WorkloadGone,

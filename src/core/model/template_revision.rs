@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::resources::ContainerResources;
+use super::resources::{ContainerResources, Setting};
 
 /// The most revisions that one run records.
 const MAX_RECORDED: usize = 12;
@@ -17,6 +17,12 @@ pub struct TemplateRevision {
     #[serde(default, rename = "firstReleased", skip_serializing_if = "Option::is_none")]
     pub first_released: Option<Timestamp>,
     pub template: ContainerResources,
+}
+
+/// Whether the template has the value, and has got it from a release after this time.
+pub(crate) fn is_released_after(revisions: &[TemplateRevision], value: &Setting, time: Timestamp) -> bool {
+    let first = revisions.iter().rev().take_while(|revision| revision.template.gives(value)).last();
+    first.is_some_and(|revision| revision.since > Some(time))
 }
 
 /// What a run records of `revisions`, because the controller prunes them: those from the number `first` on that changed

@@ -52,7 +52,7 @@ use crate::core::analysis::usage::UsageHistory;
 use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::resize_errors::ResizePatchResult;
-use crate::core::record::journal::{Record, RunStarted};
+use crate::core::record::journal::{Record, RunStarted, RunTask};
 use crate::core::record::persist::{self, Persist, TemplateResources};
 use crate::core::record::run::policy::Policy;
 use crate::core::record::startup::StartupMode;
@@ -432,6 +432,7 @@ impl PreflightReport {
             rescue: self.safety.rescue.clone(),
             overruled: self.safety.overruled.clone(),
             not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
+            task: RunTask::Rollout,
             job: None,
             known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),

@@ -14,7 +14,7 @@ impl Retraction {
     /// the template has, are left out.
     pub(crate) fn find(record: &Record, standing: &ContainerResources, template: &ContainerResources) -> Option<Self> {
         let mut recent = record.all_runs().into_iter().rev().take(2);
-        let run = recent.find(|run| run.validated_at().is_some() && run.outcome.cause().is_some())?;
+        let run = recent.find(|run| run.has_passed() && run.outcome.cause().is_some())?;
 
         let tried = run.started.target.settings();
         let values: ContainerResources = tried.filter(|one| !standing.has(one) && !template.gives(one)).collect();

@@ -1,10 +1,11 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::capacity::preemption::RollbackCapacity;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::record::journal::{Entry, PodDisposition, Record, Run, Stage};
+use crate::core::record::journal::{Entry, PodDisposition, Record, Run, RunStarted, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::lowered;
@@ -34,6 +35,8 @@ pub struct ControlIntent {
     replaced_edits: Option<ReplacedEdits>,
     /// The values may be tried again without `allow`.
     withdraws_nothing: bool,
+    /// The run to record first, if the last one has not made the change.
+    new_run: Option<Box<RunStarted>>,
 }
 
 /// Why an action does not apply.
@@ -45,6 +48,18 @@ pub enum ControlError {
     },
     RolledBack {
         run: u32,
+    },
+    /// Neither a pod nor the template has the last change.
+    Undone,
+    /// The pods need no rollback, but other steps remain.
+    UndoUnfinished,
+    /// A release has cut the values of the last run further, which this command undoes.
+    Overtaken {
+        undo: Box<Suggestion>,
+    },
+    /// A container cannot have these earlier amounts beside its other values.
+    NotRestorable {
+        old: ContainerResources,
     },
     /// An admission policy put the values into the template, so new pods would get them again.
     Persisted {
@@ -131,6 +146,7 @@ impl ControlAction {
                 has_pods_to_restore,
                 replaced_edits: None,
                 withdraws_nothing: false,
+                new_run: None,
             },
         ))
     }
@@ -169,9 +185,23 @@ impl ControlAction {
 }
 
 impl ControlIntent {
+    /// The rollback of a change that `started` stands for.
+    pub(super) fn of_new_run(started: RunStarted, replaced: ReplacedEdits) -> Self {
+        Self {
+            action: ControlAction::RollBack,
+            run: started.run - 1,
+            skipped_step: None,
+            approved_step: None,
+            has_pods_to_restore: true,
+            replaced_edits: Some(replaced),
+            withdraws_nothing: false,
+            new_run: Some(Box::new(started)),
+        }
+    }
+
     /// Extends a rollback to the earlier runs of the same change.
-    pub(crate) fn undoing_edits(self, run: &Run, timelines: &ValueTimelines) -> Self {
-        Self { replaced_edits: edits_to_undo(run, timelines), ..self }
+    pub(super) fn undoing_edits(self, run: &Run, edits: Option<ReplacedEdits>) -> Self {
+        Self { replaced_edits: edits_to_undo(run, edits), ..self }
     }
 
     /// For `rollback --from git`, which withdraws nothing, and leaves the raises of earlier runs.
@@ -193,6 +223,19 @@ impl ControlIntent {
         if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
             return Err(ControlError::RunChanged { confirmed: self.run, current: run.started.run, by: run.by.clone() });
         }
+        if let Some(started) = &self.new_run {
+            if let Some(run) = record.active() {
+                return Err(ControlError::RunChanged {
+                    confirmed: started.run,
+                    current: run.started.run,
+                    by: run.by.clone(),
+                });
+            }
+            let request = Entry::RollbackStarted { cause: Cause::Requested { by: by.to_owned() }, is_abort: false };
+            let edits = self.replaced_edits.clone().map(Entry::EditsUndone);
+            return Ok([Entry::RunStarted(started.clone()), request].into_iter().chain(edits).collect());
+        }
+
         let (run, rechecked) =
             self.action.select_given_pods(record, self.skipped_step.is_some(), self.has_pods_to_restore)?;
         match self.approved_step.zip(rechecked.approved_step) {
@@ -223,20 +266,28 @@ impl ControlIntent {
 impl ControlError {
     /// Whether there is nothing to do, which counts as success in a fleet.
     pub(crate) const fn is_noop(&self) -> bool {
-        matches!(self, Self::NoRun | Self::Ended { .. } | Self::RolledBack { .. } | Self::OtherValues { .. })
+        matches!(
+            self,
+            Self::NoRun
+                | Self::Undone
+                | Self::UndoUnfinished
+                | Self::Ended { .. }
+                | Self::RolledBack { .. }
+                | Self::OtherValues { .. }
+        )
     }
 }
 
 /// A rollback that has begun keeps its goal, so a failed canary returns to the edit before it.
-fn edits_to_undo(run: &Run, timelines: &ValueTimelines) -> Option<ReplacedEdits> {
+fn edits_to_undo(run: &Run, edits: Option<ReplacedEdits>) -> Option<ReplacedEdits> {
     let has_begun =
         ControlAction::Resume.restores(run) || run.outcome().is_some_and(|outcome| outcome.cause().is_some());
-    if has_begun || run.pods.is_empty() { None } else { timelines.edits_replaced_by(&run.started) }
+    if has_begun || run.pods.is_empty() { None } else { edits }
 }
 
-/// The run with the baselines that `rollback` would restore.
+/// The run with the baselines from before its branch.
 pub(crate) fn with_edits_undone(run: &Run, timelines: &ValueTimelines) -> Run {
-    undoing(run, edits_to_undo(run, timelines))
+    undoing(run, edits_to_undo(run, timelines.edits_replaced_by(&run.started)))
 }
 
 fn undoing(run: &Run, edits: Option<ReplacedEdits>) -> Run {
@@ -317,6 +368,7 @@ pub(crate) mod tests {
             rescue: None,
             overruled: [].into(),
             not_admitted: None,
+            task: crate::core::record::journal::RunTask::Rollout,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),
@@ -352,6 +404,7 @@ pub(crate) mod tests {
         let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
         let intent = ControlIntent {
             withdraws_nothing: false,
+            new_run: None,
             action: ControlAction::Resume,
             run,
             skipped_step,
@@ -393,6 +446,7 @@ pub(crate) mod tests {
         let record = record(vec![Entry::Stopped(StopReason::AwaitingApproval { step: 1 })]);
         let intent = ControlIntent {
             withdraws_nothing: false,
+            new_run: None,
             action: ControlAction::Resume,
             run: 1,
             skipped_step: None,

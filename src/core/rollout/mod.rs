@@ -2,7 +2,7 @@
 //!
 //! Start with [`machine`], which turns an [`observation`] into effects and events. Before it, [`intent`] and [`control`]
 //! record what a command asks for, and [`fleet`] schedules many workloads. [`adopt`] takes the values into the template.
-//! After it, [`final_check`] gives the [`outcome`].
+//! After it, [`final_check`] gives the [`outcome`]. [`undo`] says how a change is taken back.
 
 pub mod adopt;
 pub mod control;
@@ -15,4 +15,5 @@ pub mod machine;
 pub mod observation;
 pub mod outcome;
 pub mod run_result;
+pub mod undo;
 pub mod wait_reason;

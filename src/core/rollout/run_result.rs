@@ -82,6 +82,9 @@ pub struct RunResult {
     /// The custom resource that controls the workload, as `Kind name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
+    /// The step of an undo that no command takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remaining_edit: Option<String>,
     /// Suggested next commands, most likely first.
     pub next: Vec<Suggestion>,
 }

@@ -1,6 +1,7 @@
 //! Whether `adopt` or `rollout` would be refused, so that `status` suggests only commands that work.
 
 use super::Status;
+use super::suggestions::is_undo_next;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::keeping::MERGE_BRANCH;
 use crate::core::model::suggestion::keeping::suggestion;
@@ -13,6 +14,7 @@ use crate::core::record::standing::{Standing, Todo};
 use crate::core::rollout::adopt::preflight::check_workload;
 use crate::core::rollout::adopt::{AdoptableValues, WorkloadSnapshot};
 use crate::core::rollout::observation::Observation;
+use crate::core::rollout::undo::Undo;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionBlocker {
@@ -78,7 +80,11 @@ impl Status {
         // Reverted values do not stand, so nothing replaces the `adopt` that would take them up again.
         let omits_adopt = self.adoption_blocker.is_some() && matches!(self.standing.todo, Todo::Accept(_));
         let subcommands = self.subcommands.iter().filter(|subcommand| !omits_adopt || **subcommand != "adopt");
-        let others = self.eviction.clone().into_iter().chain(subcommands.map(resolve));
+        // They are the first subcommands, and have their own operands.
+        let undo = self.undo.as_ref().filter(|undo| is_undo_next(undo, &self.standing, &self.final_check));
+        let steps = undo.map(Undo::commands).unwrap_or_default();
+        let others = subcommands.skip(steps.len()).map(resolve);
+        let others = steps.into_iter().chain(others);
         self.remedy.clone().into_iter().chain(others.filter(|other| Some(other) != self.remedy.as_ref())).collect()
     }
 

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
+use crate::core::rollout::undo::Undo;
 
 pub(crate) use self::suggestions::{admission_objection, next_subcommands, recorded_subcommands};
 use super::model::managed_by::Deployer;
@@ -38,7 +39,6 @@ use crate::core::record::standing::Standing;
 use crate::core::rollout::event::PodEvent;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::machine::inspection::{RunInspection, inspect_run};
-use crate::core::rollout::machine::next::evict_deferred;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
 
 /// A snapshot of a workload.
@@ -80,8 +80,8 @@ pub struct Status {
     pub standing: Standing,
     /// The subcommands to suggest, before `adoption_blocker` is considered.
     pub subcommands: Vec<&'static str>,
-    /// The command that finishes a rollback which a full node defers.
-    pub eviction: Option<Suggestion>,
+    /// `None` if the workload is gone.
+    pub undo: Option<Undo>,
     /// See [`WorkloadView::required_collision_count`](super::model::workload::WorkloadView::required_collision_count).
     pub required_collision_count: Option<i64>,
     /// Why `adopt` would be refused, if that is known.
@@ -171,10 +171,6 @@ struct NewPodSources<'a> {
     policy: &'a ContainerResources,
 }
 
-fn was_rolled_back(run: &Run) -> bool {
-    run.outcome().and_then(RunOutcome::cause).is_some()
-}
-
 /// Builds the snapshot. `ready_since` comes from the previous snapshot.
 pub fn status(
     workload: WorkloadRef,
@@ -212,19 +208,22 @@ pub fn status(
     };
     let parent = view.and_then(|view| view.related.first()).filter(|_| workload.kind.may_have_parent());
     let standing = Standing::of(&record, view, observation.pods.values());
-    let subcommands = view.map(|view| next_subcommands(view, &record, &holder, &standing, &final_check));
+    let undo = view.map(|view| Undo::of(run, &standing, view, observation.pods.values(), observation.now));
+    let subcommands = view
+        .zip(undo.as_ref())
+        .map(|(view, undo)| next_subcommands(view, &record, &holder, &standing, &final_check, undo));
     let mut subcommands = subcommands.unwrap_or_else(|| vec!["history"]);
     subcommands
         .retain(|subcommand| *subcommand != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
     let views = observation.pods.values().collect::<Vec<_>>();
     let troubles = trouble::troubles(&views, &record, &standing.cuts(observation.now), observation.now);
     Status {
-        remedy: trouble::remedy(&troubles, &workload, &views, &record),
+        remedy: undo.as_ref().and_then(|undo| trouble::remedy(&troubles, undo, &views, &record)),
         troubles,
         adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
         standing,
         subcommands,
-        eviction: run.filter(|run| was_rolled_back(run)).and_then(|run| evict_deferred(run, observation)),
+        undo,
         required_collision_count: argo::required_collision_count(observation.workload.view(), &record, observation.now),
         unhealthy: final_check.crashed().to_vec(),
         final_check,

@@ -2,17 +2,15 @@
 
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::resources::contains_values;
-use crate::core::model::suggestion::keeping::{
-    MERGE_BRANCH, bypasses_operator, persist_subcommand, restore_subcommands,
-};
+use crate::core::model::suggestion::keeping::{MERGE_BRANCH, bypasses_operator, persist_subcommand};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::record::evidence::recheck::objecting;
 use crate::core::record::journal::{Record, Run, Stage};
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::{LapseReason, Standing, Todo};
 use crate::core::rollout::final_check::FinalCheck;
+use crate::core::rollout::undo::Undo;
 
 /// Admission's recorded objection to the values that are left to keep. The last of their runs has asked about all.
 pub(crate) fn admission_objection(record: &Record, standing: &Standing) -> Option<String> {
@@ -30,10 +28,18 @@ pub(crate) fn next_subcommands(
     holder: &LeaseHolder,
     standing: &Standing,
     check: &FinalCheck,
+    undo: &Undo,
 ) -> Vec<&'static str> {
     let Some(run) = &record.run else { return Vec::new() };
     let (reference, managed_by) = (&workload.reference, workload.managed_by);
-    let undo = can_roll_back(run).then_some("rollback");
+    if is_undo_next(undo, standing, check) {
+        // A pod that does not fit may do so later.
+        let retry = undo.eviction().filter(|_| !undo.subcommands().contains(&"rollback")).map(|_| "rollback");
+        return undo.subcommands().into_iter().chain([retry.unwrap_or("history")]).collect();
+    }
+
+    let remaining = undo.subcommands();
+    let undo = undo.can_roll_back().then_some("rollback");
     let is_rolled_back = matches!(run.outcome(), Some(RunOutcome::RolledBack { .. }));
     let mut subcommands = match (run.outcome(), &standing.todo) {
         (None, _) => recorded_subcommands(reference, managed_by, run, holder),
@@ -43,7 +49,7 @@ pub(crate) fn next_subcommands(
         _ if check.evicting_run() == Some(run.started.run) => undo.into_iter().chain(["history"]).collect(),
         // It names the old value.
         _ if check.evicting_run().is_some() => vec!["status --verify", "history"],
-        _ if check.keeps_values() && is_rolled_back => vec!["rollback", "history"],
+        (Some(RunOutcome::RollbackIncomplete { .. }), _) if check.problems().is_empty() => vec!["history"],
         _ if !run.is_validated() && !is_rolled_back => recorded_subcommands(reference, managed_by, run, holder),
         _ if admission_objection(record, standing).is_some() => undo.into_iter().chain(["history"]).collect(),
         // `adopt` gives a pod only the values of the last run.
@@ -52,7 +58,7 @@ pub(crate) fn next_subcommands(
         {
             vec!["rollout", "history"]
         }
-        (_, Todo::Restore) => [restore_subcommands(reference, managed_by), vec!["history"]].concat(),
+        (_, Todo::Restore) => [remaining, vec!["history"]].concat(),
         // A stale manifest reverts values by accident.
         (Some(RunOutcome::Persisted), Todo::Accept(_))
             if standing.last_lapse().is_some_and(|lapse| lapse.reason == LapseReason::Reverted) =>
@@ -82,7 +88,13 @@ pub(crate) fn next_subcommands(
         (_, Todo::Nothing) => recorded_subcommands(reference, managed_by, run, holder),
     };
     subcommands.retain(|subcommand| workload.owner().is_none() || !bypasses_operator(subcommand, ""));
+    subcommands.retain(|subcommand| *subcommand != "rollback" || undo.is_some());
     subcommands
+}
+
+/// Whether finishing an undo comes first. After a later rollout, the template gets its values with the restored ones.
+pub(super) fn is_undo_next(undo: &Undo, standing: &Standing, check: &FinalCheck) -> bool {
+    !undo.steps.is_empty() && (standing.is_undoing || standing.restored.is_none() || check.keeps_values())
 }
 
 /// The subcommands that the record alone suggests.

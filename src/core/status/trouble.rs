@@ -9,13 +9,12 @@ use serde::Serialize;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::model::resize::applied_resources;
-use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
-use crate::core::model::suggestion::{Suggestion, command};
-use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::record::evidence::oom::{kill_at_current_limit, with_memory_limit};
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::timeline::Cut;
+use crate::core::rollout::undo::Undo;
 
 /// For how long an eviction counts, or an OOM kill from which the pod has recovered. It covers a daily peak.
 const RECENT: Duration = Duration::from_hours(24);
@@ -118,22 +117,12 @@ pub(super) fn troubles(pods: &[&PodView], record: &Record, cuts: &[Cut], now: Ti
 }
 
 /// The undo of the cut that has caused OOM kills, or else a rollout of twice the limit.
-pub(super) fn remedy(
-    troubles: &[Trouble],
-    workload: &WorkloadRef,
-    pods: &[&PodView],
-    record: &Record,
-) -> Option<Suggestion> {
-    let undoable_run = record.run.as_ref().filter(|run| can_roll_back(run)).map(|run| run.started.run);
+pub(super) fn remedy(troubles: &[Trouble], undo: &Undo, pods: &[&PodView], record: &Record) -> Option<Suggestion> {
     let mut values = ContainerResources::new();
     for Trouble { kind, cut, .. } in troubles {
         let TroubleKind::OomKilled { container, limit: Some(limit) } = kind else { continue };
         // A resize cannot take an added limit away.
         let old_limit = cut.as_ref().and_then(|cut| cut.old);
-        let cutting_run = cut.as_ref().and_then(|cut| cut.by.run());
-        if old_limit.is_some() && cutting_run.is_some() && cutting_run == undoable_run {
-            return Some(command("rollback", workload));
-        }
 
         let in_active_run =
             record.active().and_then(|run| run.started.target.get(container)?.get(ResourceKey::LimitsMemory));
@@ -148,5 +137,5 @@ pub(super) fn remedy(
             values.insert(container.clone(), with_memory_limit(container, wanted, pods.iter().copied()));
         }
     }
-    (!values.is_empty()).then(|| command("rollout", workload).with_flags(&format_set_flags(&values)))
+    undo.of_cuts(&troubles.iter().filter_map(|trouble| trouble.cut.as_ref()).collect::<Vec<_>>(), &values)
 }

@@ -42,16 +42,23 @@ pub enum AdoptionCheck {
     },
     /// It needs no new hold, but an earlier command has not ended its own, so a deploy may not reach the pods.
     StillHeld,
+    /// It cannot be held for this reason, and the deploy finishes its undo all the same.
+    Restarted {
+        reason: String,
+        workload: Box<WorkloadView>,
+        values: ContainerResources,
+    },
 }
 
 impl PreflightRunner<'_> {
     /// Runs the preflight checks of the `adopt` command. A refusal ends that command, so only a workload that needs a hold
-    /// is refused, or a named one with nothing to keep or without a deploy.
+    /// is refused, or a named one with nothing to keep or without a deploy. `left_out` has values that the manifest lacks.
     pub async fn check_adoption(
         &self,
         reference: &WorkloadRef,
         options: AdoptOptions,
         selected: Selected,
+        left_out: &ContainerResources,
     ) -> Result<AdoptionCheck, PreflightFailure> {
         self.require_adopt_permissions(reference).await?;
         self.require_startup_permissions(&reference.namespace, options.verify_startup).await?;
@@ -59,7 +66,7 @@ impl PreflightRunner<'_> {
         let (record, pods) = (self.open(&workload).await?.record, self.cluster.pods(&workload).await?.pods);
         let standing = Standing::of(&record, Some(&workload), pods.iter());
         let standing = if selected == Selected::Implicitly { standing } else { standing.revived(&record) };
-        let standing = standing.for_template(&workload.template);
+        let standing = standing.without(left_out).for_template(&workload.template);
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
         let is_still_held = record.active().is_some_and(Run::may_hold_workload);
         if !has_values && !is_named && !is_still_held {
@@ -87,10 +94,7 @@ impl PreflightRunner<'_> {
                 match Adoptable::check(workload.clone(), &record, &standing, &pods, options, self.version.minor, now) {
                     Ok(mut adoptable) => {
                         adoptable.warnings.extend(next_pod.not_checked);
-                        let undo = self.try_next_pod(&adoptable.workload, &change.of_undo()).await;
-                        adoptable
-                            .warnings
-                            .extend(undo.objection.map(|objection| format!("with the restored values, {objection}")));
+                        adoptable.warnings.extend(self.objection_to_undo(&workload, &change).await);
                         self.check_template(adoptable, &pods, options).await
                     }
                     Err(error) => Err(PreflightFailure::Refused(error)),
@@ -99,6 +103,13 @@ impl PreflightRunner<'_> {
         };
         match checked {
             Err(PreflightFailure::Refused(_)) if is_optional && is_still_held => Ok(AdoptionCheck::StillHeld),
+            Err(PreflightFailure::Refused(error)) if is_deploy && standing.is_undoing && record.active().is_none() => {
+                Ok(AdoptionCheck::Restarted {
+                    reason: error.to_string(),
+                    workload: Box::new(workload),
+                    values: standing.values(),
+                })
+            }
             Err(PreflightFailure::Refused(error)) if is_optional => {
                 let lacks_values = lacks_values || options.verify_startup.is_some();
                 let kept = Some((Box::new(workload), standing.values()));
@@ -106,6 +117,11 @@ impl PreflightRunner<'_> {
             }
             result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }
+    }
+
+    async fn objection_to_undo(&self, workload: &WorkloadView, change: &TemplateChange) -> Option<String> {
+        let objection = self.try_next_pod(workload, &change.of_undo()).await.objection?;
+        Some(format!("with the restored values, {objection}"))
     }
 
     pub(crate) async fn check_template(

@@ -18,7 +18,6 @@ use crate::core::base::level::Level;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::suggestion::{Suggestion, Verb, command, deploy_command};
 use crate::core::record::run::outcome::{Conclusion, RunOutcome};
-use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::event::Event;
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::core::rollout::run_result::RunResult;
@@ -34,7 +33,6 @@ pub(crate) struct AdoptReporter {
     /// The hold is reported only once.
     has_reported_hold: bool,
     deployer: Option<Box<Deployer>>,
-    undo: Option<Suggestion>,
     is_single: bool,
     is_wide: bool,
     shared: SharedNotes,
@@ -55,19 +53,10 @@ impl AdoptReporter {
             flags: streams.flags,
             has_reported_hold: false,
             deployer,
-            undo: None,
             is_single: false,
             is_wide: streams.is_wide,
             shared,
         }
-    }
-
-    /// Offers a rollback in the summary, unless the adoption is itself the end of an undo.
-    pub(crate) fn with_undo_of(mut self, adoptable: &Adoptable) -> Self {
-        if !adoptable.validated.finishes_undo {
-            self.undo = Some(Suggestion::kapr("rollback").on(&adoptable.workload.reference));
-        }
-        self
     }
 
     fn log(&mut self, message: &str) {
@@ -117,8 +106,9 @@ impl AdoptReporter {
                 .caveats
                 .extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
         }
+        let undo = result.next.iter().find(|next| next.verb == Verb::Rollback);
         let adopted =
-            Adopted { undo: self.undo.clone().map(|undo| self.flags.show(undo)), has_kept_pods: result.has_kept_pods };
+            Adopted { undo: undo.map(|undo| self.flags.show(undo.clone())), has_kept_pods: result.has_kept_pods };
         self.shared.lock().adopted.insert(self.workload.clone(), adopted);
         for line in lines {
             self.log(&line);
@@ -133,9 +123,11 @@ impl AdoptReporter {
             self.log(
                 "without a hold, a deploy of these values replaces the pods; if they are pushed, run adopt again now",
             );
-        } else if let Some(commit) = result.next.iter().find(|next| next.verb == Verb::Commit) {
+        } else {
             // `result.next` includes `commit` only if the values did not come from a manifest.
-            self.shared.lock().add_commit(commit, &self.flags);
+            for step in result.next.iter().filter(|next| matches!(next.verb, Verb::Commit | Verb::Evict)) {
+                self.shared.lock().add_step(step, &self.flags);
+            }
         }
     }
 }

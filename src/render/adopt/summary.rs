@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Suggestion, Verb};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::rollout::outcome::{Goal, Outcome};
+use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::state_style::{BAD, GOOD};
-use crate::render::rollout::wording::command_label;
 use crate::render::term::table::{Column, DETAIL_INDENT, Table};
 use crate::render::term::text;
 
@@ -45,13 +45,13 @@ pub(super) struct Notes {
     /// By label. The outcome of its row says whether the adoption has held.
     pub adopted: BTreeMap<String, Adopted>,
     pub checks: Vec<(Checks, CheckScope, bool)>,
-    commits: Vec<(Suggestion, ConnectionFlags)>,
+    steps: Vec<(Suggestion, ConnectionFlags)>,
 }
 
 impl Notes {
-    pub(super) fn add_commit(&mut self, commit: &Suggestion, flags: &ConnectionFlags) {
-        if !self.commits.iter_mut().any(|(known, own)| own == flags && known.merge(commit)) {
-            self.commits.push((commit.clone(), flags.clone()));
+    pub(super) fn add_step(&mut self, step: &Suggestion, flags: &ConnectionFlags) {
+        if !self.steps.iter_mut().any(|(known, own)| own == flags && known.merge(step)) {
+            self.steps.push((step.clone(), flags.clone()));
         }
     }
 
@@ -83,15 +83,16 @@ impl SharedNotes {
         let runs =
             notes.checks.iter().map(|(checks, scope, is_single)| (*checks, scope, *is_single)).collect::<Vec<_>>();
         let caveats = notes.caveats.iter().cloned().chain(Caveats::of_runs(&runs).brief(columns));
-        for line in caveats.chain(notes.commits.first().map(|_| COMMIT_ADVICE.to_owned())) {
+        let needs_commit = notes.steps.iter().any(|(step, _)| step.verb == Verb::Commit);
+        for line in caveats.chain(needs_commit.then(|| COMMIT_ADVICE.to_owned())) {
             let _ = writeln!(summary, "{}", text::wrap_hanging(&text::sanitize(&line), columns));
         }
         let persisted = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted));
         let adopted = persisted.filter_map(|row| notes.adopted.get(&row.label)).collect::<Vec<_>>();
         let _ = writeln!(summary, "{}", text::wrap_hanging(&totals(&rows, &adopted), columns));
-        for (commit, flags) in &notes.commits {
-            let _ = writeln!(summary, "{}  {}", command_label(commit), flags.show(commit.clone()));
-            if let Some(export) = flags.without_git(commit) {
+        for (step, flags) in &notes.steps {
+            let _ = writeln!(summary, "{:<12}  {}", command_label(step), flags.show(step.clone()));
+            if let Some(export) = flags.without_git(step) {
                 let _ = writeln!(summary, "{WITHOUT_GIT:<12}  {}", flags.show(export));
             }
         }
@@ -106,11 +107,12 @@ impl SharedNotes {
 fn totals(rows: &[&Row], adopted: &[&Adopted]) -> String {
     let workloads = text::plural(rows.len(), "workload");
     let done = rows.iter().filter(|row| row.outcome.is_success()).count();
+    let changed = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted)).count();
     if done < rows.len() {
         format!("{BAD} {done} of {workloads} done")
     } else if adopted.is_empty() {
         format!("{GOOD} {workloads} done")
-    } else if adopted.iter().all(|one| one.has_kept_pods) {
+    } else if adopted.len() == changed && adopted.iter().all(|one| one.has_kept_pods) {
         format!("{GOOD} {workloads} done: new pods get the values, and no pod was restarted")
     } else {
         format!("{GOOD} {workloads} done: new pods get the values")

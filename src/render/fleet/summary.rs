@@ -10,6 +10,7 @@ use super::table::table;
 use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_text};
 use crate::core::base::exit::Exit;
 use crate::core::base::name_list::name_list;
+use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, Verb, command, follow_up};
 use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::Checks;
@@ -19,6 +20,7 @@ use crate::core::rollout::fleet::approval::Incomplete;
 use crate::core::rollout::fleet::{FleetEvent, FleetItem, FleetTotals};
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::render::Reporter;
+use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::checks::{self, fleet_warnings, grouped_by_text};
@@ -176,7 +178,7 @@ const fn needs_persistence(outcome: &Outcome) -> bool {
 }
 
 const fn is_undone(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Done(Goal::Undone) | Outcome::Partial(Goal::Undone))
+    matches!(outcome, Outcome::Done(Goal::Undone) | Outcome::Partial(Goal::Undone) | Outcome::RollbackIncomplete)
 }
 
 /// Whether a rollback has left nothing to restore in the template or in git.
@@ -238,6 +240,9 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     for item in totals.items.iter().filter(|item| cannot_be_kept(item)) {
         add("cannot keep; undo", &with_flags(command("rollback", &item.member.workload), item));
     }
+    for edit in totals.items.iter().filter_map(|item| item.outcome.remaining_edit.as_ref()) {
+        add("in git", &text::sanitize(edit));
+    }
     for (matches, label, default_verb) in NEXT_STEPS {
         let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
         for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome) && has_next_step(item)) {
@@ -262,11 +267,14 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         };
         let is_whole = default_verb != Verb::Rollout
             && merged.len() == 1
+            && !matches!(merged[0].1.verb, Verb::Evict | Verb::SetResources | Verb::Status)
+            && merged[0].1.purpose != Purpose::IfCommitted
             && totals.items.len() > 1
             && totals.items.iter().all(is_covered);
         let files = totals.files.as_ref().filter(|_| is_whole);
         for (item, suggestion) in merged {
             let export = flags.without_git(&suggestion);
+            let label = if suggestion.purpose == Purpose::IfCommitted { command_label(&suggestion) } else { label };
             let suggestion = if let Some(files) = files { suggestion.selecting(files) } else { suggestion };
             add(label, &with_flags(suggestion, item));
             if let Some(export) = export {

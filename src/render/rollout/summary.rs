@@ -21,6 +21,7 @@ use crate::core::rollout::outcome::Outcome;
 use crate::core::rollout::run_result::{PodResult, RunResult};
 use crate::render::Reporter;
 use crate::render::analysis::measurement;
+use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::term::sink::Sink;
 use crate::render::term::style::{Line, TextStyle};
@@ -136,7 +137,7 @@ impl Summary {
     fn command_lines<'a>(&self, commands: impl Iterator<Item = &'a Suggestion>) -> Vec<Line> {
         let mut lines = Vec::new();
         for command in commands {
-            lines.push(field(wording::command_label(command), self.flags.show(command.clone())));
+            lines.push(field(command_label(command), self.flags.show(command.clone())));
             lines.extend(self.flags.without_git(command).map(|export| field(WITHOUT_GIT, self.flags.show(export))));
         }
         lines

@@ -217,6 +217,9 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
         return format!("the pods have {}{suffix}", values_in_prose(&result.target));
     }
     let pods = result.pods.iter().filter(|pod| matches!(pod.state, PodState::Ready | PodState::Unhealthy)).count();
+    if pods == 0 && result.pods.iter().any(|pod| pod.state == PodState::Skipped) && result.is_in_template {
+        return format!("the template has {}, but no pod does yet", values_in_prose(&result.target));
+    }
     if pods == 0 {
         return "every step passed, but the resized pods no longer exist".to_owned();
     }
@@ -296,6 +299,9 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
         Conclusion::Ended(RunOutcome::RollbackIncomplete { cause }) => {
             let not_restored = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).count();
             let failed = if matches!(cause, Cause::Requested { .. }) { "" } else { "failed, and " };
+            if not_restored == 0 && matches!(result.final_check, Some(FinalCheck::Read { with_values: 0, .. })) {
+                return warning(format!("{failed}rolled back: by now no pod has the run's values"));
+            }
             let pods = text::plural(not_restored, "pod");
             failure(format!("{failed}the rollback is incomplete: {pods} not back at the old values"))
         }
@@ -412,31 +418,6 @@ pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
         RunOutcome::RolledBack { cause: Cause::Requested { .. } } => "RolledBack (by hand)",
         RunOutcome::RolledBack { cause } if cause.denies_revision() => "RolledBack (denied)",
         _ => state_label(entry),
-    }
-}
-
-/// The label for a suggested `kubectl kapr VERB …` command, chosen by its verb.
-pub(crate) fn command_label(command: &Suggestion) -> &'static str {
-    match command.verb {
-        Verb::Adopt if command.flags.contains(FROM_GIT) => "to merge it",
-        Verb::Adopt if command.deploys() => "to deploy it",
-        Verb::Adopt | Verb::Export => "to keep it",
-        Verb::Commit if !command.has_operands() => "to revert it",
-        Verb::Commit => "to commit it",
-        Verb::Status if command.is_follow_up() => "in a day",
-        Verb::Status => "to inspect",
-        Verb::Rollback => "to undo it",
-        Verb::History | Verb::Denied => "to see why",
-        Verb::Resume => "to resume",
-        Verb::ResumeWithoutAnalysis => "to skip it",
-        Verb::Abort => "to abort",
-        Verb::Allow => "to allow it",
-        Verb::Evict => "to move it",
-        Verb::Plan => "to try again",
-        Verb::PersistStatus | Verb::PersistPolicy => "to check it",
-        Verb::Rollout if command.flags.ends_with("--persist=adopt") => "to adopt it",
-        Verb::Rollout => "to resize",
-        Verb::Other(_) => "next",
     }
 }
 

@@ -44,7 +44,9 @@ impl StatusRow {
         match &self.final_check {
             // No command acts on the record of a deleted workload.
             Some(FinalCheck::WorkloadGone) => Vec::new(),
-            Some(check) if run.is_ended() && check.keeps_values() => vec!["rollback"],
+            Some(check) if run.is_ended() && check.keeps_values() => {
+                self.subcommands.iter().flatten().copied().take(1).collect()
+            }
             // The follow-up check has the undo, and the values must not be kept.
             Some(_) if run.is_ended() && self.needs_attention() => Vec::new(),
             Some(check) if run.is_ended() && check.alarm().is_some() => vec!["status"],
@@ -139,7 +141,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         workload,
         run.started.run.to_string(),
         run.started.revision.to_string(),
-        match status.final_check.as_ref().and_then(present_state).or(regressed) {
+        match status.final_check.as_ref().and_then(|check| present_state(check, run)).or(regressed) {
             Some(present) if wide || !run.is_ended() => format!("{state},{present}"),
             Some(present) => present.to_owned(),
             None => if wide { state } else { wording::short_state(state) }.to_owned(),
@@ -160,7 +162,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
 }
 
 /// One word for what the cluster shows now, if that differs from the record.
-pub(super) fn present_state(check: &FinalCheck) -> Option<&'static str> {
+pub(super) fn present_state(check: &FinalCheck, run: &Run) -> Option<&'static str> {
     if *check == FinalCheck::WorkloadGone {
         return Some("Deleted");
     }
@@ -169,6 +171,7 @@ pub(super) fn present_state(check: &FinalCheck) -> Option<&'static str> {
         Problem::Unready { .. } | Problem::NoneReady => "Unready",
         Problem::Evicted { .. } => "Evicted",
         Problem::TemplateLacksValues => "Overwritten",
+        Problem::LacksValues { pods } if pods.iter().all(|pod| run.started.task.is_stuck(&pod.uid)) => "NotRestored",
         Problem::LacksValues { .. } if !matches!(check, FinalCheck::Read { with_values: 0, .. }) => "PartlyLost",
         Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. } => "Lost",
         Problem::KeepsValues { .. } | Problem::TemplateKeepsValues { .. } => "NotRestored",

@@ -18,9 +18,11 @@ use crate::core::record::journal::{Persistence, Run, RunSummary, Stage, outcome_
 use crate::core::record::lease::{LeaseHolder, format_holder};
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
 use crate::core::record::standing::Todo;
+use crate::core::rollout::undo::Undo;
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::followup::FollowUp;
 use crate::core::status::{PodStatus, Status, admission_objection, state_name, state_since, step_of};
+use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::followup;
 use crate::render::rollout::caveats::Detail;
@@ -182,12 +184,13 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
     if status.record.run.as_ref().and_then(Run::outcome).is_some_and(RunOutcome::is_validated) {
         page.messages("note", status.owner.as_deref().map(owner_advice));
     }
+    page.messages("note", status.undo.as_ref().and_then(Undo::edit));
     let accepts = matches!(status.standing.todo, Todo::Accept(_));
     let label = |command: &Suggestion| {
         if accepts && command.verb == Verb::Rollout {
             "to accept the template's values"
         } else {
-            wording::command_label(command)
+            command_label(command)
         }
     };
     let mut hints = Vec::new();
@@ -207,7 +210,7 @@ pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
 /// The state line: the state and its age, the current step, and why the run stopped if no process is running it.
 fn state(view: &StatusView<'_>, run: &Run) -> String {
     let of_run = state_of_run(view, run);
-    let present = if run.is_ended() { present_state(&view.status.final_check) } else { None };
+    let present = if run.is_ended() { present_state(&view.status.final_check, run) } else { None };
     let findings = present.into_iter().chain(view.follow_up.and_then(followup::state)).collect::<Vec<_>>();
     if findings.is_empty() { of_run } else { format!("{}. The run: {of_run}", findings.join(", ")) }
 }

@@ -234,7 +234,7 @@ async fn a_rollback_reports_a_template_that_it_cannot_restore() {
     assert_eq!((result.exit_code(), uids(&harness)), (8, original_pods), "{result:?}");
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
     assert_eq!(deployment(&harness)["spec"]["paused"], true, "paused by the user");
-    let next = "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi --persist=adopt";
+    let next = "kubectl set resources deployment/web -n shop -c app --requests=cpu=100m";
     assert!(result.next.iter().any(|line| line.to_string() == next), "{:?}", result.next);
 }
 

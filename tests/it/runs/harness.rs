@@ -12,6 +12,7 @@ use kapr::core::model::recommendation::Recommendation;
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::consent::{ConsentDecision, SupersedeScope};
+use kapr::core::record::journal::RunTask;
 use kapr::core::record::journal::{Record, RunStarted};
 use kapr::core::record::run::policy::Policy;
 use kapr::core::record::standing::Standing;
@@ -310,6 +311,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         rescue: None,
         overruled: [].into(),
         not_admitted: None,
+        task: RunTask::Rollout,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 use super::CommitArgs;
 use super::output::CommitItem;
 use crate::commands::args::recommendation::SourceArgs;
+use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::{Program, Suggestion, from_git};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::undo::Undo;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::shell::Shell;
 use crate::render::term::text::{sanitize, shell_quote};
@@ -51,13 +53,16 @@ pub(super) struct Committed<'a> {
     was_reviewed: bool,
     /// The values, if they need a canary first.
     proposed: Option<&'a ContainerResources>,
+    /// The last step of its undo.
+    eviction: Option<Suggestion>,
 }
 
 impl<'a> Committed<'a> {
     /// `None` if nothing was committed for the workload.
     pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
         // The values of an earlier `commit -f` are deployed with this one.
-        (item.commit.is_some() || item.is_staged || item.evidence.review.is_some()).then(|| Self::in_git(item))
+        (item.commit.is_some() || item.is_staged || item.evidence.review.is_some() || item.undo.is_some())
+            .then(|| Self::in_git(item))
     }
 
     const fn awaits_deploy(&self) -> bool {
@@ -78,8 +83,13 @@ impl<'a> Committed<'a> {
                 && !item.is_adopted
                 && item.owner.is_none()
                 && workload.kind.rolls_out_template(),
-            was_reviewed: item.evidence.undone.as_ref().is_some_and(|run| run.started.is_from_git()),
+            was_reviewed: item
+                .evidence
+                .undone
+                .as_ref()
+                .is_some_and(|run| run.started.is_from_git() || !run.started.task.is_rollout()),
             proposed: (can_get_canary && item.evidence.is_proposal()).then(|| item.recommendation.containers()),
+            eviction: item.undo.as_ref().and_then(Undo::eviction).filter(|_| !needs_new_pods),
         }
     }
 }
@@ -186,16 +196,26 @@ impl Checkout {
     }
 
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
+        let mut steps = self.deploy_steps(items);
+        let evictions = items.iter().filter_map(|item| item.eviction.clone()).collect::<Vec<_>>();
+        if !evictions.is_empty() {
+            steps.push("After the deploy, move the pods that do not fit. They need a node with room:".to_owned());
+            steps.extend(evictions.into_iter().map(|eviction| self.flags.show(eviction)));
+        }
+        format_steps(&steps)
+    }
+
+    fn deploy_steps(&self, items: &[Committed<'_>]) -> Vec<String> {
         if !self.has_remote {
             let mut steps = vec!["the repository has no remote, so the commits are only local".to_owned()];
             steps.extend(self.canary(items));
             steps.extend(self.direct_steps(items.iter().filter(|item| item.awaits_deploy())));
-            return format_steps(&steps);
+            return steps;
         }
         let git =
             if self.current_dir == self.root { "git".to_owned() } else { format!("git -C {}", self.shell_path("")) };
         let Some(branch) = self.deployed_branch(items.iter().map(|item| item.deploy)) else {
-            return format_steps(&self.pull_request_steps(items, &git));
+            return self.pull_request_steps(items, &git);
         };
         let mut steps = self.publish_then_direct_steps(items, &DeployStep::Command(format!("{git} push")), branch);
         if items.iter().any(|item| item.was_reviewed) {
@@ -208,7 +228,7 @@ impl Checkout {
             let switch = format!("{git} switch -c {}", branch_name(items));
             steps.push(Shell::NATIVE.chain(&switch, &reset));
         }
-        format_steps(&steps)
+        steps
     }
 
     /// A push alone deploys nothing, so the commits go through a pull request.
@@ -358,6 +378,16 @@ impl Checkout {
         };
         shell_quote(&path.components().as_path().to_string_lossy())
     }
+}
+
+/// The evictions that remain of undos with nothing to deploy.
+pub(super) fn other_evictions(selected: &[Present], items: &[CommitItem], flags: &ConnectionFlags) -> String {
+    let listed =
+        items.iter().filter(|item| item.undo.is_some()).map(|item| &item.recommendation.workload).collect::<Vec<_>>();
+    let others =
+        selected.iter().filter(|present| present.standing.restored.is_none() && !listed.contains(&&present.reference));
+    let steps = others.filter_map(|present| Some(flags.show(present.undo.as_ref()?.eviction()?))).collect::<Vec<_>>();
+    if steps.is_empty() { String::new() } else { format_steps(&steps) }
 }
 
 /// `branch` is already quoted.

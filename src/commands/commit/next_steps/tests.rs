@@ -41,6 +41,7 @@ fn steps_in(checkout: &Checkout, deploy: &DeployMethod, namespaces: &[&str]) -> 
         needs_new_pods: false,
         was_reviewed: false,
         proposed: None,
+        eviction: None,
     });
     checkout.next_steps(&items.collect::<Vec<_>>()).lines().map(|line| line["next  ".len()..].to_owned()).collect()
 }
@@ -156,6 +157,7 @@ fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
         needs_new_pods: false,
         was_reviewed: false,
         proposed: None,
+        eviction: None,
     });
     let steps = checkout("/src/shop", Some("main")).next_steps(&items);
     assert!(steps.starts_with("next  kubectl kapr adopt deployment/web -n shop -- git push\n"), "{steps}");

@@ -2,6 +2,7 @@
 
 use super::{Suggestion, command, merge_branch};
 use crate::core::model::managed_by::{Deployer, ManagedBy};
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::workload::WorkloadRef;
 
 /// Keeps the values of a run that has taken them from a branch: git has them already, and the merge deploys them.
@@ -28,11 +29,23 @@ pub(crate) fn owner_advice(owner: &str) -> String {
     format!("to keep the values, set them in {owner}, which controls the template")
 }
 
-/// The subcommands that take rolled-back values out of the template and the manifest.
-pub(crate) fn restore_subcommands(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> Vec<&'static str> {
-    let first = persist_subcommand(workload, managed_by);
-    let second = workload.kind.rolls_out_template().then_some(if managed_by.is_some() { "adopt" } else { "commit" });
-    std::iter::once(first).chain(second).collect()
+/// The commands that write the values into the template, one for each container. They replace the pods.
+pub(crate) fn set_resources(workload: &WorkloadRef, values: &ContainerResources) -> Vec<Suggestion> {
+    let commands = values.iter().map(|(name, values)| {
+        let flags = format!(" -c {name}{}{}", amounts_flag(values, "requests"), amounts_flag(values, "limits"));
+        Suggestion::kubectl("set resources").on(workload).with_flags(&flags)
+    });
+    commands.collect()
+}
+
+/// ` --limits=cpu=1,memory=1Gi`, or nothing.
+fn amounts_flag(values: &Resources, section: &str) -> String {
+    let amounts = values.present().filter_map(|(key, amount)| {
+        let resource = key.path().strip_prefix(section)?.strip_prefix('.')?;
+        Some(format!("{resource}={}", key.exact(amount)))
+    });
+    let amounts = amounts.collect::<Vec<_>>().join(",");
+    if amounts.is_empty() { amounts } else { format!(" --{section}={amounts}") }
 }
 
 /// A subcommand for the workload. Where a tool manages the manifest, `adopt` needs that tool's deploy command.

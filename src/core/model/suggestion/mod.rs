@@ -39,6 +39,17 @@ pub struct Suggestion {
     deploys_with: Option<Box<Self>>,
     /// Its workloads are of a plain Helm release.
     is_for_helm: bool,
+    pub(crate) purpose: Purpose,
+}
+
+/// Why a command is suggested.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Purpose {
+    OfVerb,
+    /// A `commit` that has something to do only if the rolled-back values were committed.
+    IfCommitted,
+    Retry,
+    FinishUndo,
 }
 
 impl Suggestion {
@@ -52,6 +63,7 @@ impl Suggestion {
             flags: String::new(),
             deploys_with: None,
             is_for_helm: false,
+            purpose: Purpose::OfVerb,
         }
     }
 
@@ -113,10 +125,16 @@ impl Suggestion {
         Self { is_for_helm: tool == Some(ManagedBy::Helm), ..self }
     }
 
+    #[must_use]
+    pub(crate) fn with_purpose(self, purpose: Purpose) -> Self {
+        Self { purpose, ..self }
+    }
+
     /// What stands in for a `commit` without a repository. For a Helm release, `adopt` prints the whole upgrade.
     pub(crate) fn without_git(&self) -> Option<Self> {
         let verb = if self.is_for_helm { Verb::Adopt } else { Verb::Export };
-        (self.verb == Verb::Commit && self.has_operands()).then(|| Self { verb, ..self.clone() })
+        (self.verb == Verb::Commit && self.has_operands() && self.purpose == Purpose::OfVerb)
+            .then(|| Self { verb, ..self.clone() })
     }
 
     pub(crate) const fn deploys(&self) -> bool {
@@ -152,6 +170,9 @@ impl Suggestion {
             takes_several(self) && takes_several(other) && self.verb == other.verb && self.namespace == other.namespace;
         if can_merge {
             self.operands.extend(other.operands.iter().cloned());
+            if self.purpose != other.purpose {
+                self.purpose = Purpose::OfVerb;
+            }
         }
         can_merge
     }

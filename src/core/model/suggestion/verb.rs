@@ -19,11 +19,12 @@ pub enum Verb {
     ResumeWithoutAnalysis,
     Rollback,
     Rollout,
+    SetResources,
     Status,
     Other(String),
 }
 
-const WORDS: [(Verb, &str); 16] = [
+const WORDS: [(Verb, &str); 17] = [
     (Verb::Abort, "abort"),
     (Verb::Adopt, "adopt"),
     (Verb::Allow, "allow"),
@@ -39,6 +40,7 @@ const WORDS: [(Verb, &str); 16] = [
     (Verb::ResumeWithoutAnalysis, "resume --skip-analysis"),
     (Verb::Rollback, "rollback"),
     (Verb::Rollout, "rollout"),
+    (Verb::SetResources, "set resources"),
     (Verb::Status, "status"),
 ];
 

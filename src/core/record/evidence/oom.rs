@@ -30,8 +30,10 @@ pub(crate) fn kill_at_current_limit(
     let has_raised_since = |run: &RunSummary| {
         let Some(target) = run.started.target.get(name) else { return false };
         if run.outcome.cause().is_some() {
-            let was_during_run = (run.at.as_second()..=run.ended.as_second()).contains(&second);
-            return was_during_run && raises_memory_limit(target, &current);
+            // The pods had the values before a run that undoes an earlier change.
+            let is_cut_older = !run.undone_edits.is_empty();
+            let was_at_cut = second <= run.ended.as_second() && (is_cut_older || second >= run.at.as_second());
+            return was_at_cut && raises_memory_limit(target, &current);
         }
         let was_lower =
             |before: &ContainerResources| before.get(name).is_some_and(|old| raises_memory_limit(old, target));

@@ -74,8 +74,19 @@ impl RunSummary {
 
     /// What its pods had before it. The template stands in if it has selected none.
     pub(crate) fn values_before(&self) -> impl Iterator<Item = &ContainerResources> {
-        let template = self.baselines.is_empty().then_some(&self.started.template);
+        let stand_in = self.started.task.before().unwrap_or(&self.started.template);
+        let template = self.baselines.is_empty().then_some(stand_in);
         self.baselines.iter().map(|(baseline, _)| baseline).chain(template)
+    }
+
+    /// Whether its values were in force as a whole, so that they may have been committed.
+    pub(crate) fn has_passed(&self) -> bool {
+        self.validated_at().is_some() || self.started.task.before().is_some()
+    }
+
+    /// Whether a user has rolled it back after it had passed.
+    pub(crate) fn is_taken_back(&self) -> bool {
+        self.has_passed() && matches!(self.outcome.cause(), Some(Cause::Requested { .. }))
     }
 
     /// When the last step passed, if it did.

@@ -19,6 +19,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::symptom::Symptom;
 use crate::core::model::template_revision::TemplateRevision;
+use crate::core::record::journal::RunTask;
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
@@ -134,7 +135,7 @@ pub enum Entry {
         #[serde(rename = "keeps")]
         is_abort: bool,
     },
-    /// The rollback also undoes the earlier runs of its branch, so the pods get other baselines.
+    /// The rollback also undoes what came before the run in the same change, so the pods get other baselines.
     EditsUndone(ReplacedEdits),
     /// A process resumed the run. Clears any supersede request meant for the previous process.
     Resumed,
@@ -178,6 +179,8 @@ pub enum Entry {
 #[serde(rename_all = "camelCase")]
 pub struct RunStarted {
     pub run: u32,
+    #[serde(default, skip_serializing_if = "RunTask::is_rollout")]
+    pub task: RunTask,
     pub revision: Revision,
     pub workload_uid: String,
     /// The recommendation's values.

@@ -14,6 +14,7 @@ mod settings;
 mod snapshot;
 mod step;
 mod takeover;
+mod task;
 
 use std::collections::BTreeMap;
 
@@ -30,8 +31,10 @@ pub(crate) use run::most_frequent;
 pub use run::{Run, Stage};
 pub(crate) use step::{Approval, StepRecord};
 pub(crate) use takeover::Takeover;
+pub use task::RunTask;
 
 use self::snapshot::RunSnapshot;
+use crate::core::model::recommendation::Recommendation;
 use crate::core::model::template_revision::{self, TemplateRevision};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::standing::timeline::HoldCause;
@@ -158,6 +161,46 @@ impl Record {
         let revisions = workload.revisions.as_deref().unwrap_or_default();
         let first = self.run.as_ref().and_then(|run| run.started.template_revisions.last());
         template_revision::to_record(revisions, first.map(|revision| revision.number))
+    }
+
+    /// The start of a next run that has no preflight and no steps.
+    pub(crate) fn start_of(
+        &self,
+        task: RunTask,
+        workload: &WorkloadView,
+        values: &Recommendation,
+        origin: String,
+    ) -> RunStarted {
+        let target = values.containers().clone();
+        let mut template = workload.template.clone();
+        template.retain(|name, _| target.contains_key(name));
+
+        RunStarted {
+            run: self.next_run_number(),
+            task,
+            revision: Revision::of(values),
+            workload_uid: workload.uid.clone(),
+            target,
+            template,
+            template_revisions: self.new_revisions_of(workload),
+            policy: Policy::default(),
+            eligible: usize::try_from(workload.replicas).unwrap_or(usize::MAX),
+            reason: None,
+            origin,
+            supersedes: None,
+            reference: None,
+            metrics: None,
+            not_checked: Vec::new(),
+            history: Vec::new(),
+            has_pod_level_resources: !workload.pod_level.is_empty(),
+            restarting: [].into(),
+            rescue: None,
+            overruled: [].into(),
+            not_admitted: None,
+            job: None,
+            known_rollback: None,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
     }
 
     /// The last run that a person has rolled back.

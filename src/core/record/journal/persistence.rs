@@ -105,6 +105,11 @@ impl Record {
         let earlier = self.pending_persistence().filter(|persistence| self.is_of_earlier_run(persistence));
         let persistence = self.compacted.removed_persistence.as_ref().or(earlier)?;
         let run = self.compacted.runs.iter().find(|run| run.started.run == persistence.run)?;
+        let mut undone = self.run.iter().flat_map(|current| current.undone_edits.settings());
+        if undone.any(|value| run.started.target.has(&value)) {
+            return None;
+        }
+
         let baselines = run.baselines.iter().map(|(baseline, _)| baseline.clone()).collect::<Vec<_>>();
         Some(PersistRequest {
             mode: persistence.mode,

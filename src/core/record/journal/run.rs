@@ -62,7 +62,7 @@ pub struct Run {
     /// It was aborted after every step had passed, while its values were being persisted. A summary also has this if the
     /// run was superseded then.
     pub keeps_validation: bool,
-    /// The values of its branch's earlier runs that its rollback undoes too.
+    /// The earlier values of the same change that its rollback undoes too.
     pub undone_edits: ContainerResources,
 }
 
@@ -162,6 +162,9 @@ impl Run {
 
     /// Like [`Self::baselines`], without the counts.
     pub(crate) fn distinct_baselines(&self) -> Vec<ContainerResources> {
+        if self.pods.is_empty() {
+            return Vec::from_iter(self.started.task.before().cloned());
+        }
         self.baselines().into_iter().map(|(baseline, _)| baseline).collect()
     }
 

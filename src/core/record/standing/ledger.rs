@@ -16,8 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::timeline::retained::{baselines, changes_no_pod, is_target_of};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
+use crate::core::model::template_revision::{TemplateRevision, is_released_after};
 use crate::core::record::journal::RunSummary;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::timeline::retained::RetainedRuns;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Ledger {
@@ -40,6 +42,8 @@ struct Undone {
     run: u32,
     fate: Fate,
     changes: BTreeMap<Slot, Change>,
+    /// See [`is_part_deliberate`].
+    is_part_deliberate: bool,
 }
 
 /// What became of the values of a run that does not count as validated.
@@ -92,7 +96,7 @@ pub(super) enum Rejected<'a> {
 
 impl Fate {
     fn of(run: &RunSummary) -> Self {
-        let has_passed = run.validated_at().is_some();
+        let has_passed = run.has_passed();
         let is_rolled_back = run.outcome.cause().is_some();
         let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
         if has_passed && (is_rolled_back || is_superseded) {
@@ -116,6 +120,26 @@ impl Fate {
     }
 }
 
+/// Whether a template that has only some values of a rolled-back run has chosen them. If they were deployed before the
+/// rollback, a hotfix of the others says nothing about them.
+pub(crate) fn is_part_deliberate(run: &RunSummary, revisions: &[TemplateRevision]) -> bool {
+    !run.has_passed() || run.started.target.settings().any(|tried| is_released_after(revisions, &tried, run.ended))
+}
+
+/// Drops the old limits that are below a request which has been raised since. The other values can still go back.
+pub(crate) fn within_limits(mut old: ContainerResources, current: &ContainerResources) -> ContainerResources {
+    for (name, values) in &mut old {
+        let current = current.get(name).copied().unwrap_or_default();
+        while let Some((_, limit)) = current.overlaid(values).without_zero_limits().request_above_limit()
+            && values.get(limit).is_some()
+        {
+            values.set(limit, None);
+        }
+    }
+    old.retain(|_, values| !values.is_empty());
+    old
+}
+
 /// The numbers of the runs that have last validated a value.
 pub(crate) fn runs_with_validated_values(runs: &[RunSummary]) -> BTreeSet<u32> {
     Ledger::of(runs).validated.values().map(|validated| validated.run).collect()
@@ -129,6 +153,15 @@ impl Ledger {
             if run.is_validated() { ledger.validate(run, &runs[..index]) } else { ledger.undo(run, &runs[..index]) }
         }
         ledger
+    }
+
+    /// Notes the undone runs of which a later release has brought some values.
+    pub(super) fn with_releases(mut self, runs: &[RunSummary], revisions: &[TemplateRevision]) -> Self {
+        for undone in &mut self.undone {
+            let Some(run) = RetainedRuns(runs).get(undone.run) else { continue };
+            undone.is_part_deliberate = is_part_deliberate(run, revisions);
+        }
+        self
     }
 
     /// A run decides on every slot of its containers: it validates its target, and the other slots keep only what its
@@ -189,12 +222,17 @@ impl Ledger {
                 changes.insert(tried.slot, change);
             }
         }
-        self.undone.push(Undone { run: run.started.run, fate, changes });
+        self.undone.push(Undone { run: run.started.run, fate, changes, is_part_deliberate: false });
     }
 
     /// `None` if the run has changed nothing in this slot, or has only tried the validated value again.
     fn undo_setting(&mut self, run: &RunSummary, fate: Fate, tried: &Setting) -> Option<Change> {
         let slot = &tried.slot;
+        if let Some(old) = run.started.task.before().and_then(|before| before.amount(slot)) {
+            self.forget_undone(slot, old);
+            return Some(Change { tried: tried.amount, old, replaced_by: None });
+        }
+
         // What the template and all pods had before a validated run is what its rollback restores.
         if fate.has_passed()
             && let Some(in_template) = run.started.template.given(slot)
@@ -233,7 +271,10 @@ impl Ledger {
                 values.set(old);
             }
         }
-        Some(Restored { run: last_run?, values })
+        if let Rejected::InTemplate(source) | Rejected::InManifest { manifest: source, .. } = selection {
+            values = within_limits(values, source);
+        }
+        Some(Restored { run: last_run.filter(|_| !values.is_empty())?, values })
     }
 }
 
@@ -244,8 +285,7 @@ impl Rejected<'_> {
         let mut changes = changes.collect::<Vec<_>>();
         if let Self::InTemplate(source) | Self::InManifest { manifest: source, .. } = self {
             let current = |slot: &Slot| source.given(slot);
-            // A source that has some of a run's values and the old ones for others was edited on purpose.
-            if changes.iter().any(|(slot, change)| current(slot) == Some(change.old)) {
+            if undone.is_part_deliberate && changes.iter().any(|(slot, change)| current(slot) == Some(change.old)) {
                 return Vec::new();
             }
             changes.retain(|(slot, change)| current(slot) == Some(change.tried));

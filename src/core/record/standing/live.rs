@@ -15,10 +15,11 @@ use super::LapseReason;
 use super::timeline::ValueTimelines;
 use super::timeline::retained::RetainedRuns;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, Setting};
-use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::resources::{ContainerResources, Setting, Slot};
+use crate::core::model::template_revision::{TemplateRevision, is_released_after};
 use crate::core::record::journal::{CompactedHistory, RunSummary};
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::timeline::retained::had_before;
 
 /// A record and its workload.
 pub(crate) struct Facts<'a> {
@@ -72,11 +73,21 @@ impl Facts<'_> {
         {
             return Some(LapseReason::Reverted);
         }
-        self.is_lost(value, run).then_some(LapseReason::Lost)
+        self.is_lost(value, run, timelines).then_some(LapseReason::Lost)
+    }
+
+    /// Whether the template had its amount when a user took back a run after this one. That user has moved on from it.
+    pub(super) fn has_undo_left(&self, slot: &Slot, run: Option<u32>) -> bool {
+        let taken_back = self.runs.iter().rfind(|later| Some(later.started.run) > run && later.is_taken_back());
+        let Some((undone, amount)) = taken_back.zip(self.template.given(slot)) else { return false };
+        let current = Setting { slot: slot.clone(), amount };
+
+        let is_dated = self.revisions.last().is_some_and(|revision| revision.template.gives(&current));
+        had_before(undone, &current) || (is_dated && !is_released_after(self.revisions, &current, undone.ended))
     }
 
     /// Whether the workload went on without a value that the template does not have.
-    fn is_lost(&self, value: &Setting, run: &RunSummary) -> bool {
+    fn is_lost(&self, value: &Setting, run: &RunSummary, timelines: &ValueTimelines) -> bool {
         let name = &value.slot.container;
         let has_container =
             self.template.contains_key(name) || self.pods.iter().any(|pod| pod.containers.get(name).is_some());
@@ -84,9 +95,21 @@ impl Facts<'_> {
             return true;
         }
         let mut later = RetainedRuns(self.runs).validated_after(run.started.run);
-        let has_moved_on = later.any(|run| self.has_taken_effect(run));
+        let mut taken_back =
+            self.runs.iter().filter(|other| other.started.run > run.started.run && other.is_taken_back());
+        let has_moved_on = later.any(|run| self.has_taken_effect(run))
+            || taken_back.any(|run| self.went_on_without(value, run, timelines));
         let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
         (has_moved_on || is_superseded) && !self.is_on_a_pod(value)
+    }
+
+    /// Whether a value that no pod has was lost before this later run was taken back. An undo does not bring it back.
+    fn went_on_without(&self, value: &Setting, run: &RunSummary, timelines: &ValueTimelines) -> bool {
+        let began_without = run.started.target.contains_key(&value.slot.container) && !had_before(run, value);
+        let ended_without = self.pods.iter().any(|pod| pod.created_at.is_some_and(|at| at <= run.ended));
+        let mut periods = timelines.iter().flat_map(|timeline| &timeline.periods);
+        let was_deployed = periods.any(|period| period.in_template && period.run_number() == Some(run.started.run));
+        began_without || ended_without || was_deployed || !run.started.task.is_rollout()
     }
 
     fn has_taken_effect(&self, run: &RunSummary) -> bool {

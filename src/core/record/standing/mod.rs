@@ -28,8 +28,8 @@ pub(crate) use self::direction::{Direction, lowered, raised};
 use self::lapse::ValuesError;
 pub use self::lapse::{Lapse, LapseReason};
 pub use self::ledger::Restored;
-pub(crate) use self::ledger::runs_with_validated_values;
 use self::ledger::{Ledger, Rejected};
+pub(crate) use self::ledger::{is_part_deliberate, runs_with_validated_values, within_limits};
 pub(crate) use self::live::{Facts, is_on_pod};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::ProposalVerdict;
@@ -39,6 +39,7 @@ use super::run::outcome::RunOutcome;
 use crate::core::model::pod::{PodView, has_older_template};
 use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::record::standing::timeline::retained::RetainedRuns;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Standing {
@@ -51,6 +52,12 @@ pub struct Standing {
     /// The values that stand, and that a pod does not have.
     pub lacking: ContainerResources,
     pub todo: Todo,
+    /// The template has rolled-back values, and no rollout has been validated since.
+    pub(crate) is_undoing: bool,
+    /// The validated values of pull requests that the template has never had.
+    pub(crate) unmerged: ContainerResources,
+    /// The validated values that a command has dropped.
+    pub(crate) left_out: ContainerResources,
     pub(crate) timelines: ValueTimelines,
     ledger: Ledger,
 }
@@ -130,7 +137,7 @@ impl Standing {
     }
 
     pub(crate) fn of_facts(facts: &Facts<'_>) -> Self {
-        let ledger = Ledger::of(facts.runs);
+        let ledger = Ledger::of(facts.runs).with_releases(facts.runs, facts.revisions);
         let restored = ledger.restored(Rejected::InTemplate(facts.template));
         let containers = ledger.validated.keys().map(|slot| slot.container.clone()).collect::<BTreeSet<_>>();
         let mut standing = Self { restored, timelines: ValueTimelines::of(facts), ledger, ..Self::default() };
@@ -146,7 +153,34 @@ impl Standing {
         let values = standing.values();
         standing.lacking = values.settings().filter(is_lacking).collect();
         standing.todo = standing.find_todo(facts);
+        standing.unmerged = standing.find_unmerged(facts);
+        standing.is_undoing = standing.restored.as_ref().is_some_and(|restored| {
+            RetainedRuns(facts.runs).validated_after(restored.run).all(|run| run.started.task.is_adoption())
+        });
         standing
+    }
+
+    fn find_unmerged(&self, facts: &Facts<'_>) -> ContainerResources {
+        let of_branches = facts.runs.iter().filter(|run| run.started.is_from_git());
+        let validated =
+            of_branches.filter_map(|run| self.validated.get(&run.started.run)).flat_map(ContainerResources::settings);
+        let undeployed = validated.filter(|value| !facts.template.gives(value) && !self.is_restored(value));
+        undeployed.collect()
+    }
+
+    fn is_restored(&self, value: &Setting) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.values.has(value))
+    }
+
+    /// Drops these validated values.
+    #[must_use]
+    pub(crate) fn without(mut self, dropped: &ContainerResources) -> Self {
+        for values in self.validated.values_mut() {
+            *values = values.settings().filter(|value| !dropped.has(value)).collect();
+        }
+        self.validated.retain(|_, values| !values.is_empty());
+        self.left_out = self.left_out.settings().chain(dropped.settings()).collect();
+        self
     }
 
     /// The values of a container's last validated run stand or lapse together, and take those of earlier runs with them.
@@ -212,7 +246,9 @@ impl Standing {
             Some(lapse.run) == last_run && matches!(lapse.reason, LapseReason::Reverted | LapseReason::Overtaken(_))
         };
         let lapsed = self.lapsed.values().filter(is_replaced).flat_map(|lapse| lapse.values.settings());
-        let replaced = lapsed.filter(|setting| !facts.template.gives(setting)).collect::<ContainerResources>();
+        let replaced =
+            lapsed.filter(|setting| !facts.template.gives(setting) && !facts.has_undo_left(&setting.slot, last_run));
+        let replaced = replaced.collect::<ContainerResources>();
         let in_same_slots = restrict_to_keys(facts.template, &replaced);
         if !in_same_slots.is_empty() {
             return in_same_slots;
@@ -232,10 +268,18 @@ impl Standing {
         self
     }
 
+    /// What a manifest or the template is to get. An undo carries nothing else.
+    ///
     /// Drops the values of injected containers if only they have outlasted a lapse. No template can keep them, so the
     /// lapse is why there is nothing to keep.
     #[must_use]
     pub(crate) fn for_template(mut self, template: &ContainerResources) -> Self {
+        if self.is_undoing {
+            let validated = self.values_with(None);
+            let others =
+                validated.settings().filter(|value| !template.gives(value) && !self.is_restored(value)).collect();
+            self = self.without(&others);
+        }
         if !self.lapsed.is_empty() && !self.has_values_for(template) {
             self.validated.clear();
         }

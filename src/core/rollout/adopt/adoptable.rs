@@ -44,7 +44,10 @@ impl Adoptable {
         let validated = AdoptableValues::of(record, standing, &workload, owned.clone())?;
         let (reference, target) = (&workload.reference, &validated.values);
         let unhealthy = Live::of(&workload, pods.iter(), now).unhealthy_at(record, target);
-        if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy).filter(|_| !options.allow_unhealthy) {
+        if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy)
+            && !options.allow_unhealthy
+            && !validated.finishes_undo
+        {
             return Err(refusal);
         }
         // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.

@@ -38,8 +38,9 @@ impl AdoptOptions {
         let is_still_in_effect = adoptable.ended_as_persisted && new_pods_have_values;
         // Repeating an adoption would overwrite the recorded old template, which a rollback needs.
         let is_repeat = has_finished_adoption && is_still_in_effect;
-        let adopt = (!is_repeat)
-            .then_some(Entry::Adopt { until: self.manifest_deadline(now), allow_unhealthy: self.allow_unhealthy });
+        // The pods may be unhealthy because of what is being undone.
+        let allow_unhealthy = self.allow_unhealthy || adoptable.finishes_undo;
+        let adopt = (!is_repeat).then_some(Entry::Adopt { until: self.manifest_deadline(now), allow_unhealthy });
         [adoptable.new_run.map(Entry::RunStarted), adopt, check].into_iter().flatten().collect()
     }
 }

@@ -6,17 +6,20 @@ use jiff::Timestamp;
 
 use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resize::reports_values;
 use crate::core::model::resources::{ContainerResources, Setting, contains_values};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::plan::plan;
 use crate::core::preflight::recommender::injected;
-use crate::core::record::journal::{Record, RecordedPod, Run, RunStarted, Stage, outcome_name};
+use crate::core::record::journal::{Record, RecordedPod, Run, RunStarted, RunTask, Stage, outcome_name};
 use crate::core::record::persist::drop_injected;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, lowered};
+use crate::core::rollout::undo::has_hotfix;
+use crate::core::rollout::undo::is_stuck;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct AdoptableValues {
@@ -29,8 +32,10 @@ pub struct AdoptableValues {
     last_run: (u32, Timestamp),
     /// Whether that run ended with the values in the template.
     pub ended_as_persisted: bool,
-    /// That run was rolled back, and the template still has its values.
+    /// The template still has values that were rolled back.
     pub finishes_undo: bool,
+    /// The cuts of a pull request among `values`, which the manifest may lack.
+    pub unmerged_cuts: ContainerResources,
     /// The run to record, if the last one cannot be reopened because not all of its values stand.
     pub new_run: Option<Box<RunStarted>>,
     /// An older pod has lost the values, or never got them.
@@ -58,46 +63,65 @@ impl AdoptableValues {
         let Some((outcome, last_run)) = run.outcome().zip(ending(run)) else {
             return refuse(AdoptionError::RunUnfinished { workload: reference.clone(), run: number });
         };
+        let pods = pods.collect::<Vec<_>>();
+        let finishes_undo = standing.is_undoing;
+        let wanted = standing.values();
+        let stuck =
+            pods.iter().filter(|pod| (is_stuck(run, pod) && !reports_values(pod, &wanted)) || has_hotfix(pod, &wanted));
+        let stuck_pods = stuck.filter(|_| finishes_undo).map(|pod| pod.uid.clone()).collect();
+        let is_restored = outcome.cause().is_some() && (finishes_undo || !pods.iter().any(|pod| is_stuck(run, pod)));
         // Some pods have values that no run has validated.
-        if !run.is_validated() && !matches!(outcome, RunOutcome::RolledBack { .. }) {
+        if !run.is_validated() && !is_restored {
             let (workload, outcome) = (reference.clone(), outcome_name(outcome));
             return refuse(AdoptionError::RunNotValidated { workload, run: number, outcome });
         }
         let mut values = Some(standing.values())
             .filter(|values| !values.is_empty())
             .unwrap_or_else(|| restored_by(run, standing, workload));
-        let injected = injected(&workload.template, pods);
+        let injected = injected(&workload.template, pods.into_iter());
         let note = drop_injected(reference, &mut values, &injected).map_err(PreflightError::Values)?;
         let recommendation = Recommendation::new(reference.clone(), values.clone()).map_err(|_| none_stand())?;
         let mut own = run.started.template_target();
         own.retain(|name, _| !injected.contains_key(name));
-        let ended_as_persisted = *outcome == RunOutcome::Persisted || run.keeps_adoption();
-        let (revision, since) = (run.started.revision.clone(), run.at);
-        let finishes_undo = !run.is_validated() && standing.restored.is_some();
+        let is_whole = if run.started.task.is_adoption() {
+            values == own
+        } else {
+            contains_values(&values, &own) && standing.left_out.is_empty()
+        };
+        let unmerged = standing
+            .unmerged
+            .settings()
+            .filter(|value| values.has(value) && (!own.has(value) || standing.restored.is_some()))
+            .collect();
         let reopened = Self {
+            unmerged_cuts: lowered(&unmerged, [&workload.template]),
             values,
             target: own,
-            revision,
+            revision: run.started.revision.clone(),
             last_run,
-            ended_as_persisted,
+            ended_as_persisted: *outcome == RunOutcome::Persisted || run.keeps_adoption(),
             finishes_undo,
             new_run: None,
-            since,
+            since: run.at,
             note,
         };
-        if run.is_validated() && contains_values(&reopened.values, &reopened.target) {
+        if run.is_validated() && is_whole && !finishes_undo {
             return Ok(reopened);
         }
-        let (target, revision) = (reopened.values.clone(), Revision::of(&recommendation));
-        let new_run = run_of(record, run, workload, &target, &revision);
+
+        let new_run = record.start_of(RunTask::Adoption { stuck_pods }, workload, &recommendation, origin(run));
+        Ok(reopened.by_new_run(new_run, record, standing))
+    }
+
+    fn by_new_run(self, new_run: RunStarted, record: &Record, standing: &Standing) -> Self {
         let first = record.compacted.runs.iter().find(|run| standing.validated.contains_key(&run.started.run));
-        Ok(Self {
-            target,
-            revision,
+        Self {
+            target: self.values.clone(),
+            revision: new_run.revision.clone(),
             new_run: Some(Box::new(new_run)),
-            since: first.map_or(since, |run| run.at),
-            ..reopened
-        })
+            since: first.map_or(self.since, |run| run.at),
+            ..self
+        }
     }
 
     /// Whether no command has changed the record since the values were chosen.
@@ -114,8 +138,14 @@ impl AdoptableValues {
         pods: impl Iterator<Item = &'a PodView>,
         server_minor: u32,
     ) -> Result<usize, PreflightError> {
-        let pods = pods.collect::<Vec<_>>();
+        let pods =
+            pods.filter(|pod| self.new_run.as_ref().is_none_or(|run| !run.task.is_stuck(&pod.uid))).collect::<Vec<_>>();
         let plan = plan(workload, pods.iter().copied(), &self.values, &Policy::default(), server_minor);
+        if self.finishes_undo {
+            // No pod keeps the template from getting its old values.
+            return Ok(plan.eligible().filter(|(_, eligible)| !eligible.at_target).count());
+        }
+
         let reopened = record.run.as_ref().filter(|_| self.new_run.is_none());
         let others: ContainerResources =
             self.values.settings().filter(|one| self.target.amount(&one.slot).is_none()).collect();
@@ -139,41 +169,6 @@ impl AdoptableValues {
             count: 1 + lacking.count(),
             is_managed: workload.managed_by.is_some(),
         })))
-    }
-}
-
-/// The run that adopts `target`, where the last `run` cannot be reopened.
-fn run_of(
-    record: &Record,
-    run: &Run,
-    workload: &WorkloadView,
-    target: &ContainerResources,
-    revision: &Revision,
-) -> RunStarted {
-    let mut template = workload.template.clone();
-    template.retain(|name, _| target.contains_key(name));
-
-    RunStarted {
-        run: record.next_run_number(),
-        revision: revision.clone(),
-        target: target.clone(),
-        template,
-        policy: Policy::default(),
-        reason: None,
-        origin: origin(run),
-        supersedes: None,
-        metrics: None,
-        history: Vec::new(),
-        reference: None,
-        has_pod_level_resources: false,
-        restarting: [].into(),
-        rescue: None,
-        overruled: [].into(),
-        not_admitted: None,
-        job: None,
-        template_revisions: record.new_revisions_of(workload),
-        not_checked: Vec::new(),
-        ..run.started.clone()
     }
 }
 

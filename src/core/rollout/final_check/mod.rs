@@ -258,7 +258,7 @@ impl<'a> Live<'a> {
         cause: &Cause,
         crashed: &[UnhealthyPod],
     ) -> (usize, Vec<Problem>) {
-        let values = ChangedValues::of(run, &self.workload.template);
+        let values = ChangedValues::of(run, self.workload);
         let is_requested = matches!(cause, Cause::Requested { .. });
         let kept = self.named(|pod| values.are_on(pod));
         let from_before = self

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::FinalCheck;
 use crate::core::model::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
+use crate::core::model::suggestion::Verb;
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::record::evidence::CheckResult;
 use crate::core::record::evidence::oom::describe_kills;
@@ -56,8 +57,11 @@ impl RunResult {
             }
             Problem::KeepsValues { pods } => self.mark(pods, PodState::NotRestored, "still has the run's values"),
             Problem::ResizePending { pods } => self.mark(pods, PodState::Pending, "its resize was not cancelled"),
-            Problem::HadValuesBefore { any_restored, .. } => !any_restored,
-            Problem::TemplateLacksValues | Problem::NoneReady | Problem::Held | Problem::UpdateBringsValues => true,
+            Problem::HadValuesBefore { .. }
+            | Problem::TemplateLacksValues
+            | Problem::NoneReady
+            | Problem::Held
+            | Problem::UpdateBringsValues => true,
             Problem::Crashed { .. }
             | Problem::Evicted { .. }
             | Problem::EarlierValuesLost { .. }
@@ -77,8 +81,10 @@ impl RunResult {
         } else if has_failed && matches!(problem, Problem::KeepsValues { .. }) {
             self.outcome = Outcome::RollbackIncomplete;
         }
-        if matches!(problem, Problem::KeepsValues { .. }) {
-            self.next = self.commands(&["status", "rollback"]);
+        // These pods are newer than the steps that the run has suggested.
+        let rollback = command("rollback", &self.workload);
+        if matches!(problem, Problem::KeepsValues { .. }) && self.next.iter().all(|next| next.verb != Verb::Rollback) {
+            self.next.insert(0, rollback);
         }
     }
 
@@ -124,6 +130,7 @@ impl RunResult {
             notes.push(POD_LIMIT_ADVICE.to_owned());
         }
         notes.extend(self.notes_of_final_check());
+        notes.extend(self.remaining_edit.clone());
         notes
     }
 

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod_health::restart_counts;
 use crate::core::model::resize;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::journal::{PodDisposition, RecordedPod, Run, most_frequent};
+use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage, most_frequent};
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::is_part_deliberate;
+use crate::core::record::standing::within_limits;
 
 /// The values that a run changed.
 pub(crate) struct ChangedValues<'a> {
     run: &'a Run,
-    /// The workload's current template.
-    template: &'a ContainerResources,
+    workload: &'a WorkloadView,
     /// The most frequent baseline of the original pods, which stands in for that of a pod created later.
     usual_baseline: ContainerResources,
 }
@@ -24,12 +25,16 @@ pub(crate) struct ChangedValues<'a> {
 type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
 
 impl<'a> ChangedValues<'a> {
-    pub(crate) fn of(run: &'a Run, template: &'a ContainerResources) -> Self {
+    pub(crate) fn of(run: &'a Run, workload: &'a WorkloadView) -> Self {
+        if let Some(before) = run.started.task.before() {
+            return Self { run, workload, usual_baseline: before.clone() };
+        }
+
         let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
         let has_original = run.pods.values().any(|pod| !pod.is_late);
         let baselines = run.pods.values().filter(|pod| !has_original || !pod.is_late).map(|pod| &*pod.baseline);
         let usual = most_frequent(baselines).into_iter().min_by_key(|(old, pods)| (Reverse(*pods), !differs(old)));
-        Self { run, template, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
+        Self { run, workload, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
     }
 
     /// The values that the run set on the pod.
@@ -41,7 +46,7 @@ impl<'a> ChangedValues<'a> {
     fn usual_changes(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
         // An older pod had its values before. Creation times are in whole seconds.
         let is_newer = pod.created_at.is_none_or(|at| at.as_second() >= self.run.at.as_second());
-        let baseline = (is_newer && pod.node.is_some()).then_some(&self.usual_baseline);
+        let baseline = is_newer.then_some(&self.usual_baseline);
         baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline))
     }
 
@@ -52,13 +57,17 @@ impl<'a> ChangedValues<'a> {
             let recorded = self.run.pods.get(&pod.uid).map(|pod| pod.baseline.get(*name).and_then(|old| old.get(*key)));
             has(pod, *change) && recorded.is_none_or(|old| old == Some(*value))
         };
-        if self.keeps_some_on_purpose(pod) {
+        if pod.node.is_none() || self.keeps_some_on_purpose(pod) {
             return Vec::new();
         }
-        self.usual_changes(pod)
-            .chain(changes(&self.run.undone_edits, &self.usual_baseline))
-            .filter(is_inherited)
-            .collect()
+        let all = self.usual_changes(pod).chain(changes(&self.run.undone_edits, &self.usual_baseline));
+        let mut inherited = all.filter(is_inherited).collect::<Vec<_>>();
+
+        let old: ContainerResources = inherited.iter().filter_map(old_setting).collect();
+        let current = pod.desired_of(old.keys());
+        let restorable = within_limits(old, &current);
+        inherited.retain(|change| old_setting(change).is_none_or(|old| restorable.has(&old)));
+        inherited
     }
 
     /// Whether the run selected the pod and changed a value.
@@ -72,7 +81,10 @@ impl<'a> ChangedValues<'a> {
 
     pub(super) fn any_is_in_template(&self) -> bool {
         changes(&self.run.started.target, &self.usual_baseline).any(|(name, key, value, _)| {
-            self.template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
+            self.workload
+                .template
+                .get(name)
+                .is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
         })
     }
 
@@ -82,9 +94,14 @@ impl<'a> ChangedValues<'a> {
         let is_put_back = |change @ (name, key, _, old): Change<'_>| {
             let Some(container) = pod.containers.get(name.as_str()) else { return false };
             let earlier = [old, self.run.started.template.get(name).and_then(|values| values.get(key))];
-            self.template.contains_key(name) && !has(pod, change) && earlier.contains(&container.desired.get(key))
+            self.workload.template.contains_key(name)
+                && !has(pod, change)
+                && earlier.contains(&container.desired.get(key))
         };
-        matches!(self.run.outcome(), Some(RunOutcome::RolledBack { .. })) && self.usual_changes(pod).any(is_put_back)
+        let Stage::Ended { outcome: RunOutcome::RolledBack { .. }, at, .. } = self.run.stage else { return false };
+        let revisions = self.workload.revisions.as_deref().unwrap_or_default();
+        self.usual_changes(pod).any(is_put_back)
+            && is_part_deliberate(&self.run.summary(self.run.started.run, at), revisions)
     }
 
     /// The pods that were created with some of the run's values, each with the values to restore. If the run selected
@@ -119,15 +136,24 @@ fn changes<'a>(target: &'a ContainerResources, baseline: &'a ContainerResources)
     all.filter(|(_, _, value, old)| *old != Some(*value))
 }
 
+fn old_setting(&(name, key, _, old): &Change<'_>) -> Option<Setting> {
+    Some(Setting { slot: Slot { container: name.clone(), key }, amount: old? })
+}
+
 fn has(pod: &PodView, (name, key, value, _): Change<'_>) -> bool {
     pod.containers.get(name.as_str()).is_some_and(|container| {
         [container.desired, resize::applied_resources(container)].iter().any(|values| values.get(key) == Some(value))
     })
 }
 
+/// Whether the pod's spec or status has the value.
+pub(crate) fn has_value(pod: &PodView, Setting { slot, amount }: &Setting) -> bool {
+    has(pod, (&slot.container, slot.key, *amount, None))
+}
+
 /// Whether a rollback would restore any of these pods.
 pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> bool {
-    let values = ChangedValues::of(run, &workload.template);
+    let values = ChangedValues::of(run, workload);
     pods.iter().any(|pod| workload.has_replica(pod) && values.are_on(pod))
 }
 
@@ -135,7 +161,7 @@ pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[Po
 /// values, and without those that are gone.
 pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
     let mut current = run.clone();
-    let inheriting = ChangedValues::of(run, &workload.template).inheriting_pods(workload, pods.iter());
+    let inheriting = ChangedValues::of(run, workload).inheriting_pods(workload, pods.iter());
     let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
     current.pods = pods.iter().filter_map(recorded).collect();
     current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {

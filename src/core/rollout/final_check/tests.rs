@@ -97,7 +97,7 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
     let pods = [pod(0, NEW), pod(2, "requests.cpu=250m,limits.memory=1Gi"), older, pod(4, "requests.cpu=300m")];
     let run = ended(undone()).run.unwrap();
     let web = workload(NEW);
-    let found = ChangedValues::of(&run, &web.template).inheriting_pods(&web, pods.iter());
+    let found = ChangedValues::of(&run, &web).inheriting_pods(&web, pods.iter());
     assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
 }
 
@@ -156,7 +156,7 @@ fn newer_pods_with_the_values_do_not_outvote_the_original_baseline() {
     let pods = [2, 3, 4].map(|index| pod(index, NEW));
     run.pods.extend(pods.iter().map(|pod| (pod.uid.clone(), late.clone())));
     let web = workload(NEW);
-    let found = ChangedValues::of(&run, &web.template).inheriting_pods(&web, pods.iter());
+    let found = ChangedValues::of(&run, &web).inheriting_pods(&web, pods.iter());
     assert_eq!(
         found.into_iter().map(|(_, baseline)| baseline).collect::<Vec<_>>(),
         vec![containers(&[("app", OLD)]); 3]

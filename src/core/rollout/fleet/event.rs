@@ -319,6 +319,8 @@ pub(crate) struct WorkloadOutcome {
     pub reason: String,
     /// The run's first suggested command.
     pub next: Option<Suggestion>,
+    /// The step of an undo that no command takes.
+    pub remaining_edit: Option<String>,
     /// The custom resource that controls the workload, as `Kind name`.
     pub owner: Option<String>,
     /// The number of the run, if one ended.
@@ -355,6 +357,7 @@ impl WorkloadOutcome {
             outcome,
             reason: reason.into(),
             next: None,
+            remaining_edit: None,
             owner: None,
             run: None,
             checks: None,
@@ -409,6 +412,7 @@ impl WorkloadOutcome {
             outcome: result.outcome.clone(),
             reason,
             next: result.next.first().cloned(),
+            remaining_edit: result.remaining_edit.clone(),
             owner: result.owner.clone(),
             run: Some(result.run),
             checks,

@@ -2,78 +2,170 @@
 
 use super::pods::selection;
 use super::reconciler::Rollout;
-use crate::core::model::managed_by::{Deployer, ManagedBy};
-use crate::core::model::pod::PodView;
-use crate::core::model::resize;
-use crate::core::model::resources::{ContainerResources, Resources, Setting, format_set_flags};
-use crate::core::model::suggestion::keeping;
+use super::result::current_template;
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
+use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, command, from_git, merge_branch};
+use crate::core::model::suggestion::{Verb, keeping};
+use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::oom::with_memory_limit;
-use crate::core::record::journal::Run;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
-use crate::core::record::standing::Todo;
+use crate::core::record::standing::{Standing, Todo};
 use crate::core::rollout::observation::Observation;
-use std::collections::BTreeSet;
+use crate::core::rollout::undo::Undo;
 
-pub(super) fn next_commands(
-    rollout: &Rollout,
-    conclusion: &Conclusion,
-    new_pod_values: &ContainerResources,
-    observation: &Observation<'_>,
-) -> Vec<Suggestion> {
-    let managed_by = observation.workload.managed_by();
-    let standing =
-        if let Conclusion::Ended(outcome) = conclusion { Some(rollout.standing(outcome, observation)) } else { None };
-    let mut rejections = standing.iter().flat_map(|standing| standing.timelines.rejections());
-    let is_withdrawn = rejections.any(|one| one.is_withdrawal() && one.run.number == rollout.run.started.run);
-    let todo = standing.map(|standing| standing.todo).unwrap_or_default();
-    let command = |subcommand: &str| command(subcommand, &rollout.workload);
-    match conclusion {
+/// What is left to do after a run.
+#[derive(Default)]
+pub(super) struct Next {
+    pub commands: Vec<Suggestion>,
+    /// See [`Undo::edit`].
+    pub edit: Option<String>,
+}
+
+/// A run that has just ended.
+struct Ending<'a> {
+    rollout: &'a Rollout,
+    workload: &'a WorkloadView,
+    standing: &'a Standing,
+    undo: &'a Undo,
+    new_pod_values: &'a ContainerResources,
+}
+
+impl Next {
+    pub(super) fn of(
+        rollout: &Rollout,
+        conclusion: &Conclusion,
+        new_pod_values: &ContainerResources,
+        observation: &Observation<'_>,
+    ) -> Self {
+        let outcome = match conclusion {
+            Conclusion::Ended(outcome) => outcome,
+            Conclusion::Stopped(reason) => return Self { commands: after_stop(rollout, reason), edit: None },
+        };
         // The record was deleted with the workload.
-        Conclusion::Ended(
-            RunOutcome::RolledBack { cause: Cause::WorkloadGone { .. } }
-            | RunOutcome::RollbackIncomplete { cause: Cause::WorkloadGone { .. } },
-        ) => Vec::new(),
-        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)
-            if todo == Todo::Nothing && rollout.run.adoption.is_none() =>
-        {
-            vec![command("status"), command("rollback")]
-        }
-        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) if !rollout.run.started.can_be_kept() => {
-            vec![command("rollback"), command("status")]
-        }
-        // Replacement pods lose the values, so suggest updating the template at its source.
-        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
-            vec![persist_command(rollout, managed_by), command("status"), command("rollback")]
-        }
-        Conclusion::Ended(RunOutcome::RollbackIncomplete { .. }) => {
-            let evict = evict_deferred(&rollout.run, observation);
-            evict.into_iter().chain([command("status"), command("rollback")]).collect()
-        }
-        Conclusion::Ended(RunOutcome::Aborted { .. }) => vec![command("status"), command("rollback")],
-        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
-            vec![command("persist status"), command("rollback")]
-        }
-        // The manifest needs the values too, unless they came from it.
-        Conclusion::Ended(RunOutcome::Persisted) if rollout.run.adoption.is_some() => {
-            let commit = (managed_by.is_none() && !rollout.run.is_adopted_from_manifest()).then(|| command("commit"));
-            commit.into_iter().chain([command("status"), command("rollback")]).collect()
-        }
-        Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
-        Conclusion::Ended(RunOutcome::RolledBack { cause }) => {
-            let others = after_rollback(rollout, cause, &todo, new_pod_values, observation.workload.deployer());
-            take_out_command(rollout, cause, &todo, is_withdrawn).into_iter().chain(others).collect()
-        }
-        Conclusion::Ended(RunOutcome::Superseded { .. }) => vec![history(rollout)],
-        Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
-            vec![command("resume"), command("status")]
-        }
-        Conclusion::Stopped(reason) => {
-            let suggest = |verb: &&str| Suggestion::kapr(verb).on(&rollout.workload);
-            subcommands_after_stop(reason).iter().map(suggest).collect()
+        let Some(workload) = observation.workload.view() else { return Self::default() };
+
+        let workload = &WorkloadView { template: current_template(rollout, observation), ..workload.clone() };
+        let standing = &rollout.standing(outcome, observation);
+        let undo = &Undo::of(Some(&rollout.run), standing, workload, observation.pods.values(), observation.now);
+        Self {
+            commands: Ending { rollout, workload, standing, undo, new_pod_values }.commands(outcome),
+            edit: undo.edit(),
         }
     }
+}
+
+impl Ending<'_> {
+    fn command(&self, subcommand: &str) -> Suggestion {
+        command(subcommand, &self.rollout.workload)
+    }
+
+    fn commands(&self, outcome: &RunOutcome) -> Vec<Suggestion> {
+        let Self { rollout, workload, standing, undo, .. } = *self;
+        let run = &rollout.run;
+        let status = Some(self.command("status"));
+        let is_undo = !undo.restored_values().is_empty();
+        let rollback = (undo.can_roll_back() && !is_undo).then(|| self.command("rollback"));
+
+        let commands = match outcome {
+            RunOutcome::RolledBack { cause } => return self.after_rollback(cause),
+            RunOutcome::RollbackIncomplete { cause } => {
+                let retry = Some(self.command("rollback")).filter(|retry| !undo.commands().contains(retry));
+                let retry = retry.map(|retry| retry.with_purpose(Purpose::Retry));
+                return self.undo_steps(cause).into_iter().chain(status).chain(retry).collect();
+            }
+            RunOutcome::ValidatedWithoutPersistence if standing.is_undoing => return undo.commands(),
+            RunOutcome::ValidatedWithoutPersistence if standing.todo == Todo::Nothing && run.adoption.is_none() => {
+                vec![status, rollback]
+            }
+            RunOutcome::ValidatedWithoutPersistence if !run.started.can_be_kept() => vec![rollback, status],
+            // Replacement pods lose the values, so suggest updating the template at its source.
+            RunOutcome::ValidatedWithoutPersistence => {
+                vec![Some(persist_command(rollout, workload.managed_by)), status, rollback]
+            }
+            RunOutcome::Aborted { .. } => vec![status, rollback],
+            RunOutcome::ValidatedAwaitingPersistence => vec![Some(self.command("persist status")), rollback],
+            RunOutcome::Persisted if run.adoption.is_some() => {
+                // The manifest needs the values too, unless they came from it.
+                let needs_commit = workload.managed_by.is_none() && !run.is_adopted_from_manifest();
+                vec![needs_commit.then(|| self.command("commit")), undo.eviction(), status, rollback]
+            }
+            RunOutcome::Persisted => vec![Some(self.command("persist status")), status],
+            RunOutcome::Superseded { .. } => vec![Some(history(rollout))],
+        };
+        commands.into_iter().flatten().collect()
+    }
+
+    /// The steps that the cluster shows, and those that only this process knows of.
+    fn undo_steps(&self, cause: &Cause) -> Vec<Suggestion> {
+        let mut steps = self.undo.commands();
+        if self.standing.todo == Todo::Restore {
+            return steps;
+        }
+
+        // The template has lost the values of earlier runs with those of this one.
+        let has_lost_others = self.rollout.adopting.is_restored && self.standing.todo == Todo::Keep;
+        let adopt = (has_lost_others && steps.is_empty()).then(|| self.command("adopt"));
+        let position = steps.iter().position(|step| step.verb == Verb::Evict).unwrap_or(steps.len());
+        steps.splice(position..position, adopt.into_iter().chain(self.commit(cause)));
+        steps
+    }
+
+    /// The command that takes the values out of git, although the template does not have them.
+    fn commit(&self, cause: &Cause) -> Option<Suggestion> {
+        let started = &self.rollout.run.started;
+        let mut rejections = self.standing.timelines.rejections().iter();
+        let is_withdrawn = rejections.any(|one| one.is_withdrawal() && one.run.number == started.run);
+        if !started.is_from_git() {
+            return self.undo.may_be_in_git().then(|| self.command("commit").with_purpose(Purpose::IfCommitted));
+        }
+        if !cause.denies_revision() && !is_withdrawn {
+            return None;
+        }
+
+        // Adopted values may have been merged too. Only this form also works on the deployed branch.
+        if self.rollout.adopting.is_restored {
+            return Some(self.command("commit"));
+        }
+        Some(from_git("commit", &self.rollout.workload.namespace))
+    }
+
+    fn after_rollback(&self, cause: &Cause) -> Vec<Suggestion> {
+        let started = &self.rollout.run.started;
+        let mut commands = self.undo_steps(cause);
+        let history = history(self.rollout);
+        let differs_from_template = self.new_pod_values.values().any(|values| !values.is_empty());
+
+        if cause.is_static_policy() {
+            // In-place resize is impossible, so only new pods can get the values.
+            commands.extend([self.command("export").with_flags(&format_set_flags(&started.target)), history]);
+        } else if self.standing.todo == Todo::Restore {
+            commands.push(history);
+        } else if cause.denies_revision() {
+            // The same values would fail again, so suggest planning others first.
+            let plan = self.command("plan").with_flags(&placeholder_flags(self.rollout, cause));
+            commands.extend([plan, history, self.command("allow").operand(&started.revision)]);
+        } else if matches!(cause, Cause::Requested { .. }) && differs_from_template && self.standing.todo != Todo::Keep
+        {
+            // No run stands behind the restored values, so suggest those of the template.
+            commands.extend([history, self.command("rollout").with_flags(&format_set_flags(self.new_pod_values))]);
+        } else {
+            commands.push(history);
+        }
+        commands
+    }
+}
+
+fn after_stop(rollout: &Rollout, reason: &StopReason) -> Vec<Suggestion> {
+    let is_cut_short = matches!(reason, StopReason::Interrupted { .. } | StopReason::TimedOut);
+    let verbs: &[&str] = if is_cut_short && rollout.run.is_rolling_back() {
+        &["resume", "status"]
+    } else {
+        subcommands_after_stop(reason)
+    };
+    verbs.iter().map(|verb| Suggestion::kapr(verb).on(&rollout.workload)).collect()
 }
 
 /// A rollout of twice each raised limit at which a container was OOM-killed.
@@ -113,55 +205,8 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
     }
 }
 
-/// The command that takes rejected values out of the branch that the run has read, unless that has been merged.
-fn take_out_command(rollout: &Rollout, cause: &Cause, todo: &Todo, is_withdrawn: bool) -> Option<Suggestion> {
-    let is_rejected = cause.denies_revision() || is_withdrawn;
-    let is_merged = *todo == Todo::Restore || rollout.run.is_adopted_from_manifest();
-    if !rollout.run.started.is_from_git() || !is_rejected || is_merged {
-        return None;
-    }
-
-    // Adopted values may have been merged too. Only this form also works on the deployed branch.
-    if rollout.adopting.is_restored {
-        return Some(command("commit", &rollout.workload));
-    }
-    Some(from_git("commit", &rollout.workload.namespace))
-}
-
 fn history(rollout: &Rollout) -> Suggestion {
     command("history", &rollout.workload).with_flags(&format!(" --run {}", rollout.run.started.run))
-}
-
-fn after_rollback(
-    rollout: &Rollout,
-    cause: &Cause,
-    todo: &Todo,
-    new_pod_values: &ContainerResources,
-    deployer: Option<&Deployer>,
-) -> Vec<Suggestion> {
-    let (workload, run, history) = (&rollout.workload, &rollout.run, history(rollout));
-    let with_values = |subcommand, values| command(subcommand, workload).with_flags(&format_set_flags(values));
-    if cause.is_static_policy() {
-        // In-place resize is impossible, so only new pods can get the values.
-        vec![with_values("export", &run.started.target), history]
-    } else if *todo == Todo::Restore && run.unrestored_template.is_empty() {
-        let subcommands = keeping::restore_subcommands(workload, deployer.map(|deployer| deployer.tool)).into_iter();
-        subcommands.map(|subcommand| keeping::suggestion(subcommand, workload, deployer)).chain([history]).collect()
-    } else if cause.denies_revision() {
-        // The same values would fail again, so suggest planning others first.
-        let plan = command("plan", workload).with_flags(&placeholder_flags(rollout, cause));
-        vec![plan, history, command("allow", workload).operand(&run.started.revision)]
-    } else if !run.unrestored_template.is_empty() {
-        vec![history, with_values("rollout", &run.unrestored_template).with_flags(" --persist=adopt")]
-    } else if matches!(cause, Cause::Requested { .. }) && new_pod_values.values().any(|one| !one.is_empty()) {
-        // The restored values differ from the template's, so suggest rolling out the template's values.
-        vec![history, with_values("rollout", new_pod_values)]
-    } else if run.is_adopted_from_manifest() {
-        // The manifest still has the rejected values.
-        vec![command("commit", workload), history]
-    } else {
-        vec![history]
-    }
 }
 
 /// The recommendation as `--set` flags, with a placeholder for each value.
@@ -172,23 +217,4 @@ fn placeholder_flags(rollout: &Rollout, cause: &Cause) -> String {
         format!(" --set {name}={}", keys.join(","))
     };
     rollout.run.started.target.iter().map(set_flag).collect()
-}
-
-/// The eviction of the pods whose full node defers their rollback. `None` while the template has a value of the run,
-/// because their replacements would get it too.
-pub(crate) fn evict_deferred(run: &Run, observation: &Observation<'_>) -> Option<Suggestion> {
-    let workload = observation.workload.view()?;
-    let target = &run.started.target;
-    let was_changed = |setting: &Setting| run.pods.values().any(|pod| !pod.baseline.has(setting));
-    if target.settings().filter(was_changed).any(|setting| workload.template.gives(&setting)) {
-        return None;
-    }
-    let is_deferred = |pod: &&PodView| {
-        let is_waiting = pod.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Deferred");
-        is_waiting && pod.is_live() && resize::reports_values(pod, target)
-    };
-    let names = observation.pods.values().filter(is_deferred).map(|pod| &pod.name).collect::<BTreeSet<_>>();
-    let evict = Suggestion::kapr("evict").in_namespace(&workload.reference.namespace);
-    let evict = names.into_iter().fold(evict, |evict, name| evict.operand(format!("pod/{name}")));
-    evict.has_operands().then_some(evict)
 }

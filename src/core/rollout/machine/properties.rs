@@ -113,6 +113,7 @@ impl FakeCluster {
             rescue: None,
             overruled: [].into(),
             not_admitted: None,
+            task: crate::core::record::journal::RunTask::Rollout,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),

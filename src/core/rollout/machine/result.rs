@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::adopt::block_values;
-use super::next::{further_raise, next_commands};
+use super::next::{Next, further_raise};
 use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
@@ -65,8 +65,8 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         new_pod_values(rollout, conclusion, template_values, observation)
     };
     let check_scope = CheckScope::of_run(&rollout.run);
-    let (owner, mut next) =
-        (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation));
+    let owner = observation.workload.owner();
+    let Next { commands: mut next, edit } = Next::of(rollout, conclusion, &new_pod_values, observation);
     next.retain(|command| owner.is_none() || !keeping::bypasses_operator(&command.verb.to_string(), &command.flags));
     if validated && let Some(raise) = further_raise(rollout, observation) {
         // It would lower the limit again.
@@ -89,6 +89,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         startup_untested: validated && !check_scope.explains_startup() && is_startup_untested(rollout, observation),
         check_scope,
         owner,
+        remaining_edit: edit,
         next,
         new_pod_values,
         old_values,
@@ -370,6 +371,7 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
             Err(IneligibleReason::OlderTemplate | IneligibleReason::TemplateUnknown) => return None,
             Err(_) if view.is_node_unready => NODE_NOT_READY.to_owned(),
             Err(reason) => reason.to_string(),
+            Ok(_) if started.task.is_stuck(uid) => "was not restored".to_owned(),
             Ok(_) if pod.progress == PodProgress::Eligible => "was created after the last step".to_owned(),
             Ok(_) => "the change could not be undone in place".to_owned(),
         };

@@ -404,7 +404,7 @@ impl Rollout {
         if candidates.peek().is_none() {
             return;
         }
-        let pods = ChangedValues::of(&self.run, &workload.template).inheriting_pods(workload, candidates);
+        let pods = ChangedValues::of(&self.run, workload).inheriting_pods(workload, candidates);
         if !pods.is_empty() {
             let uids = pods.iter().map(|(pod, _)| pod.uid.clone()).collect();
             self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), pods.into_iter()));

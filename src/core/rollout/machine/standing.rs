@@ -27,6 +27,10 @@ impl Rollout {
 
     /// The run's target, and the other values that stand with it and that the pods have.
     pub(super) fn kept_values(&self, observation: &Observation<'_>) -> ContainerResources {
+        if self.run.started.task.is_adoption() {
+            return self.run.started.target.clone();
+        }
+
         let standing = self.standing(&RunOutcome::ValidatedWithoutPersistence, observation).values();
         let on_pods = standing
             .settings()

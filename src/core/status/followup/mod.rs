@@ -41,16 +41,15 @@ use crate::core::analysis::usage::{
 use crate::core::base::time::{after, elapsed};
 use crate::core::model::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot, format_set_flags};
+use crate::core::model::resources::{ResourceKey, Setting, Slot};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::record::journal::Record;
 pub use crate::core::record::standing::timeline::Cut;
 use crate::core::record::standing::timeline::{Author, ValueTimelines};
-use crate::core::record::standing::{Standing, is_on_pod, lowered, raised};
-use crate::core::rollout::control::with_edits_undone;
+use crate::core::record::standing::{Standing, is_on_pod};
+use crate::core::rollout::undo::Undo;
 
 /// How much of the time before a run is compared with. It has every weekly peak.
 const BASELINE: Duration = Duration::from_hours(7 * 24);
@@ -82,8 +81,7 @@ pub struct ChangedWorkload {
     pods: Vec<PodView>,
     /// When the last run that left its values started.
     changed_at: Option<Timestamp>,
-    /// The run that `rollback` would undo, unless that would also take back a raise.
-    undoable_run: Option<u32>,
+    undo: Undo,
 }
 
 /// The verdicts on a workload's lowered values.
@@ -102,11 +100,7 @@ impl ChangedWorkload {
     pub fn of(record: &Record, workload: &WorkloadView, pods: &[PodView], now: Timestamp) -> Self {
         let standing = Standing::of(record, Some(workload), pods.iter());
         let runs = record.all_runs();
-        let last = record.run.as_ref().filter(|run| run.is_ended() && can_roll_back(run));
-        let undoable = last.filter(|run| {
-            let restored = with_edits_undone(run, &standing.timelines).distinct_baselines();
-            raised(&run.started.target, &restored).is_empty() && !lowered(&run.started.target, &restored).is_empty()
-        });
+        let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);
         let pods = pods.iter().filter(|pod| workload.owns(pod)).cloned().collect::<Vec<_>>();
         let mut cuts = standing.cuts(now);
         // With `OnDelete` or a partition, a release may have reached no pod.
@@ -130,7 +124,7 @@ impl ChangedWorkload {
             hpas: Ok(Vec::new()),
             pods,
             changed_at: runs.iter().rfind(|run| run.leaves_values()).map(|run| run.at),
-            undoable_run: undoable.map(|run| run.started.run),
+            undo,
         }
     }
 
@@ -285,9 +279,6 @@ impl ChangedWorkload {
         if regressed.is_empty() {
             return None;
         }
-        if regressed.iter().all(|cut| Some(cut.by) == self.undoable_run.map(Author::Run)) {
-            return Some(command("rollback", &self.reference));
-        }
         // A request and its limit go back together, which keeps their order and the quality of service class.
         let is_needed = |cut: &&Cut| {
             regressed.iter().any(|one| is_same_resource(&one.slot, &cut.slot) && one.started <= cut.started)
@@ -299,8 +290,7 @@ impl ChangedWorkload {
         }
         let old =
             highest.into_iter().filter_map(|(slot, amount)| Some(Setting { slot: slot.clone(), amount: amount? }));
-        let old = old.collect::<ContainerResources>();
-        (!old.is_empty()).then(|| command("rollout", &self.reference).with_flags(&format_set_flags(&old)))
+        self.undo.of_cuts(&regressed, &old.collect())
     }
 }
 

@@ -43,11 +43,11 @@ impl Week {
             reference: testing::workload("").reference,
             hpas: Ok(Vec::new()),
             pods: vec![testing::pod(&[("app", &format!("{key}={}", key.exact(new)))])],
+            undo: Undo::after(&cut),
             cuts: vec![cut],
             values: ValueTimelines::default(),
             acceptable: Vec::new(),
             changed_at: Some(at(RUN_HOUR)),
-            undoable_run: Some(4),
         };
         Self { workload, timelines: Timelines::default(), evictions: Timelines::default(), end: RUN_HOUR + hours }
             .with(Signal::Pods, |_| 2 * WHOLE)
@@ -167,7 +167,7 @@ fn a_regression_names_its_run_figures_and_time() {
         "Regressed: throttling reached 80% around 1970-01-09 12:00 UTC, against 1% before run 4"
     );
     assert_eq!(week.follow_up().undo.unwrap().to_string(), "kubectl kapr rollback deployment/api -n shop");
-    week.workload.undoable_run = Some(5);
+    week.workload.undo = Week::after_cut(ResourceKey::RequestsMemory, 0).workload.undo;
     let undo = week.follow_up().undo.unwrap().to_string();
     assert_eq!(undo, "kubectl kapr rollout deployment/api -n shop --set app=limits.cpu=1");
 }

@@ -1,5 +1,7 @@
 //! The report data of one run: its outcome, changes, measurements and gaps in observation.
 
+use jiff::Timestamp;
+
 use super::effect::RunEffect;
 use super::pods::{LiveWorkload, PodRow, ReportPods, pod_rows};
 use super::usage::UsageChart;
@@ -21,6 +23,7 @@ use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::ValueTimelines;
 use crate::core::record::standing::{Standing, Todo};
 use crate::core::rollout::final_check::FinalCheck;
+use crate::core::rollout::undo::Undo;
 use crate::core::status::admission_objection;
 use crate::core::status::followup::{FollowUp, Held};
 use crate::core::status::history::{HistoryEntry, history_entries};
@@ -213,7 +216,7 @@ impl RunReport {
         let validated = detailed.filter(|_| status == ReportStatus::Done);
         let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
         let is_unhealthy = final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods);
-        let undo = rollback_option(status, later, inputs, final_check.as_ref());
+        let undo = rollback_option(status, later, inputs, final_check.as_ref(), now);
         let (effect, counted_from) =
             RunEffect::current(&history_entry, &entries[..index], detailed, inputs.live, &inputs.timelines());
         Ok(Self {
@@ -394,9 +397,18 @@ fn rollback_option(
     later: Option<u32>,
     inputs: ReportInputs<'_>,
     check: Option<&FinalCheck>,
+    now: Timestamp,
 ) -> RollbackOption {
-    if check.is_some_and(FinalCheck::keeps_values) {
-        RollbackOption::Command(command("rollback", inputs.workload).to_string())
+    let last = inputs.record.run.as_ref();
+    let undo = if let LiveWorkload::Present { workload, pods } = inputs.live {
+        Some(Undo::of(last, &Standing::of(inputs.record, Some(workload), pods.values()), workload, pods.values(), now))
+    } else {
+        None
+    };
+    let next_step = undo.as_ref().and_then(|undo| undo.commands().into_iter().next());
+
+    if let Some(step) = next_step.filter(|_| check.is_some_and(FinalCheck::keeps_values)) {
+        RollbackOption::Command(step.to_string())
     } else if check.is_some_and(FinalCheck::template_keeps_values) {
         RollbackOption::InTemplate
     } else if *inputs.live == LiveWorkload::Gone {
@@ -405,7 +417,7 @@ fn rollback_option(
         RollbackOption::Nothing
     } else if let Some(later) = later {
         RollbackOption::LaterRun(later)
-    } else if inputs.record.run.as_ref().is_some_and(can_roll_back) {
+    } else if undo.map_or_else(|| last.is_some_and(can_roll_back), |undo| undo.can_roll_back()) {
         RollbackOption::Command(command("rollback", inputs.workload).to_string())
     } else {
         RollbackOption::InTemplate

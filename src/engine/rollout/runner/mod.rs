@@ -333,7 +333,7 @@ impl<S: Store + Sync> Runner<'_, S> {
     }
 
     fn started(&self, run: &Run, workload: &WorkloadView, plan: &Plan, resumed: bool, is_rollback: bool) -> Started {
-        let ineligible = plan.ineligible().map(|(pod, reason)| IneligiblePod {
+        let ineligible = plan.ineligible().filter(|_| !is_rollback).map(|(pod, reason)| IneligiblePod {
             name: pod.name.clone(),
             code: reason.code(),
             message: reason.to_string(),
@@ -354,7 +354,7 @@ impl<S: Store + Sync> Runner<'_, S> {
             ineligible: ineligible.collect(),
             target: run.started.target.clone(),
             // A rollback affects only touched pods.
-            baselines: if is_rollback && !run.pods.is_empty() {
+            baselines: if is_rollback && !run.distinct_baselines().is_empty() {
                 run.distinct_baselines()
             } else {
                 planned_baselines(run, plan)

@@ -285,8 +285,8 @@ async fn a_rollback_lists_restored_values_that_differ_from_the_template() {
     let (_, _, summary) = kapr::render::rollout::wording::outcome(&rollback);
     let expected = "rolled back: every pod is back at its old values (app: requests.cpu 150m, as run 1 left it)";
     assert_eq!(summary, expected);
-    let suggestion = rollback.next.last().unwrap().to_string();
-    assert_eq!(suggestion, "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m");
+    let takes_back_run_1 = rollback.next.iter().any(|next| next.to_string().contains("requests.cpu=100m"));
+    assert!(!takes_back_run_1, "its values stand: {:?}", rollback.next);
 }
 
 #[tokio::test(start_paused = true)]

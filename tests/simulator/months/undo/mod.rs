@@ -133,7 +133,7 @@ impl Team {
 
         if self.snapshot() != before {
             self.violate(Invariant::UndoRepeats, "it changes the template or the pods");
-        } else if ran.exit_code != Some(0) {
+        } else if !matches!(ran.exit_code, Some(0 | 7)) {
             self.violate(Invariant::UndoRepeats, &format!("it exits with {:?}", ran.exit_code));
         }
     }

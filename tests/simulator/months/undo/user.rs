@@ -93,7 +93,9 @@ impl Team {
         self.simulation.log(format!("suggested: {lines:?}"));
         self.cover(&format!("{verb} exits with {exit_code}"));
 
-        if !matches!(exit_code, 0 | 4 | 8) {
+        // A rollback with nothing to do has always exited with 7. The checks of the end state tell if it had.
+        let finds_nothing = verb == "rollback" && exit_code == 7;
+        if !matches!(exit_code, 0 | 4 | 8) && !finds_nothing {
             let error = ran.output.stderr.lines().find(|line| line.starts_with("error")).unwrap_or_default();
             self.violate(Invariant::SuggestionWorks, &format!("{verb} exits with {exit_code}: {error}"));
         }

@@ -44,11 +44,11 @@ pub struct Cut {
     pub stands: bool,
 }
 
-/// The values of a branch's earlier runs, which its last run has replaced or repeated.
+/// The earlier values of a change, which its last run has replaced or repeated.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ReplacedEdits {
     pub edits: ContainerResources,
-    /// What the slots of `edits` had before the first of those runs.
+    /// What the slots of `edits` had before the change.
     pub before: ContainerResources,
 }
 
@@ -185,7 +185,7 @@ impl ValueTimeline {
 }
 
 impl ValueTimelines {
-    /// What a `rollback` of the last run has to undo besides that run.
+    /// The earlier runs of the last run's branch.
     pub(crate) fn edits_replaced_by(&self, run: &RunStarted) -> Option<ReplacedEdits> {
         let mut replaced = ReplacedEdits::default();
         for setting in run.target.settings() {

@@ -16,6 +16,7 @@
 //! The timelines are a fold over the runs, and then over the live workload. When the record drops a run, it stores the
 //! state of that fold, from which later readers continue. `retained` answers the questions that need whole runs.
 
+mod changes;
 mod cuts;
 mod early_deploy;
 mod holds;
@@ -30,6 +31,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+pub use self::changes::Change;
+#[cfg(test)]
+pub(crate) use self::changes::ChangedValue;
+pub(crate) use self::changes::{Changes, UndoProgress};
 pub use self::cuts::{Cut, ReplacedEdits};
 pub use self::early_deploy::EarlyDeploy;
 pub(crate) use self::holds::{FAILED_CUT_HOLD, Hold, HoldCause};
@@ -57,6 +62,8 @@ pub struct ValueTimelines {
     lowered: BTreeMap<u32, ContainerResources>,
     #[serde(skip)]
     accepted: Vec<Acceptance>,
+    #[serde(skip)]
+    pub(crate) changes: Changes,
 }
 
 /// How far the fold has come.
@@ -147,6 +154,7 @@ impl ValueTimelines {
                 self.entry(Slot { container: container.clone(), key }).add_run(run);
             }
         }
+        self.note_run(run);
         self.hold_overruled(run);
         self.lowered.insert(started.run, lowered(&started.target, run.values_before()));
         self.update_rejections(run);
@@ -185,6 +193,7 @@ impl ValueTimelines {
             self.continue_since(last_run, revisions, template, seen);
         }
         self.begin_from_releases(revisions, template, seen);
+        self.note_releases();
     }
 
     fn continue_since(
@@ -213,6 +222,7 @@ impl ValueTimelines {
     /// Folds a run that leaves the record, and drops what no question needs.
     pub(crate) fn compact(&mut self, run: &RunSummary, denied_runs: &BTreeSet<u32>) {
         self.add_run(run);
+        self.changes = Changes::default();
         self.lowered.retain(|run, _| denied_runs.contains(run));
         self.values.iter_mut().for_each(ValueTimeline::prune);
     }

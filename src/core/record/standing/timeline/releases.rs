@@ -10,7 +10,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Slot};
 use crate::core::model::template_revision::TemplateRevision;
 
 /// An older cut by a release is not judged: nearly every workload has had one at some time.
-const MAX_AGE: Duration = Duration::from_hours(28 * 24);
+pub(super) const MAX_AGE: Duration = Duration::from_hours(28 * 24);
 
 impl ValueTimelines {
     /// Begins a timeline for each value that has none, and that a release has changed.

@@ -16,6 +16,7 @@ use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::Standing;
 use crate::core::rollout::control::ControlAction;
+use crate::core::rollout::undo::{RollbackScope, Undo};
 use crate::core::testing;
 
 pub(crate) struct Story {
@@ -86,6 +87,10 @@ impl Story {
 
     pub(crate) fn standing(&self) -> Standing {
         Standing::of(&self.record, Some(&self.workload), [self.pod()].iter())
+    }
+
+    pub(crate) fn undo(&self) -> Undo {
+        Undo::of(self.record.run.as_ref(), &self.standing(), &self.workload, [self.pod()].iter(), self.now)
     }
 
     pub(crate) fn timelines(&self) -> ValueTimelines {
@@ -173,8 +178,10 @@ impl Story {
 
     fn roll_back(&mut self) {
         let cause = Cause::Requested { by: "ann@desk".into() };
-        if let Ok((run, intent)) = ControlAction::RollBack.select(&self.record, false) {
-            self.write(intent.undoing_edits(run, &self.timelines()).first_entries(&self.record, "ann@desk").unwrap());
+        if let Ok(selected) =
+            self.undo().select(RollbackScope::Name, &self.record, &self.workload, &[self.pod()], self.now)
+        {
+            self.write(selected.intent.first_entries(&self.record, "ann@desk").unwrap());
         } else {
             // The story records no adoption, so it restores the template itself.
             self.write(vec![Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::changes::ReleasedValue;
 use super::holds::Hold;
 use super::period::{Ending, Origin, Period, PeriodRun, SetBy};
 use crate::core::model::resources::{ContainerResources, Resources, Setting, Slot};
@@ -27,6 +28,9 @@ pub(crate) struct ValueTimeline {
     /// No run has been for its container yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_only_releases: bool,
+    /// Those that [`Changes`](super::Changes) does not have yet.
+    #[serde(skip)]
+    pub(super) released: Vec<ReleasedValue>,
 }
 
 /// A run that has put its value into the template.
@@ -38,8 +42,10 @@ struct Persisted {
 }
 
 /// The template had this amount at this time.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Sighting {
+    /// Orders the releases of one second. The template itself comes last.
+    pub revision: u64,
     pub amount: Option<u64>,
     pub at: Option<Timestamp>,
     /// It got the amount at that time. Otherwise it may have had it for long.
@@ -63,6 +69,7 @@ impl ValueTimeline {
             for_new_pods: None,
             last_persisted: None,
             has_only_releases: false,
+            released: Vec::new(),
         }
     }
 
@@ -90,13 +97,24 @@ impl ValueTimeline {
         template: &ContainerResources,
         seen: Option<Timestamp>,
     ) -> Vec<Sighting> {
-        let sighting = |template: &ContainerResources, at, is_revision| {
-            Some(Sighting { amount: self.amount_of(template.get(&self.slot.container)?), at, is_revision })
-        };
-        let of_revisions = revisions
-            .iter()
-            .filter_map(|revision| sighting(&revision.template, revision.since, revision.since.is_some()));
-        let mut sightings = of_revisions.chain(sighting(template, seen, false)).collect::<Vec<_>>();
+        let mut sightings = Vec::new();
+        for TemplateRevision { number, since, template, .. } in revisions {
+            let Some(values) = template.get(&self.slot.container) else { continue };
+            sightings.push(Sighting {
+                revision: *number,
+                amount: self.amount_of(values),
+                at: *since,
+                is_revision: since.is_some(),
+            });
+        }
+        if let Some(values) = template.get(&self.slot.container) {
+            sightings.push(Sighting {
+                revision: u64::MAX,
+                amount: self.amount_of(values),
+                at: seen,
+                is_revision: false,
+            });
+        }
 
         // An undated change gets the latest time that is possible, so that no hold ends too early.
         let mut latest = seen;
@@ -159,6 +177,8 @@ impl ValueTimeline {
         let selected = run.baselines.iter().map(|(_, pods)| *pods).fold(0, usize::saturating_add);
         // Its baselines are then those from before the edits.
         let undoes_edits = run.undone_edits.amount(&self.slot).is_some();
+        // The undo of a release continues its timeline.
+        self.has_only_releases &= !undoes_edits;
         if self.periods.is_empty() || self.has_only_releases {
             self.begin(run, befores.first().copied().flatten());
         } else if selected >= run.started.eligible.max(1) && !undoes_edits {
@@ -178,7 +198,7 @@ impl ValueTimeline {
         if run.outcome.cause().is_some() {
             self.hold_after_rollback(run, amount);
             if undoes_edits {
-                self.roll_back(self.start_of_change(self.periods.len() - 1), run, befores.first().copied().flatten());
+                self.roll_back(self.start_of_last_change(), run, befores.first().copied().flatten());
             } else if is_change {
                 self.roll_back(self.periods.len() - 1, run, previous);
             }
@@ -227,6 +247,13 @@ impl ValueTimeline {
         } else if matches!(period.set_by, SetBy::Release | SetBy::Resize) {
             period.run = Some(PeriodRun::of(run));
         }
+    }
+
+    /// The first run for a container begins a period even if it repeats the amount of a release.
+    fn start_of_last_change(&self) -> usize {
+        let last = self.previous(self.periods.len()).unwrap_or_default();
+        let is_repeat = self.periods[last].set_by == SetBy::Unknown;
+        self.start_of_change(self.previous(last).filter(|_| is_repeat).unwrap_or(last))
     }
 
     /// Cancels the periods from the index `first` on.
@@ -295,7 +322,8 @@ impl ValueTimeline {
         reverts
     }
 
-    fn see_template(&mut self, Sighting { amount, at, is_revision }: Sighting) -> Option<Revert> {
+    fn see_template(&mut self, sighting: Sighting) -> Option<Revert> {
+        let Sighting { amount, at, is_revision, .. } = sighting;
         if amount == self.template {
             return None;
         }
@@ -307,6 +335,8 @@ impl ValueTimeline {
                 return None;
             }
         }
+        self.released.push(ReleasedValue { slot: self.slot.clone(), old: self.template, new: sighting });
+
         let mut period = Period::new(SetBy::Release, self.amount(), amount, at);
         period.is_dated_release = is_revision;
         let last_of_run = self.periods.iter().rposition(|period| period.is_set_by_run() && !period.is_cancelled());

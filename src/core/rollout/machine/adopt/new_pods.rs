@@ -165,7 +165,7 @@ impl Rollout {
     /// The eligible pods that lack the values, in the order of selection.
     fn outdated_pods(&self) -> Vec<PodUid> {
         let mut uids = selection::pods_to_select(&self.run, &self.pods, usize::MAX);
-        uids.retain(|uid| self.pods[uid].observed.spec != SpecMatches::Target);
+        uids.retain(|uid| self.pods[uid].observed.spec != SpecMatches::Target && !self.run.started.task.is_stuck(uid));
         uids
     }
 
@@ -282,7 +282,9 @@ impl Rollout {
         self.restore_pods(failed, observation, out);
         let is_settling =
             self.adoption_pods().any(|(_, pod)| pod.is_selected_and_present() && !is_ready_at_target(pod));
-        if is_settling || self.counts.restoring > 0 || (!timed_out && self.pods.values().any(is_starting_outdated)) {
+        let task = &self.run.started.task;
+        let is_starting = self.pods.iter().any(|(uid, pod)| is_starting_outdated(pod) && !task.is_stuck(uid));
+        if is_settling || self.counts.restoring > 0 || (!timed_out && is_starting) {
             return Progress::Waiting;
         }
         let target = self.template_target(observation);
@@ -292,6 +294,10 @@ impl Rollout {
         let outdated =
             outdated.filter(|pod| !contains_values(&pod.desired_of(target.keys()), &target)).collect::<Vec<_>>();
         for pod in &outdated {
+            if task.is_stuck(&pod.uid) {
+                out.warn(format!("pod {} was not restored, and keeps its values until it is replaced", pod.name));
+                continue;
+            }
             let is_new = pod.created_at.is_some_and(|created| created.as_second() >= self.run.at.as_second());
             let origin = if is_new { "was created during the adoption" } else { "could not be resized" };
             let remedy = command("evict --off-target", &self.workload);

@@ -1,0 +1,246 @@
+//! How the last change of a workload's values is taken back. Every command that undoes or suggests an undo asks here.
+//!
+//! A request was cut from 300m to 150m, and Argo CD deploys the template:
+//!
+//! | after | template | pods | [`Rollback`] | remaining steps |
+//! |---|---|---|---|---|
+//! | the merge | 150m | 150m | `LastRun`, or `NewRun` without a canary | |
+//! | `rollback`, with one pod on a full node | 150m | 300m, 150m | `LastRun` | `commit`, `adopt`, `evict` |
+//! | `commit` and `adopt` | 300m | 300m, 150m | `NewRun` | `evict` |
+//! | `evict` | 300m | 300m | `Nothing` | |
+
+mod start;
+mod steps;
+
+use jiff::Timestamp;
+
+pub(crate) use self::start::{RollbackScope, SelectedRollback};
+pub(crate) use self::steps::{UndoStep, is_stuck};
+use super::final_check::rollback::{ChangedValues, has_value};
+use crate::core::model::pod::PodView;
+use crate::core::model::resize::reports_values;
+use crate::core::model::resources::restrict_to_keys;
+use crate::core::model::resources::{ContainerResources, Setting, format_set_flags};
+use crate::core::model::suggestion::{Suggestion, command};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::record::journal::{PodDisposition, Run};
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::timeline::{Change, Changes, Cut, ReplacedEdits, UndoProgress};
+use crate::core::record::standing::within_limits;
+use crate::core::record::standing::{Standing, lowered};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Undo {
+    workload: WorkloadRef,
+    /// Which values go back, and to which amounts.
+    pub(crate) change: Option<Change>,
+    pub(crate) rollback: Rollback,
+    /// What is left of an undo that has begun, in order.
+    pub(crate) steps: Vec<UndoStep>,
+    /// The rollout that undoes a cut which the last change hides, because that one has left no trace.
+    pub(crate) of_other_cut: Option<Suggestion>,
+    /// A release has replaced the values of the last run by a cut of its own.
+    is_overtaken: bool,
+    branch_edits: Option<ReplacedEdits>,
+}
+
+/// What `rollback WORKLOAD` does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Rollback {
+    LastRun,
+    /// It records the change as a run, and rolls that back.
+    NewRun,
+    Nothing,
+}
+
+/// A workload as it is now.
+struct Situation<'a> {
+    last_run: Option<&'a Run>,
+    standing: &'a Standing,
+    workload: &'a WorkloadView,
+    /// Its replicas.
+    pods: Vec<&'a PodView>,
+}
+
+impl Undo {
+    /// `pods` may include pods of other workloads.
+    pub(crate) fn of<'a>(
+        last_run: Option<&'a Run>,
+        standing: &'a Standing,
+        workload: &'a WorkloadView,
+        pods: impl Iterator<Item = &'a PodView>,
+        now: Timestamp,
+    ) -> Self {
+        let pods = pods.filter(|pod| workload.has_replica(pod)).collect();
+        let situation = Situation { last_run, standing, workload, pods };
+        let change = situation.last_change(now);
+        let rollback = situation.rollback(change, now);
+
+        let is_traceless = change.is_none_or(|change| situation.is_traceless(change));
+        let other_cut = if is_traceless { situation.before_last_cut(now) } else { ContainerResources::new() };
+        Self {
+            workload: workload.reference.clone(),
+            change: change.cloned(),
+            rollback,
+            steps: situation.steps(),
+            of_other_cut: rollout_of(&workload.reference, &other_cut),
+            is_overtaken: situation.is_overtaken(now),
+            branch_edits: last_run.and_then(|run| standing.timelines.edits_replaced_by(&run.started)),
+        }
+    }
+
+    pub(crate) fn can_roll_back(&self) -> bool {
+        self.rollback != Rollback::Nothing
+    }
+
+    /// Whether a user has rolled back a change that may have been committed. The cluster does not show that.
+    pub(crate) fn may_be_in_git(&self) -> bool {
+        self.change.as_ref().is_some_and(|change| change.progress == UndoProgress::TakenBack)
+    }
+
+    /// The amounts to which the last change has been rolled back.
+    pub(crate) fn restored_values(&self) -> ContainerResources {
+        self.change.as_ref().filter(|change| change.is_undone()).map(Change::old_values).unwrap_or_default()
+    }
+
+    /// The command that takes these cuts back: `rollback` if that does so and lowers nothing, or else a rollout of `values`.
+    pub(crate) fn of_cuts(&self, cuts: &[&Cut], values: &ContainerResources) -> Option<Suggestion> {
+        let change = self.change.as_ref().filter(|_| self.can_roll_back() && !cuts.is_empty());
+        let old = change.map(Change::old_values).unwrap_or_default();
+        let restores_all = cuts.iter().all(|cut| cut.old.is_some() && old.amount(&cut.slot) >= cut.old);
+
+        if restores_all && change.is_some_and(|change| lowered(&old, [&change.new_values()]).is_empty()) {
+            return Some(command("rollback", &self.workload));
+        }
+        rollout_of(&self.workload, values)
+    }
+}
+
+fn rollout_of(workload: &WorkloadRef, values: &ContainerResources) -> Option<Suggestion> {
+    (!values.is_empty()).then(|| command("rollout", workload).with_flags(&format_set_flags(values)))
+}
+
+/// Whether another client has resized the pod to more than these values.
+pub(crate) fn has_hotfix(pod: &PodView, values: &ContainerResources) -> bool {
+    pod.resized_by.is_some()
+        && !pod.is_resized_by_kapr()
+        && !lowered(values, [&pod.desired_of(values.keys())]).is_empty()
+}
+
+fn has_any(pod: &PodView, values: &ContainerResources) -> bool {
+    values.settings().any(|value| has_value(pod, &value))
+}
+
+impl<'a> Situation<'a> {
+    const fn changes(&self) -> &'a Changes {
+        &self.standing.timelines.changes
+    }
+
+    fn is_running(&self) -> bool {
+        self.last_run.is_some_and(|run| !run.is_ended())
+    }
+
+    /// Whether a pod or the template has any value of the change.
+    fn has(&self, change: &Change) -> bool {
+        let values = change.new_values();
+        values.settings().any(|value| self.workload.template.gives(&value))
+            || self.pods.iter().any(|pod| has_any(pod, &values))
+    }
+
+    fn last_released_cut(&self) -> Option<&'a Change> {
+        self.changes().by_releases.iter().rfind(|change| self.has(change))
+    }
+
+    fn last_change(&self, now: Timestamp) -> Option<&'a Change> {
+        let unfinished = self.changes().by_run.as_ref().filter(|change| {
+            change.progress == UndoProgress::TakenBack && self.standing.restored.is_some() && self.has(change)
+        });
+        let released = self.last_released_cut().filter(|change| change.is_recent(now) && !self.is_running());
+        unfinished.or(released).or(self.changes().by_run.as_ref())
+    }
+
+    /// Whether the change is gone without an undo of its deploy, so that a user may mean the one before it.
+    fn is_traceless(&self, change: &Change) -> bool {
+        let is_of_branch = self.last_run.is_some_and(|run| run.started.is_from_git() && run.adoption.is_none());
+        (change.progress != UndoProgress::TakenBack || is_of_branch) && !self.has(change)
+    }
+
+    fn rollback(&self, change: Option<&Change>, now: Timestamp) -> Rollback {
+        let number = self.last_run.map(|run| run.started.run);
+        let of_another = change.filter(|change| !self.is_running() && (change.run.is_none() || change.run != number));
+        let unrestored = self.unrestored_pods();
+        if let Some(change) = of_another {
+            let is_left = if change.is_undone() {
+                unrestored.iter().any(|pod| has_any(pod, &change.new_values()))
+            } else {
+                self.has(change)
+            };
+            return if is_left { Rollback::NewRun } else { Rollback::Nothing };
+        }
+
+        let Some(run) = self.last_run.filter(|_| !self.is_overtaken(now)) else { return Rollback::Nothing };
+        // A run leaves a pod alone once another client has changed any of its values.
+        let mut recorded = unrestored.iter().filter_map(|pod| run.pods.get(&pod.uid));
+        if recorded.any(|pod| pod.disposition == PodDisposition::Foreign)
+            && change.is_some_and(|change| self.has(change))
+        {
+            Rollback::NewRun
+        } else if can_roll_back(run) || !unrestored.is_empty() {
+            Rollback::LastRun
+        } else {
+            Rollback::Nothing
+        }
+    }
+
+    /// The pods that have values which were rolled back.
+    fn unrestored_pods(&self) -> Vec<&'a PodView> {
+        let Some(run) = self.last_run.filter(|run| run.is_ended()) else { return Vec::new() };
+        let pods = self.pods.iter().copied();
+        if run.outcome().and_then(RunOutcome::cause).is_some() && !run.started.task.is_adoption() {
+            let values = ChangedValues::of(run, self.workload);
+            return pods.filter(|pod| values.are_on(pod)).collect();
+        }
+
+        let undone = self.changes().by_run.as_ref().filter(|change| change.is_undone());
+        let restorable = within_limits(undone.map(Change::old_values).unwrap_or_default(), &self.workload.template);
+        let values = restrict_to_keys(&undone.map(Change::new_values).unwrap_or_default(), &restorable);
+        let values = values.settings().filter(|value| !run.started.target.has(value)).collect();
+        pods.filter(|pod| {
+            let is_left_behind = run.started.task.is_stuck(&pod.uid) && !reports_values(pod, &run.started.target);
+            has_any(pod, &values) || (is_left_behind && !has_hotfix(pod, &run.started.target))
+        })
+        .collect()
+    }
+
+    fn is_overtaken(&self, now: Timestamp) -> bool {
+        let Some(run) = self.last_run.filter(|run| run.is_ended() && run.is_validated()) else { return false };
+        let template = &self.workload.template;
+        let is_released_cut = run.started.target.settings().any(|Setting { slot, amount }| {
+            let released = template.given(&slot).filter(|released| *released != amount);
+            let before = run.started.template.given(&slot).filter(|before| Some(*before) != released);
+            released.is_some_and(|released| before.is_some_and(|before| released < before.max(amount)))
+        });
+        let is_cut_further = self.last_released_cut().is_some_and(|release| {
+            release.values.iter().any(|cut| run.started.target.amount(&cut.new.slot) > Some(cut.new.amount))
+        });
+        (is_cut_further || (is_released_cut && !self.before_last_cut(now).is_empty()))
+            && !self.changes().by_run.as_ref().is_some_and(|change| self.has(change))
+    }
+
+    /// What the values had before the newest cut that is still on a pod.
+    fn before_last_cut(&self, now: Timestamp) -> ContainerResources {
+        if let Some(release) = self.last_released_cut() {
+            return release.old_values();
+        }
+
+        let mut cuts = self.standing.cuts(now);
+        cuts.retain(|cut| self.pods.iter().any(|pod| has_value(pod, &cut.setting())));
+        let newest = cuts.iter().map(|cut| cut.started).max();
+        let last = cuts.into_iter().filter(|cut| Some(cut.started) == newest);
+        last.filter_map(|cut| Some(Setting { slot: cut.slot, amount: cut.old? })).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,124 @@
+//! The run that `rollback` rolls back, and the baselines that its pods get.
+
+use jiff::Timestamp;
+
+use super::{Rollback, Undo};
+use crate::core::model::pod::PodView;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::suggestion::command;
+use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::{Append, Record, Run, RunTask};
+use crate::core::record::standing::timeline::{Change, ReplacedEdits};
+use crate::core::rollout::control::{ControlAction, ControlError, ControlIntent};
+use crate::core::rollout::final_check::rollback::{has_pods_to_restore, with_current_pods};
+
+/// What has selected the workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RollbackScope {
+    Name,
+    /// Only its last run counts, and not what was deployed before that.
+    File,
+    /// Only the unmerged cuts of the branch count.
+    Branch,
+}
+
+pub(crate) struct SelectedRollback {
+    /// With the pods and baselines that the rollback will find.
+    pub run: Run,
+    pub intent: ControlIntent,
+}
+
+impl Undo {
+    pub(crate) fn select(
+        &self,
+        scope: RollbackScope,
+        record: &Record,
+        workload: &WorkloadView,
+        pods: &[PodView],
+        now: Timestamp,
+    ) -> Result<SelectedRollback, ControlError> {
+        let selected = match (scope, self.rollback, &self.change) {
+            (RollbackScope::Name, Rollback::NewRun, Some(change)) => start_run(change, record, workload, now)?,
+            (RollbackScope::Name | RollbackScope::File, ..) if self.is_overtaken => {
+                let undo = self.of_other_cut.clone().unwrap_or_else(|| command("rollback", &self.workload));
+                return Err(ControlError::Overtaken { undo: Box::new(undo) });
+            }
+            (RollbackScope::Name, Rollback::Nothing, _) => return Err(self.why_nothing(record)),
+            (RollbackScope::Name | RollbackScope::File | RollbackScope::Branch, ..) => {
+                self.reopen(scope, record, workload, pods)?
+            }
+        };
+        Ok(SelectedRollback { run: with_current_pods(&selected.run, workload, pods), ..selected })
+    }
+
+    fn why_nothing(&self, record: &Record) -> ControlError {
+        if !self.steps.is_empty() {
+            return ControlError::UndoUnfinished;
+        }
+        ControlAction::RollBack.select(record, false).err().unwrap_or(ControlError::Undone)
+    }
+
+    fn reopen(
+        &self,
+        scope: RollbackScope,
+        record: &Record,
+        workload: &WorkloadView,
+        pods: &[PodView],
+    ) -> Result<SelectedRollback, ControlError> {
+        let has_pods = record.run.as_ref().is_some_and(|run| has_pods_to_restore(run, workload, pods));
+        let (run, intent) = ControlAction::RollBack.select_given_pods(record, false, has_pods)?;
+
+        let mut intent = intent.undoing_edits(run, self.edits(scope, run));
+        if scope == RollbackScope::Branch {
+            intent = intent.for_unmerged_branch();
+        }
+        Ok(SelectedRollback { run: intent.applied_to(run), intent })
+    }
+
+    /// What the earlier runs of the same change have set.
+    fn edits(&self, scope: RollbackScope, run: &Run) -> Option<ReplacedEdits> {
+        let mut replaced = self.branch_edits.clone().unwrap_or_default();
+        let own = self.change.iter().filter(|change| change.run == Some(run.started.run));
+        for value in own.flat_map(|change| &change.values).filter(|value| value.is_repeated) {
+            let is_in_scope = match scope {
+                RollbackScope::Name => true,
+                RollbackScope::File => !run.started.template.gives(&value.new),
+                RollbackScope::Branch => false,
+            };
+            if is_in_scope && let Some(old) = value.restored() {
+                replaced.edits.set(value.new.clone());
+                replaced.before.set(old);
+            }
+        }
+        (!replaced.edits.is_empty()).then_some(replaced)
+    }
+}
+
+fn start_run(
+    change: &Change,
+    record: &Record,
+    workload: &WorkloadView,
+    now: Timestamp,
+) -> Result<SelectedRollback, ControlError> {
+    let replaced = ReplacedEdits { edits: change.new_values(), before: change.old_values() };
+    let mut before = replaced.before.clone();
+    for (name, old) in &mut before {
+        *old = workload.template.get(name).copied().unwrap_or_default().with_implied_requests().overlaid(old);
+    }
+
+    let is_valid = before.values().all(|values| values.without_zero_limits().request_above_limit().is_none());
+    let values = Recommendation::new(workload.reference.clone(), replaced.edits.clone()).ok().filter(|_| is_valid);
+    let values = values.ok_or_else(|| ControlError::NotRestorable { old: replaced.before.clone() })?;
+
+    let task = RunTask::Undo { of_run: change.by.run(), before };
+    let mut started = record.start_of(task, workload, &values, format!("the change by {}", change.by));
+    if let Some(last) = record.all_runs().iter().rfind(|run| run.started.task.is_rollout()) {
+        started.policy.deferred_timeout = last.started.policy.deferred_timeout;
+        started.policy.resize_timeout = last.started.policy.resize_timeout;
+    }
+
+    let intent = ControlIntent::of_new_run(started, replaced);
+    let append = Append::new(now, String::new(), intent.first_entries(record, "")?);
+    let run = record.clone().append(append).ok().and_then(|record| record.run).ok_or(ControlError::NoRun)?;
+    Ok(SelectedRollback { run, intent })
+}

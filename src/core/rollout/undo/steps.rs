@@ -1,0 +1,131 @@
+//! The commands that remain of an undo: first for the pods, then for git and the template, and last for the pods that
+//! must move. Their replacements would get the cut again before that.
+
+use std::collections::BTreeSet;
+
+use super::{Situation, Undo};
+use crate::core::model::pod::{PodView, has_older_template};
+use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::model::suggestion::Purpose;
+use crate::core::model::suggestion::{Suggestion, Verb, keeping};
+use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::{Run, Stage};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum UndoStep {
+    Run {
+        /// Its name in the list of `status`.
+        subcommand: &'static str,
+        command: Suggestion,
+    },
+    /// kapr does not edit a custom resource for a run.
+    Edit { owner: String, values: ContainerResources },
+}
+
+impl Undo {
+    pub(crate) fn commands(&self) -> Vec<Suggestion> {
+        let commands = self.steps.iter().filter_map(|step| match step {
+            UndoStep::Run { command, .. } => Some(command.clone()),
+            UndoStep::Edit { .. } => None,
+        });
+        commands.collect()
+    }
+
+    pub(crate) fn subcommands(&self) -> Vec<&'static str> {
+        let subcommands = self.steps.iter().filter_map(|step| match step {
+            UndoStep::Run { subcommand, .. } => Some(*subcommand),
+            UndoStep::Edit { .. } => None,
+        });
+        subcommands.collect()
+    }
+
+    pub(crate) fn eviction(&self) -> Option<Suggestion> {
+        self.commands().into_iter().find(|command| command.verb == Verb::Evict)
+    }
+
+    /// The step that no command takes, as a sentence without its period.
+    pub(crate) fn edit(&self) -> Option<String> {
+        self.steps.iter().find_map(|step| match step {
+            UndoStep::Edit { owner, values } => {
+                Some(format!("to finish the undo, edit {owner} in git, and deploy it with {}", format_values(values)))
+            }
+            UndoStep::Run { .. } => None,
+        })
+    }
+}
+
+impl Situation<'_> {
+    pub(super) fn steps(&self) -> Vec<UndoStep> {
+        let Some(run) = self.last_run.filter(|run| run.is_ended()) else { return Vec::new() };
+        let (stuck, resizable): (Vec<_>, Vec<_>) =
+            self.unrestored_pods().into_iter().partition(|pod| is_stuck(run, pod));
+
+        let mut steps = Vec::new();
+        if !resizable.is_empty() || self.has_undone_only_a_repeat(run) {
+            steps.push(self.step("rollback"));
+        }
+        if let Some(restored) = &self.standing.restored {
+            steps.extend(self.template_steps(&restored.values));
+        }
+        // No step takes an added value out of the template.
+        let added = self.changes().by_run.as_ref().map(super::Change::added_values).unwrap_or_default();
+        if !added.settings().any(|value| self.workload.template.has(&value)) {
+            steps.extend(self.eviction(&stuck));
+        }
+        steps
+    }
+
+    fn has_undone_only_a_repeat(&self, run: &Run) -> bool {
+        let is_requested = matches!(run.outcome().and_then(RunOutcome::cause), Some(Cause::Requested { .. }));
+        let change = self.changes().by_run.as_ref();
+        is_requested && change.is_some_and(|change| !change.is_undone() && self.has(change))
+    }
+
+    fn step(&self, subcommand: &'static str) -> UndoStep {
+        self.step_for(Purpose::OfVerb, subcommand)
+    }
+
+    fn step_for(&self, purpose: Purpose, subcommand: &'static str) -> UndoStep {
+        let command = keeping::suggestion(subcommand, &self.workload.reference, self.workload.deployer.as_deref());
+        UndoStep::Run { subcommand, command: command.with_purpose(purpose) }
+    }
+
+    fn template_steps(&self, values: &ContainerResources) -> Vec<UndoStep> {
+        let WorkloadView { reference, managed_by, .. } = self.workload;
+        if let Some(owner) = self.workload.owner() {
+            return vec![UndoStep::Edit { owner, values: values.clone() }];
+        }
+        if !reference.kind.rolls_out_template() {
+            return vec![self.step(keeping::persist_subcommand(reference, *managed_by))];
+        }
+        if managed_by.is_some() {
+            return vec![self.step("commit"), self.step("adopt")];
+        }
+
+        // `adopt` refuses to write such a template itself.
+        let is_updating = self.pods.iter().any(|pod| has_older_template(pod, self.workload.template_hash.as_deref()));
+        let is_paused = self.workload.is_paused && reference.kind.has_replica_sets();
+        if (is_updating || is_paused) && reference.kind.is_built_in() {
+            let commands = keeping::set_resources(reference, values).into_iter();
+            let steps = commands.map(|command| UndoStep::Run { subcommand: "status", command });
+            return steps.chain([self.step_for(Purpose::IfCommitted, "commit")]).collect();
+        }
+        vec![self.step_for(Purpose::FinishUndo, "adopt"), self.step("commit")]
+    }
+
+    /// A pod whose node is not ready is patched, and gets the old values when the node returns.
+    fn eviction(&self, stuck: &[&PodView]) -> Option<UndoStep> {
+        let names = stuck.iter().filter(|pod| !pod.is_node_unready).map(|pod| &pod.name).collect::<BTreeSet<_>>();
+        let evict = Suggestion::kapr("evict").in_namespace(&self.workload.reference.namespace);
+        let command = names.into_iter().fold(evict, |evict, name| evict.operand(format!("pod/{name}")));
+        command.has_operands().then_some(UndoStep::Run { subcommand: "evict", command })
+    }
+}
+
+/// Whether a rollback has failed to restore the pod.
+pub(crate) fn is_stuck(run: &Run, pod: &PodView) -> bool {
+    let is_named = matches!(&run.stage, Stage::Ended { not_restored, .. } if not_restored.contains(&pod.name));
+    (is_named && run.pods.contains_key(&pod.uid)) || run.started.task.is_stuck(&pod.uid)
+}
