@@ -142,7 +142,7 @@ async fn a_cut_by_a_release_is_checked_accepted_and_held_after_its_revert() {
     cluster.sandbox.apply(deployment("web", 2, "100m")).await.unwrap();
     cluster.fill_the_node(Duration::from_hours(4)).await;
     let follow_up = cluster.follow_up(10).await;
-    assert_eq!(follow_up["undo"], "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=1");
+    assert_eq!(follow_up["undo"], "kubectl kapr rollback deployment/web -n shop");
     assert_eq!(follow_up["values"][0]["byRelease"], true);
 
     let report = cluster.run("report --verify -o json", 0).await.document();

@@ -10,7 +10,6 @@ use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, ResourceKey, Resources, format_values};
 use crate::core::model::steps::{Share, describe_uncovered};
 use crate::core::model::suggestion::keeping::owner_advice;
-use crate::core::model::suggestion::{FROM_GIT, Suggestion, Verb};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::pod_state::PodState;
