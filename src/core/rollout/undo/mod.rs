@@ -75,7 +75,7 @@ impl Undo {
         let pods = pods.filter(|pod| workload.has_replica(pod)).collect();
         let situation = Situation { last_run, standing, workload, pods };
         let change = situation.last_change(now);
-        let rollback = situation.rollback(change, now);
+        let rollback = situation.rollback(change);
 
         let is_traceless = change.is_none_or(|change| situation.is_traceless(change));
         let other_cut = if is_traceless { situation.before_last_cut(now) } else { ContainerResources::new() };
@@ -85,7 +85,7 @@ impl Undo {
             rollback,
             steps: situation.steps(),
             of_other_cut: rollout_of(&workload.reference, &other_cut),
-            is_overtaken: situation.is_overtaken(now),
+            is_overtaken: situation.is_overtaken(),
             branch_edits: last_run.and_then(|run| standing.timelines.edits_replaced_by(&run.started)),
         }
     }
@@ -166,7 +166,7 @@ impl<'a> Situation<'a> {
         (change.progress != UndoProgress::TakenBack || is_of_branch) && !self.has(change)
     }
 
-    fn rollback(&self, change: Option<&Change>, now: Timestamp) -> Rollback {
+    fn rollback(&self, change: Option<&Change>) -> Rollback {
         let number = self.last_run.map(|run| run.started.run);
         let of_another = change.filter(|change| !self.is_running() && (change.run.is_none() || change.run != number));
         let unrestored = self.unrestored_pods();
@@ -179,7 +179,7 @@ impl<'a> Situation<'a> {
             return if is_left { Rollback::NewRun } else { Rollback::Nothing };
         }
 
-        let Some(run) = self.last_run.filter(|_| !self.is_overtaken(now)) else { return Rollback::Nothing };
+        let Some(run) = self.last_run.filter(|_| !self.is_overtaken()) else { return Rollback::Nothing };
         // A run leaves a pod alone once another client has changed any of its values.
         let mut recorded = unrestored.iter().filter_map(|pod| run.pods.get(&pod.uid));
         if recorded.any(|pod| pod.disposition == PodDisposition::Foreign)
@@ -213,19 +213,12 @@ impl<'a> Situation<'a> {
         .collect()
     }
 
-    fn is_overtaken(&self, now: Timestamp) -> bool {
+    fn is_overtaken(&self) -> bool {
         let Some(run) = self.last_run.filter(|run| run.is_ended() && run.is_validated()) else { return false };
-        let template = &self.workload.template;
-        let is_released_cut = run.started.target.settings().any(|Setting { slot, amount }| {
-            let released = template.given(&slot).filter(|released| *released != amount);
-            let before = run.started.template.given(&slot).filter(|before| Some(*before) != released);
-            released.is_some_and(|released| before.is_some_and(|before| released < before.max(amount)))
-        });
         let is_cut_further = self.last_released_cut().is_some_and(|release| {
             release.values.iter().any(|cut| run.started.target.amount(&cut.new.slot) > Some(cut.new.amount))
         });
-        (is_cut_further || (is_released_cut && !self.before_last_cut(now).is_empty()))
-            && !self.changes().by_run.as_ref().is_some_and(|change| self.has(change))
+        is_cut_further && !self.changes().by_run.as_ref().is_some_and(|change| self.has(change))
     }
 
     /// What the values had before the newest cut that is still on a pod.

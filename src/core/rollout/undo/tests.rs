@@ -53,11 +53,10 @@ fn a_rollback_undoes_the_last_change_once(#[case] events: &str, #[case] how: Rol
 #[rstest]
 #[case::no_change("", None)]
 #[case::raise_by_a_release("release 2000", None)]
-#[case::hotfix("release 400, release 600", None)]
+#[case::hotfix("release 400, release 600", Some("1"))]
 #[case::revert("release 400, release 1000", None)]
 #[case::old_release("release 400, days 29", Some("1"))]
 #[case::overtaken_long_ago("run 400, merge, release 200, days 29", Some("400m"))]
-#[case::partly_taken_back_by_a_release("run 400, merge, release 600", Some("1"))]
 #[case::failed_canary("adopt 400, fail 200", Some("1"))]
 fn without_a_change_to_roll_back_an_older_cut_is_named(#[case] events: &str, #[case] amount: Option<&str>) {
     let undo = Story::of(events).undo();

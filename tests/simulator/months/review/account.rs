@@ -140,7 +140,8 @@ impl Account {
             self.change.take().filter(|change| change.origin == before.git && change.origin == before.template);
         if let Some(canary) = self.last_canary.as_mut().filter(|canary| canary.number == run.number) {
             canary.is_merged |= canary.values.iter().all(|(slot, quantity)| before.template[*slot] != *quantity);
-            if let Some(Change { origin, validated_runs }) = change {
+            // A merge that changes nothing belongs to the change before it.
+            if let Some(Change { origin, validated_runs }) = change.filter(|change| change.origin != after.git) {
                 canary.merge = Some(Merge { before: origin, after: after.git.clone(), canaries: validated_runs.len() });
             }
         }

@@ -140,7 +140,7 @@ impl UndoProgress {
 }
 
 impl Changes {
-    fn add_run(&mut self, run: &RunSummary, values: Vec<ChangedValue>) {
+    fn add_run(&mut self, run: &RunSummary, mut values: Vec<ChangedValue>) {
         let by = match &run.started.task {
             RunTask::Adoption { .. } => return,
             RunTask::Undo { of_run, .. } => of_run.map_or(Author::Release, Author::Run),
@@ -151,9 +151,23 @@ impl Changes {
             RunTask::Rollout => Author::Run(run.started.run),
         };
 
+        values.extend(self.earlier_edits(run, &values));
         let progress = UndoProgress::of(run);
         self.by_run = Some(Change { by, since: Some(run.at), values, run: Some(run.started.run), progress });
         self.by_releases.clear();
+    }
+
+    /// What an earlier run of the same pull request has changed, beside this run's `own` values.
+    fn earlier_edits(&self, run: &RunSummary, own: &[ChangedValue]) -> Vec<ChangedValue> {
+        let Some(last) = self.by_run.as_ref().filter(|last| run.started.is_from_git() && !last.is_undone()) else {
+            return Vec::new();
+        };
+        let edits = last.values.iter().filter(|edit| {
+            let is_unmerged = run.started.target.has(&edit.new) && !run.started.template.gives(&edit.new);
+            let shares_fate = run.outcome.cause().is_none() || run.undone_edits.has(&edit.new);
+            is_unmerged && shares_fate && own.iter().all(|value| value.new.slot != edit.new.slot)
+        });
+        edits.map(|edit| ChangedValue { is_repeated: true, ..edit.clone() }).collect()
     }
 
     fn is_repeated_by(&self, run: &RunSummary, values: &[ChangedValue]) -> bool {
