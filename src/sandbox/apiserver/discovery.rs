@@ -85,12 +85,14 @@ pub(crate) fn resources(config: &SandboxConfig, group: &str, version: &str) -> O
 fn resource(kind: &Kind) -> Value {
     let verbs: &[&str] = if kind.plural == "selfsubjectaccessreviews" {
         &["create"]
+    } else if kind.kind == "PodMetrics" {
+        &["get", "list"]
     } else {
         &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"]
     };
     let mut entry = json!({"name": kind.plural, "singularName": kind.kind.to_lowercase(), "namespaced": kind.namespaced,
         "kind": kind.kind, "verbs": verbs, "shortNames": kind.short_names});
-    if matches!(kind.plural, "pods" | "deployments" | "replicasets" | "statefulsets" | "daemonsets" | "services") {
+    if matches!(kind.kind, "Pod" | "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Service") {
         entry["categories"] = json!(["all"]);
     }
     entry

@@ -78,6 +78,7 @@ kinds! {
     MUTATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "MutatingAdmissionPolicyBinding" false [], [], true;
     VALIDATING_POLICIES = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicies" "validatingadmissionpolicies.admissionregistration.k8s.io" "ValidatingAdmissionPolicy" false [], ["status"], true;
     VALIDATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicybindings" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "ValidatingAdmissionPolicyBinding" false [], [], true;
+    POD_METRICS = "metrics.k8s.io" / "v1beta1" "pods" "pods.metrics.k8s.io" "PodMetrics" true [], [], false;
     ACCESS_REVIEWS = "authorization.k8s.io" / "v1" "selfsubjectaccessreviews" "selfsubjectaccessreviews.authorization.k8s.io" "SelfSubjectAccessReview" false [], [], false;
 }
 

@@ -212,6 +212,7 @@ enum NextBatch {
 fn handle_verb(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let (has_name, sub) = (req.target.name.is_some(), req.target.subresource.as_deref());
     match (req.method.as_str(), has_name, sub) {
+        _ if req.target.kind.id == super::registry::POD_METRICS.id => super::handlers::pod_metrics::read(state, req),
         ("GET", _, None) if req.is_watch() => reads::watch(state, req),
         ("GET", true, _) => reads::get(state, req),
         ("GET", false, None) => reads::list(state, req),

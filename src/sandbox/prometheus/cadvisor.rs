@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde_json::Value;
+use serde_json::json;
 
 use super::history::UsageHistory;
 use crate::sandbox::behavior::Behavior;
@@ -104,6 +105,17 @@ pub(crate) struct Meters(BTreeMap<(String, String), Meter>);
 impl Meters {
     pub(crate) fn all(&self) -> impl Iterator<Item = &Meter> {
         self.0.values()
+    }
+
+    /// The pod's running containers, as the metrics API has them.
+    pub(crate) fn current_usage(&self, uid: &str) -> Vec<Value> {
+        let own = self.0.range((uid.to_owned(), String::new())..).take_while(|((pod_uid, _), _)| pod_uid == uid);
+        let running = own.filter_map(|(_, meter)| {
+        let load = &meter.intervals.last().filter(|last| last.to.is_none() && !last.load.unscraped)?.load;
+        let cpu = format!("{}n", load.used_millicores().saturating_mul(1_000_000));
+        Some(json!({"name": meter.container, "usage": {"cpu": cpu, "memory": format!("{}Ki", load.memory_usage / 1024)}}))
+    });
+        running.collect()
     }
 
     /// Closes the meters of a deleted pod.

@@ -4,6 +4,7 @@ pub(crate) mod deletes;
 pub(crate) mod eviction;
 pub(crate) mod managed_fields;
 pub(crate) mod patch;
+pub(crate) mod pod_metrics;
 pub(crate) mod reads;
 pub(crate) mod scale;
 pub(crate) mod watch;

@@ -41,7 +41,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    fn of(req: &ApiRequest) -> Result<Self, StatusError> {
+    pub(super) fn of(req: &ApiRequest) -> Result<Self, StatusError> {
         let mut fields = FieldSelector::parse(req.param("fieldSelector").unwrap_or(""), req.target.kind)?;
         if let Some(name) = &req.target.name {
             fields = FieldSelector::parse(&format!("metadata.name={name}"), req.target.kind)?;
