@@ -219,6 +219,10 @@ fn with_other_sources(error: PreflightError, only: Option<&WorkloadRef>, namespa
     let from_vpa = plan.clone().with_flags(" --from vpa/NAME");
     let from_krr = plan.with_flags(" -f krr.json");
     CommandError::from(error)
+        .hint(hint![
+            "to see what is used now, without Prometheus: ",
+            Suggestion::kapr("status").in_namespace(namespace)
+        ])
         .hint(hint!["or take the values of a VPA, which needs no Prometheus: ", from_vpa])
         .hint(hint!["or those of a KRR report (`krr simple -f json > krr.json`): ", from_krr])
 }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::rules::{name, next_step};
+use super::totals::RESOURCES;
 use super::{RecommendView, flags};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::base::name_list::name_list;
@@ -10,8 +11,8 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::recommend::{Balance, Capacity, Holding};
 use crate::core::status::report::RequestsChange;
 use crate::render::pull_request::{Section, code, prose};
-use crate::render::term::table::{Column, DETAIL_INDENT, Table};
-use crate::render::term::text::{self, plural};
+use crate::render::term::table::{Column, Table};
+use crate::render::term::text::{self};
 
 /// The balance fits this width even in a pipe or a log.
 pub(super) const SCREEN_COLUMNS: usize = 80;
@@ -119,43 +120,41 @@ fn table<const N: usize>(columns: &'static [Column], rows: impl IntoIterator<Ite
     table
 }
 
-pub(super) fn namespaces(view: &RecommendView) -> Option<Table> {
-    Some(table(NAMESPACES, namespace_rows(view))).filter(|table| !table.is_empty())
+/// What the rules hold back in all.
+pub(super) fn held_line(view: &RecommendView) -> Option<String> {
+    let held = view.totals.balance.total_held();
+    let amounts = RESOURCES.into_iter().filter(|(key, _)| held.get(*key) > 0);
+    let amounts = amounts.map(|(key, name)| format!("{} {name}", amount(key, held))).collect::<Vec<_>>();
+    (!amounts.is_empty()).then(|| format!("{}; -o wide says why", amounts.join(" and ")))
 }
 
-/// The sums and the rules. To stay within `max_lines`, the smallest rules share a row.
-pub(super) fn text(view: &RecommendView, max_lines: Option<usize>) -> String {
-    if view.totals.balance.reserved.is_zero() {
+/// The namespaces, the sums and the rules. Empty if no request was examined.
+pub(super) fn text(view: &RecommendView) -> String {
+    if view.totals.balance.reserved == view.totals.balance.not_examined {
         return String::new();
     }
-    let sums = table(SUMS, sum_rows(view)).to_string();
+
+    let namespaces = table(NAMESPACES, namespace_rows(view));
+    let mut tables = Vec::from_iter((!namespaces.is_empty()).then(|| namespaces.to_string()));
+    tables.push(table(SUMS, sum_rows(view)).to_string());
+
     let holdings = Holding::all(&view.workloads);
-    if holdings.is_empty() {
-        return sums;
+    if !holdings.is_empty() {
+        let rules = table(RULES, holdings.iter().map(|holding| rule_row(view, holding)));
+        tables.push(rules.with_details(holdings.iter().map(|holding| vec![next_step(view, holding)])));
     }
-    // A blank line and the header come first, and then each rule takes two lines.
-    let rows = max_lines.map_or(usize::MAX, |lines| lines.saturating_sub(sums.lines().count() + 2) / 2).max(2);
-    let (shown, folded) = holdings.split_at(if holdings.len() > rows { rows - 1 } else { holdings.len() });
-    let row = |label: String, held| [label, cpu(held), memory(held), cost_cell(view, held), "-".to_owned()];
-    let mut rows = shown.iter().map(|one| row(name(one.rule).to_owned(), one.amount)).collect::<Vec<_>>();
-    let mut steps = shown.iter().map(|holding| next_step(view, holding)).collect::<Vec<_>>();
-    if !folded.is_empty() {
-        rows.push(row(plural(folded.len(), "other rule"), folded.iter().map(|holding| holding.amount).sum()));
-        let names = folded.iter().map(|holding| name(holding.rule).to_owned()).collect::<Vec<_>>();
-        let lead = "-o wide shows them: ";
-        steps.push(format!("{lead}{}", fitted(&names, SCREEN_COLUMNS - DETAIL_INDENT.len() - lead.len())));
-    }
-    let room = SCREEN_COLUMNS.saturating_sub(table(RULES, rows.clone()).width_without(RULES.len() - 1));
-    for ([.., largest], holding) in rows.iter_mut().zip(shown) {
-        let workloads = holding.workloads.iter().map(|held| held.workload);
-        *largest = if max_lines.is_some() {
-            let names = workloads.map(|one| view.short_name(one));
-            fitted(&names.collect::<Vec<_>>(), room)
-        } else {
-            name_list(workloads.map(|one| view.workload_name(one)), LARGEST)
-        };
-    }
-    format!("{sums}\n{}", table(RULES, rows).with_details(steps.into_iter().map(|step| vec![step])))
+    tables.join("\n")
+}
+
+fn rule_row(view: &RecommendView, holding: &Holding<'_>) -> [String; 5] {
+    let largest = name_list(holding.workloads.iter().map(|held| view.workload_name(held.workload)), LARGEST);
+    [
+        name(holding.rule).to_owned(),
+        cpu(holding.amount),
+        memory(holding.amount),
+        cost_cell(view, holding.amount),
+        largest,
+    ]
 }
 
 /// As many of the names as fit, and the number of the others: `web, api +3`.

@@ -18,8 +18,7 @@ use serde_json::{Value, json};
 pub(crate) use self::markdown::markdown;
 pub(crate) use self::table::table;
 use super::term::page::Page;
-use super::term::table::TruncateAt;
-use super::term::text::{self, plural, sanitize};
+use super::term::text::{plural, sanitize};
 use super::usage::charts;
 use crate::core::analysis::usage::{UsageHistory, is_fully_covered, short_duration};
 use crate::core::model::new_pods::NewPods;
@@ -65,9 +64,6 @@ pub(crate) struct RecommendView {
 /// In the order of the table's columns.
 const KEYS: [ResourceKey; 4] =
     [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory];
-
-/// A screen of 24 lines, less the prompt.
-const SCREEN_LINES: usize = 23;
 
 impl RecommendView {
     fn workload_name(&self, workload: &WorkloadRecommendation) -> String {
@@ -169,8 +165,11 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
         let lacks_history = |workload: &WorkloadRecommendation| {
             matches!(workload.skipped, Some(SkipReason::NoHistory(_) | SkipReason::ShortHistory))
         };
-        let advice = "wait for a day of data, or choose values with `rollout --requests` and `--limits`";
-        return view.workloads.iter().any(lacks_history).then(|| advice.into()).into_iter().collect();
+        let Some(first) = view.workloads.iter().find(|workload| lacks_history(workload)) else { return Vec::new() };
+        let status = Suggestion::kapr("status");
+        let status =
+            if view.all_namespaces { status.with_flags(" -A") } else { status.in_namespace(&first.workload.namespace) };
+        return vec!["wait for a day of data, or choose values from the current usage:".into(), status.into()];
     }
     let lacks_flags = view.has_prometheus_flags && view.prometheus_flags.is_empty();
     let flags = if lacks_flags { ", with the same Prometheus flags" } else { "" };
@@ -206,7 +205,7 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
     steps
 }
 
-/// The messages, the totals and the balance, for output formats that print only the recommended values.
+/// The messages, the totals and what is held back, for output formats that print only the recommended values.
 pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
     let mut page = Page::new(columns).with_flags(&view.flags);
     add_summary(view, false, Vec::new(), &mut page);
@@ -264,31 +263,19 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
     }
 }
 
-/// Everything after the values. Without `wide`, the balance and the next steps fit one screen.
+/// Everything after the values. Without `wide`, it leaves room for them on the screen.
 fn add_summary(view: &RecommendView, wide: bool, next_steps: Vec<Hint>, page: &mut Page) {
     findings::add(view, wide || view.has_names, page);
-    if let Some(mut namespaces) = balance::namespaces(view) {
-        if !wide {
-            namespaces.fit(page.line_width(), &[(0, TruncateAt::Middle)]);
-        }
-        page.gap();
-        page.table(&namespaces);
-        page.gap();
-    }
     totals::add(view, page);
-    page.messages("nodes", view.nodes.iter().flat_map(nodes::lines));
-    page.gap();
-    let max_lines = (!wide).then(|| SCREEN_LINES.saturating_sub(1 + screen_lines(view, &next_steps)));
-    page.table(&balance::text(view, max_lines));
-    page.gap();
+    if wide {
+        page.messages("nodes", view.nodes.iter().flat_map(nodes::lines));
+        page.gap();
+        page.table(&balance::text(view));
+        page.gap();
+    } else {
+        page.messages("held back", balance::held_line(view));
+    }
     page.hints("next", next_steps);
-}
-
-/// The lines that the hints take on a screen, where the terminal wraps long commands.
-fn screen_lines(view: &RecommendView, hints: &[Hint]) -> usize {
-    let mut page = Page::new(balance::SCREEN_COLUMNS).with_flags(&view.flags);
-    page.hints("next", hints.to_vec());
-    page.into_text().lines().map(|line| text::width(line).div_ceil(balance::SCREEN_COLUMNS)).sum()
 }
 
 /// The comment lines above a workload's YAML document.

@@ -67,11 +67,9 @@ fn overview() -> RecommendView {
 }
 
 #[test]
-fn the_balance_and_the_next_steps_fit_one_screen() {
+fn only_wide_output_has_the_balance() {
     let output = text(&overview(), false, 80);
-    let screen = &output[output.find("BALANCE").unwrap()..];
-    let lines = screen.lines().map(|line| text::width(line).div_ceil(80).max(1)).sum::<usize>();
-    assert!(lines <= SCREEN_LINES && screen.contains("-o wide shows them") && screen.contains("2469.12"), "{screen}");
+    assert!(output.contains("held back") && !output.contains("BALANCE"), "{output}");
     assert!(text(&overview(), true, 80).contains("pod's request  "));
 }
 
@@ -115,7 +113,7 @@ fn every_format_says_what_fills_the_nodes() {
     let requested = Capacity { millicores: 2000, bytes: 24 << 30 };
     let view = RecommendView { nodes: Some(NodeFill { read: 2, total: 3, allocatable, requested }), ..overview() };
 
-    for output in [text(&view, false, 80), markdown(&view)] {
+    for output in [text(&view, true, 80), markdown(&view)] {
         assert!(output.contains("memory fills them first"), "{output}");
         assert!(output.contains("2 of 3 nodes: 25% of CPU, 75% of memory"), "{output}");
     }

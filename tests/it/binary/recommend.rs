@@ -73,9 +73,7 @@ impl Shop {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     let shop = Shop::start().await;
-    let table = shop.run("recommend");
-    // The sandbox's memory usage varies by a fraction of a Mi.
-    let table = regex::Regex::new(r"400Mi +6[\d.]+Mi +").unwrap().replace(&table.stdout, "400Mi  64Mi    ");
+    let table = shop.run("recommend").stdout;
     insta::assert_snapshot!(table, @r"
     WORKLOAD        CPU-REQUEST  MEM-REQUEST  TOTAL-CPU  TOTAL-MEM
     deployment/web  100m→25m     512Mi→116Mi  -225m      -1188Mi
@@ -88,17 +86,7 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     total      2 of 3 workloads to change
                CPU requests 500m → 200m (-60%)
                memory requests 2560Mi → 1372Mi (-46%)
-    nodes      memory fills them first, so only lower memory requests free nodes
-               requested now on 1 node: 3% of CPU, 4% of memory
-
-    BALANCE  RESERVED  USED   MARGIN  FREED   HELD   NOT-EXAMINED
-    CPU      500m      80m    20m     300m    -      100m
-    memory   2560Mi    400Mi  64Mi    1188Mi  396Mi  512Mi
-
-    HELD-BY  CPU  MEMORY  LARGEST
-    heap     -    396Mi   api
-      set a smaller heap first, as with -Xmx, --max-old-space-size, GCHeapHardLimit
-
+    held back  396Mi memory; -o wide says why
     next       save the values, and roll them out, with the same Prometheus flags:
                kubectl kapr recommend -n shop -o yaml > recommended.yaml
                kubectl kapr rollout -n shop -f recommended.yaml --verify
