@@ -35,6 +35,9 @@ use super::wire::convert::{pod_view, resize_patch};
 use super::wire::partial_pod::StringInterner;
 use super::wire::pods_api::PodsApi;
 use super::{ClusterError, FIELD_MANAGER, PodListing, ResizeResponse, WORKLOAD_MANAGER, WatchEvent, WriteMode};
+use crate::cluster::cache::ttl_cache::DEFAULT_TTL;
+use crate::cluster::resources::pod_metrics::UsageListing;
+use crate::core::model::current_usage::NoUsage;
 use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{PodUid, PodView};
@@ -44,6 +47,8 @@ use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::rollout::effect::Resize;
 
 const SERVICES_TTL: Duration = Duration::from_mins(10);
+
+pub(crate) type SharedUsage = Result<Arc<UsageListing>, NoUsage>;
 
 /// A rejected write is a value; an error means that the state is unknown.
 #[derive(Clone)]
@@ -60,6 +65,8 @@ pub struct KubeCluster {
     /// Preemption events. Watched from first use, if the node informer is enabled.
     preemptions: Arc<OnceLock<Reflector<Event>>>,
     services: Arc<TtlCache<(), Arc<[ServiceInfo]>>>,
+    /// By namespace, for a fleet.
+    usage: Arc<TtlCache<String, SharedUsage>>,
     /// Informers by namespace.
     informers: Arc<Mutex<BTreeMap<String, Arc<NamespaceInformers>>>>,
     pub(super) trial_namespaces: TrialNamespaces,
@@ -85,6 +92,7 @@ impl KubeCluster {
             capacity: NodeCapacityCache::default(),
             preemptions: Arc::default(),
             services: Arc::default(),
+            usage: Arc::default(),
             informers: Arc::default(),
             trial_namespaces: TrialNamespaces::default(),
         }
@@ -127,6 +135,17 @@ impl KubeCluster {
             return Ok(pods);
         }
         Ok(self.pods(workload).await?.pods)
+    }
+
+    /// The usage of the workload's pods, and for a fleet that of its whole namespace.
+    pub(crate) async fn usage(&self, workload: &WorkloadView) -> SharedUsage {
+        let namespace = &workload.reference.namespace;
+        if !self.has_informers(namespace) {
+            return UsageListing::read(&self.write, Some(namespace), &workload.selector).await.map(Arc::new);
+        }
+
+        let read = async { Ok::<_, NoUsage>(UsageListing::read(&self.write, Some(namespace), "").await.map(Arc::new)) };
+        self.usage.get_or_load(namespace.clone(), DEFAULT_TTL, |usage| Some(usage.clone()), read).await?
     }
 
     /// The workload as JSON, including its complete template.

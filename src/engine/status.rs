@@ -56,11 +56,20 @@ impl<S: Store + Sync> StatusReader<'_, S> {
     /// The status of an existing workload.
     pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
         let owner = RecordOwner::of(workload);
-        let (stored, pods) = tokio::join!(self.read_record_and_lease(&owner, None), self.cluster.pods(workload));
-        let (stored, pods) = (stored?, pods?.pods);
-        let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
+        let (stored, pods, usage) = tokio::join!(
+            self.read_record_and_lease(&owner, None),
+            self.cluster.pods(workload),
+            Box::pin(self.cluster.usage(workload))
+        );
+        let (stored, mut pods) = (stored?, pods?.pods);
+        pods.retain(|pod| workload.owns(pod));
+        let named = pods.iter_mut().map(|pod| (workload.reference.namespace.as_str(), pod));
+        let no_usage = usage.and_then(|usage| usage.apply_to(named, self.clock.now())).err();
+
+        let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
         let observed = ObservedWorkload::Present(Box::new(workload.clone()));
         let mut status = self.build_status(&workload.reference, stored, &pods, &observed, None, &BTreeMap::new());
+        status.no_usage = no_usage;
         // Only the suggested command depends on this read, so its errors are ignored.
         if let Some(values) = status.values_to_adopt(&workload.template)
             && let Ok(Some(snapshot)) = self.cluster.snapshot(&workload.reference).await

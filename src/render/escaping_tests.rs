@@ -79,7 +79,7 @@ fn poison_cause(cause: &mut Cause, payload: &str) {
         Cause::Infeasible { pod, message }
         | Cause::DeferredTooLong { pod, message, .. }
         | Cause::NotReplaced { pod, message, .. }
-        | Cause::ResizeFailed { pod, message }
+        | Cause::ResizeFailed { pod, message, .. }
         | Cause::Refused { pod, message }
         | Cause::NamespaceLimit { pod, message }
         | Cause::Diverged { pod, message } => (*pod, *message) = (payload.into(), payload.into()),

@@ -140,6 +140,7 @@ impl RecordBuilder {
             overruled: [].into(),
             not_admitted: None,
             task: RunTask::Rollout,
+            limits_fit_usage: false,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),

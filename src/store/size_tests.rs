@@ -66,6 +66,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         overruled: [].into(),
         not_admitted: None,
         task: RunTask::Rollout,
+        limits_fit_usage: false,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

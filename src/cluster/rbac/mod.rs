@@ -146,6 +146,8 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("statefulsets.apps", LIST, "select workloads by namespace or label"),
     optional("daemonsets.apps", LIST, "select workloads by namespace or label"),
     optional("rollouts.argoproj.io", LIST, "select workloads by namespace or label"),
+    optional("jobs.batch", LIST, "select workloads by namespace or label"),
+    optional("pods.metrics.k8s.io", LIST, "show the current usage in status and plans"),
     optional("cronjobs.batch", &["get", "list"], "recommend and commit values for CronJobs"),
     optional("replicasets.apps", &["watch"], "share one watch across a fleet"),
     optional("configmaps", &["watch"], "share one watch across a fleet"),

@@ -9,7 +9,7 @@ use super::workloads::{ReplicaSetInfo, list_replica_sets, read_error, view, with
 use crate::cluster::ClusterError;
 use crate::cluster::json_api::get_resolved_workload;
 use crate::cluster::wire::partial_workload::PartialWorkload;
-use crate::core::model::workload::{UpdateScope, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::rollout::adopt::argo::MIN_COLLISION_COUNT;
 use crate::core::rollout::adopt::quote_quantities;
 
@@ -27,8 +27,31 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let Some(rollout) = get_resolved_workload(client, reference).await? else { return Ok(None) };
     let rollout = decode(rollout).map_err(|error| read_error(reference, &error))?;
     let base_view = view(reference, &rollout);
-    let status = rollout.status.unwrap_or_default();
     let sets = list_replica_sets(client, &base_view).await?;
+    Ok(Some(with_status(base_view, rollout.status.unwrap_or_default(), sets)))
+}
+
+/// Converts an item of a list. `deployments` may have the template of its `workloadRef`.
+pub(super) fn listed_rollout(
+    object: Value,
+    sets: Vec<ReplicaSetInfo>,
+    deployments: &[WorkloadView],
+) -> Option<WorkloadView> {
+    let referenced = object["spec"]["workloadRef"]["name"].as_str().map(str::to_owned);
+    let rollout = decode(object).ok()?;
+    let (namespace, name) = (rollout.metadata.namespace.clone()?, rollout.metadata.name.clone()?);
+    let source = deployments
+        .iter()
+        .find(|other| other.reference.namespace == namespace && Some(&other.reference.name) == referenced.as_ref());
+
+    let mut base_view = view(&WorkloadRef { kind: WorkloadKind::Rollout, namespace, name }, &rollout);
+    if let Some(source) = source {
+        base_view.template.clone_from(&source.template);
+    }
+    Some(with_status(base_view, rollout.status.unwrap_or_default(), sets))
+}
+
+fn with_status(base_view: WorkloadView, status: Status, sets: Vec<ReplicaSetInfo>) -> WorkloadView {
     let is_stable = |set: &&ReplicaSetInfo| status.stable_hash.is_none() || set.template_hash == status.stable_hash;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
     // An update in progress counts as paused, because in both cases new pods may come from an older template.
@@ -36,7 +59,7 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let is_paused = base_view.is_paused || is_updating;
     let min_count = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
     let required_collision_count = min_count.filter(|count| *count > status.collision_count);
-    Ok(Some(WorkloadView {
+    WorkloadView {
         template_hash: status.current_pod_hash,
         pod_owners,
         is_paused,
@@ -44,7 +67,7 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
         update_scope: if is_updating { UpdateScope::All } else { UpdateScope::None },
         required_collision_count,
         ..with_replica_sets(base_view, sets)
-    }))
+    }
 }
 
 fn decode(mut rollout: Value) -> kube::Result<PartialWorkload<Status>> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod argo;
 pub(crate) mod hpas;
+pub(crate) mod inventory;
 pub(crate) mod jobs;
 pub(crate) mod keda;
 pub(crate) mod limit_ranges;
@@ -15,6 +16,7 @@ pub(crate) mod other_pods;
 pub(crate) mod owners;
 pub(crate) mod pdbs;
 pub(crate) mod pod_config;
+pub(crate) mod pod_metrics;
 pub(crate) mod preemptions;
 pub(crate) mod quotas;
 pub(crate) mod releases;

@@ -8,6 +8,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
+use super::inventory::each_item;
 use super::owners::{controller, controlling_workload};
 use super::revisions::{StoredTemplate, in_order};
 use super::workloads::PAGE_SIZE;
@@ -42,22 +43,14 @@ async fn by_workload<K: Resource + Clone + Debug + DeserializeOwned>(
     template_of: fn(&K) -> Option<StoredTemplate>,
 ) -> Result<Vec<Releases>, ClusterError> {
     let mut stored = BTreeMap::<_, Vec<_>>::new();
-    let mut params = ListParams::default().limit(PAGE_SIZE);
-    loop {
-        let page =
-            api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {plural}"), &error))?;
-        for object in &page.items {
-            if let Some(owner) = controller(object.meta())
-                && let Some(workload) = controlling_workload(object.meta())
-            {
-                stored.entry((workload, owner.uid.clone())).or_default().push(template_of(object));
-            }
+    let visit = |object: K| {
+        if let Some(owner) = controller(object.meta())
+            && let Some(workload) = controlling_workload(object.meta())
+        {
+            stored.entry((workload, owner.uid.clone())).or_default().push(template_of(&object));
         }
-        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
-        if params.continue_token.is_none() {
-            break;
-        }
-    }
+    };
+    each_item(&api, "", visit).await.map_err(|error| ClusterError::of(format!("cannot list {plural}"), &error))?;
 
     let releases = stored.into_iter().filter_map(|((workload, uid), templates)| {
         Some(Releases { workload, uid, revisions: in_order(templates.into_iter())? })

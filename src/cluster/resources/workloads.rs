@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
 use kube::core::{Selector, SelectorExt};
@@ -9,6 +10,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::keda::autoscalers;
+use super::owners::controller;
 use super::revisions::{StoredTemplate, controller_revisions, in_order};
 use super::{argo, operators};
 use crate::cluster::ClusterError;
@@ -46,14 +48,10 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
             let sets = list_replica_sets(client, &view).await?;
             with_replica_sets(view, sets)
         }
-        WorkloadKind::StatefulSet => {
-            let is_paused = partition_holds_pods(&object);
-            let template_hash = object.status.and_then(|status| status.update_revision);
-            WorkloadView { template_hash, is_paused, ..with_controller_revisions(client, view).await }
-        }
-        WorkloadKind::DaemonSet => {
-            let desired = object.status.and_then(|status| u64::try_from(status.desired_number_scheduled?).ok());
-            WorkloadView { replicas: desired.unwrap_or(1), ..with_controller_revisions(client, view).await }
+        WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => {
+            let stored = controller_revisions(client, &view).await;
+            let revisions = stored.map(|stored| stored.iter().filter_map(RevisionInfo::of).collect());
+            with_revisions(with_status(view, &object), revisions)
         }
         WorkloadKind::ReplicaSet => with_owner(client, view, &object.metadata).await,
         WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => view,
@@ -182,8 +180,13 @@ pub(crate) async fn list_replica_sets(
 
 /// Converts a Deployment, without its ReplicaSets.
 pub(crate) fn deployment_view(object: &PartialWorkload) -> Option<WorkloadView> {
+    listed_view(WorkloadKind::Deployment, object)
+}
+
+/// Converts an item of a list, without its ReplicaSets or revisions.
+pub(super) fn listed_view(kind: WorkloadKind, object: &PartialWorkload) -> Option<WorkloadView> {
     let (namespace, name) = (object.metadata.namespace.clone()?, object.metadata.name.clone()?);
-    Some(view(&WorkloadRef { kind: WorkloadKind::Deployment, namespace, name }, object))
+    Some(with_status(view(&WorkloadRef { kind, namespace, name }, object), object))
 }
 
 /// The fields of a ReplicaSet that its owner's view needs.
@@ -275,17 +278,48 @@ pub(super) fn revision_number(meta: &ObjectMeta) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// Adds the revisions, and the hash of the latest. Without them, `--only-current` cannot tell a DaemonSet's current pods,
-/// and releases have no date.
-async fn with_controller_revisions(client: &Client, view: WorkloadView) -> WorkloadView {
-    let Some(stored) = controller_revisions(client, &view).await else {
-        return WorkloadView { revisions: None, template_hash: None, ..view };
-    };
-    let newest = stored.iter().max_by_key(|revision| revision.revision);
-    let template_hash =
-        newest.and_then(|revision| revision.metadata.labels.as_ref()?.get(REVISION_HASH_LABEL).cloned());
-    let revisions = in_order(stored.iter().map(StoredTemplate::of_controller_revision));
-    WorkloadView { revisions, template_hash, ..view }
+/// The fields of a `ControllerRevision` that its owner's view needs.
+pub(super) struct RevisionInfo {
+    pub owner_uid: String,
+    number: Option<i64>,
+    hash: Option<String>,
+    template: Option<StoredTemplate>,
+}
+
+impl RevisionInfo {
+    pub(super) fn of(revision: &ControllerRevision) -> Option<Self> {
+        Some(Self {
+            owner_uid: controller(&revision.metadata)?.uid.clone(),
+            number: revision.revision,
+            hash: revision.metadata.labels.as_ref().and_then(|labels| labels.get(REVISION_HASH_LABEL).cloned()),
+            template: StoredTemplate::of_controller_revision(revision),
+        })
+    }
+}
+
+/// Adds what the status of a StatefulSet or DaemonSet says.
+pub(super) fn with_status(view: WorkloadView, object: &PartialWorkload) -> WorkloadView {
+    let status = object.status.as_ref();
+    if view.reference.kind == WorkloadKind::StatefulSet {
+        let template_hash = status.and_then(|status| status.update_revision.clone());
+        WorkloadView { template_hash, is_paused: partition_holds_pods(object), ..view }
+    } else if view.reference.kind == WorkloadKind::DaemonSet {
+        let desired = status.and_then(|status| u64::try_from(status.desired_number_scheduled?).ok());
+        WorkloadView { replicas: desired.unwrap_or(1), ..view }
+    } else {
+        view
+    }
+}
+
+/// Adds the revisions, and for a DaemonSet the hash of the latest. Without them, `--only-current` cannot tell its current
+/// pods, and releases have no date.
+pub(super) fn with_revisions(mut view: WorkloadView, stored: Option<Vec<RevisionInfo>>) -> WorkloadView {
+    if view.reference.kind == WorkloadKind::DaemonSet {
+        let newest = stored.iter().flatten().max_by_key(|revision| revision.number);
+        view.template_hash = newest.and_then(|revision| revision.hash.clone());
+    }
+    view.revisions = stored.and_then(|stored| in_order(stored.into_iter().map(|revision| revision.template)));
+    view
 }
 
 /// Converts the fields that all workload kinds share. The caller adds those that depend on the kind.

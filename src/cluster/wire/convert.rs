@@ -57,6 +57,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         // Without a transition time, the pod counts as always having been ready.
         ready_since: true_condition("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
         is_node_unready: true_condition("ContainersReady").is_some() && conditions.iter().any(is_marked_unready),
+        unschedulable: conditions.iter().find_map(scheduling_failure).map(|message| interner.intern(message)),
         resize_pending: true_condition("PodResizePending").map(resize_condition),
         resize_in_progress: true_condition("PodResizeInProgress").map(resize_condition),
         resized_by: meta.resized_by().map(|manager| interner.intern(manager)),
@@ -92,6 +93,14 @@ fn unresizable_reason(pod: &PartialPod) -> Option<UnresizablePod> {
     } else {
         None
     }
+}
+
+/// The scheduler appends what a preemption or freed claims would not change, which is left out.
+pub(crate) fn scheduling_failure(condition: &Condition) -> Option<&str> {
+    let has_failed = &*condition.kind == "PodScheduled" && condition.reason.as_deref() == Some("Unschedulable");
+    let message = has_failed.then(|| condition.message.as_deref().unwrap_or_default())?;
+    let end = [" no new claims to deallocate", " preemption:"].iter().filter_map(|rest| message.find(rest)).min();
+    Some(message[..end.unwrap_or(message.len())].trim_end_matches(['.', ',']))
 }
 
 fn kubelet_eviction(disruption: &Condition) -> Option<Box<KubeletEviction>> {
@@ -146,6 +155,7 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
         restarts_on: RestartsOn { cpu: restarts_on("cpu"), memory: restarts_on("memory") },
         is_boosted: false,
         has_claimed_limits: false,
+        usage: Amounts::default(),
         restart_count: status.map_or(0, |status| u32::try_from(status.restart_count).unwrap_or_default()),
         state: status.map_or(ContainerState::Unknown, container_state),
         previous_termination: status.and_then(|status| status.last_state.as_ref()).and_then(termination),

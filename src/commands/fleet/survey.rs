@@ -9,6 +9,7 @@ use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
 use crate::commands::session::{CONCURRENT_READS, Session, inform};
 use crate::commands::ui::progress;
+use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::start_decision::StartDecision;
@@ -165,7 +166,10 @@ async fn survey_rollout(
         session.warn(&report.input_warnings);
     }
     let target = spec.recommendation.containers();
-    let changes = (plan_view::changes(target, &report.plan), plan_view::short_changes(target, &report));
+    let changes = (
+        plan_view::changes(target, &report.plan, &ContainerResources::new()),
+        plan_view::short_changes(target, &report),
+    );
     *member = FleetMember::planned(&report, spec, changes, member.context.take());
     if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
         // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.

@@ -58,7 +58,7 @@ pub(crate) const STATUS: &str = "Examples:
   # Watch until the run ends
   kubectl kapr status deployment/web -w
 
-  # List every workload that has a record
+  # List every workload with its usage, those in trouble first
   kubectl kapr status -A
 
   # Check days later whether lowered values have held up

@@ -18,7 +18,7 @@ const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} 
 
 /// For each command whose flags do not fit on one screen, the clap IDs of those that `-h` shows. `--help` shows all.
 const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
-    ("rollout", &["workload", "filename", "set", "from", "verify", "steps", "pause", "yes", "dry_run", OUTPUT]),
+    ("rollout", &["workload", "filename", "requests", "limits", "from", "verify", "steps", "yes", "dry_run", OUTPUT]),
     ("plan", &["workload", "filename", "set", "from", "verify", "steps", "pause", "exit_code", OUTPUT]),
     (
         "recommend",
@@ -35,7 +35,20 @@ const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
         ],
     ),
     ("job", &["workload", "filename", "set", "image", "parallel", "max_failed", "steps", "verify", "timeout", OUTPUT]),
-    ("status", &["workload", "watch", "verify", "exit_code", "all_namespaces", "contexts", "prometheus_url", OUTPUT]),
+    (
+        "status",
+        &[
+            "workload",
+            "selector",
+            "watch",
+            "verify",
+            "exit_code",
+            "all_namespaces",
+            "contexts",
+            "prometheus_url",
+            OUTPUT,
+        ],
+    ),
     (
         "report",
         &[

@@ -303,7 +303,8 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
     let context = session.connection.context.as_deref().unwrap_or("none");
     let (workload, plan) = (&spec.recommendation.workload, &report.plan);
     let steps = plan.nonempty_steps().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
-    let changes = plan_view::changes(spec.recommendation.containers(), plan);
+    let target = spec.recommendation.containers();
+    let changes = plan_view::changes(target, plan, &report.usage_at_cuts(target));
     let persistence = match policy.persist {
         Persist::None => None,
         Persist::Adopt => Some("the pod template is updated without replacing any pod"),

@@ -59,6 +59,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         overruled: [].into(),
         not_admitted: None,
         task: RunTask::Rollout,
+        limits_fit_usage: false,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -14,8 +14,8 @@ pub(crate) async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputF
         return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
     }
     let clusters = open(&args.contexts_arg, kube, output, "status").await?;
-    if args.workload.workload.is_empty() {
-        let exit = super::list(args, &clusters.sessions).await?;
+    if args.is_list()? {
+        let exit = super::list::list(args, &clusters.sessions).await?;
         return Ok(if clusters.is_partial { exit.max(Exit::PartiallyDone) } else { exit });
     }
     show_each(&clusters, async |session| super::run(args, session).await).await

@@ -1,9 +1,10 @@
-//! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all records.
+//! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all workloads.
 
 pub(crate) mod contexts;
 mod detached;
 mod evictions;
 pub(crate) mod history;
+mod list;
 pub(crate) mod watch;
 
 use std::collections::BTreeSet;
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
+use jiff::Timestamp;
 
 use self::contexts::{combined_exit, warn_failed};
 use super::args::fleet::ContextsArg;
@@ -24,10 +26,12 @@ use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::clock::Clock;
 use crate::cluster::discovery::namespace_exists;
+use crate::cluster::resources::inventory::Inventory;
 use crate::core::base::exit::Exit;
 use crate::core::eviction::pending::PendingEviction;
+use crate::core::model::pod::PodView;
 use crate::core::model::suggestion::{Suggestion, hint};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::Record;
 use crate::core::record::lease::LeaseHolder;
@@ -41,22 +45,25 @@ use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::followup::{self as verdicts, Row};
 use crate::render::status::json;
-use crate::render::status::list::{self, StatusRow};
+use crate::render::status::list::{self as runs, StatusRow};
 use crate::render::status::workload::{self, StatusView};
 use crate::render::term::text::plural;
 use crate::store::{KubeStore, RecordOwner, Store, StoreError};
 
-/// Show the status of a workload's run and the resources of its pods
+/// Show what workloads use, what is wrong with them, and their runs
 ///
-/// Leads with the worst finding, and lists each pod's readiness, restarts, last termination, requests and limits.
-/// pod/NAME shows the workload of that pod. Without a workload, lists every record in the namespace, with the pods that
-/// have its values now. Changes no pod.
+/// Without a name, lists the workloads of the namespace, those in trouble first. With one, leads with the worst finding,
+/// and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the workload
+/// of that pod. Usage comes from the metrics API, as for `kubectl top`. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::help::examples::STATUS)]
+#[command(after_help = super::help::examples::STATUS, mut_arg("workload", |arg| arg.num_args(0..).help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct StatusArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
+    /// List the workloads that have these labels
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with_all = ["workload", "watch"], value_parser = super::args::selector::parse_selector)]
+    pub selector: Option<String>,
     /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
@@ -66,7 +73,7 @@ pub struct StatusArgs {
     /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run
     #[arg(long, conflicts_with = "watch")]
     pub exit_code: bool,
-    /// List records across all namespaces
+    /// List workloads across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     #[command(flatten)]
@@ -75,19 +82,31 @@ pub struct StatusArgs {
     pub prometheus: PrometheusFlags,
 }
 
+impl StatusArgs {
+    /// Whether the output is a list, which several names select from.
+    fn is_list(&self) -> CommandResult<bool> {
+        let words = &self.workload.workload;
+        let names_several = words.len() > 2 || (words.len() == 2 && words[0].contains('/'));
+        if self.all_namespaces && !words.is_empty() {
+            return Err(CommandError::usage("-A cannot be used with a workload name"));
+        }
+        if self.watch && names_several {
+            return Err(CommandError::usage("-w follows one workload, or all runs of the namespace"));
+        }
+        Ok(names_several || (words.is_empty() && !self.watch))
+    }
+}
+
 pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "status")?;
     followup::validate(args.verify, &args.prometheus)?;
-    let Some(reference) = args.workload.resolve_to_show(session).await? else {
-        return if args.watch {
-            watch::watch_records(session, args.all_namespaces).await
-        } else {
-            list(args, std::slice::from_ref(session)).await
-        };
-    };
-    if args.all_namespaces {
-        return Err(CommandError::usage("-A cannot be used with a workload name"));
+    if args.is_list()? {
+        return list::list(args, std::slice::from_ref(session)).await;
     }
+    let Some(reference) = args.workload.resolve_to_show(session).await? else {
+        return watch::watch_records(session, args.all_namespaces).await;
+    };
+
     let reader = reader(session);
     let Some(workload) = session.find_workload(&reference).await? else {
         let deleted = reader.get_deleted(&reference).await?;
@@ -187,81 +206,6 @@ fn name_line(workload: &WorkloadRef) -> String {
     format!("{}\n", full_name(workload))
 }
 
-/// Lists the records of one or more clusters in one table.
-pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
-    // All sessions have the same output flags.
-    let first = &sessions[0];
-    formats::validate(&first.output.output, "status")?;
-    followup::validate(args.verify, &args.prometheus)?;
-    let (mut all_rows, mut pending, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    let mut detached = Vec::new();
-    let reads = join_all(sessions.iter().map(|session| read_list(args, session)));
-    let results = progress::during(first.mode(), "reading records", None, reads).await;
-    for (session, result) in sessions.iter().zip(results) {
-        let context = session.connection.context.clone().filter(|_| args.contexts_arg.contexts.len() > 1);
-        match result {
-            Ok((rows, evictions)) => {
-                let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
-                detached.extend(detached::list(session, namespace).await);
-                all_rows.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row }));
-                pending.extend(evictions.into_iter().map(|item| PendingEviction { context: context.clone(), ..item }));
-            }
-            Err(error) if sessions.len() > 1 => {
-                warn_failed(session, &error);
-                failed.push(error);
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    warn(&Vec::from_iter(record_only_warning(&all_rows)));
-    let row_exit = |row: &StatusRow| match (&row.record, &row.final_check) {
-        _ if row.needs_attention() => Exit::ChangesPending,
-        (Ok(record), Some(check)) => scheduled_check_exit(record, check),
-        (Ok(_), None) => Exit::Done,
-        (Err(_), _) => Exit::Unexpected,
-    };
-    let exits = all_rows.iter().map(row_exit).chain([detached::exit(&detached)]);
-    let exit = exits.filter(|_| args.exit_code).fold(combined_exit(failed, sessions)?, Exit::max);
-    let text = |_, columns| {
-        if first.output.output == OutputFormat::Name {
-            return all_rows.iter().map(|row| name_line(&row.workload)).collect();
-        }
-        let verified = all_rows.iter().filter_map(|row| {
-            Some(Row { context: row.context.as_deref(), workload: &row.workload, follow_up: row.follow_up.as_ref()? })
-        });
-        let text = table_or_notice(first, &all_rows, args.all_namespaces);
-        let text = with_verdicts(text, args, first, verified.collect(), columns);
-        let text = detached::add_to_text(text, first, &detached, columns);
-        evictions::add_to_text(text, first, &pending, args.all_namespaces, columns)
-    };
-    show(
-        first,
-        || detached::add_to_document(evictions::add_to_document(list::json(&all_rows), &pending), &detached),
-        text,
-    )?;
-    Ok(exit)
-}
-
-/// The rows and the pending evictions of one cluster.
-async fn read_list(args: &StatusArgs, session: &Session) -> CommandResult<(Vec<StatusRow>, Vec<PendingEviction>)> {
-    let mut rows = list_records(session, args.all_namespaces).await?;
-    let namespace = &session.connection.namespace;
-    // A scheduled check of a misspelled namespace would pass forever.
-    if args.exit_code
-        && rows.is_empty()
-        && !args.all_namespaces
-        && let Ok(Some(false)) = namespace_exists(&session.connection.read, namespace).await
-    {
-        return Err(PreflightError::NamespaceNotFound(namespace.clone()).into());
-    }
-    read_present(session, &mut rows).await;
-    if args.verify {
-        verify(args, session, &mut rows).await?;
-    }
-    let namespace = (!args.all_namespaces).then_some(namespace.as_str());
-    Ok((rows, evictions::list(session, namespace).await))
-}
-
 /// Adds the follow-up check, and a row for each workload that has a cut and no record.
 async fn verify(args: &StatusArgs, session: &Session, rows: &mut Vec<StatusRow>) -> CommandResult<()> {
     let recorded = rows.iter().map(|row| row.uid.clone()).collect::<BTreeSet<_>>();
@@ -312,7 +256,7 @@ fn table_or_notice(session: &Session, rows: &[StatusRow], all_namespaces: bool) 
 
 fn table(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {
     let wide = session.output.output.name() == "wide";
-    session.output.apply_no_headers(list::table(rows, all_namespaces, wide, stdout_columns(), session.clock.now()))
+    session.output.apply_no_headers(runs::table(rows, all_namespaces, wide, stdout_columns(), session.clock.now()))
 }
 
 /// A row for every record. The lease holder is read only for records with an unfinished run.
@@ -335,30 +279,42 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
     Ok(rows)
 }
 
-/// Reads the workload and pods of each row that has a run.
-async fn read_present(session: &Session, rows: &mut [StatusRow]) {
-    session.start_pod_informers(rows.iter().map(|row| &row.workload));
-    let reads = iter(rows).for_each_concurrent(CONCURRENT_READS, |row| async move {
-        let Some(record) = row.record.as_ref().ok().filter(|record| record.run.is_some()) else { return };
-        let owner = owner_of(row);
-        row.final_check = Some(match read_cached(&session.cluster, &owner).await {
-            Ok(Some((workload, pods))) => {
-                let check = FinalCheck::of(record, &workload, pods.iter(), session.clock.now());
-                let standing = Standing::of(record, Some(&workload), pods.iter());
-                let undo = Undo::of(record.run.as_ref(), &standing, &workload, pods.iter(), session.clock.now());
-                // `status` names the owner.
-                let names_owner =
-                    (workload.owner().is_some() && standing.todo == Todo::Keep && record.active().is_none())
-                        .then(|| vec!["status"]);
-                row.subcommands = names_owner
-                    .or_else(|| Some(next_subcommands(&workload, record, &row.holder, &standing, &check, &undo)));
-                check
-            }
-            Ok(None) => FinalCheck::WorkloadGone,
-            Err(error) => FinalCheck::Unknown { reason: error.to_string() },
-        });
+/// Compares each row that has a run with its workload and pods. Those that the inventory lacks are read.
+async fn read_present(session: &Session, rows: &mut [StatusRow], inventory: Option<&Inventory>) {
+    let mut unlisted = Vec::new();
+    for row in rows.iter_mut().filter(|row| row.record.as_ref().is_ok_and(|record| record.run.is_some())) {
+        match inventory.and_then(|inventory| inventory.workloads.get(&row.uid)) {
+            Some(listed) => compare(row, &listed.view, &listed.pods, session.clock.now()),
+            None => unlisted.push(row),
+        }
+    }
+
+    session.start_pod_informers(unlisted.iter().map(|row| &row.workload));
+    let reads = iter(unlisted).for_each_concurrent(CONCURRENT_READS, |row| async move {
+        match read_cached(&session.cluster, &owner_of(row)).await {
+            Ok(Some((workload, pods))) => compare(row, &workload, &pods, session.clock.now()),
+            Ok(None) => row.final_check = Some(FinalCheck::WorkloadGone),
+            Err(error) => row.final_check = Some(FinalCheck::Unknown { reason: error.to_string() }),
+        }
     });
     reads.await;
+}
+
+fn compare(row: &mut StatusRow, workload: &WorkloadView, pods: &[PodView], now: Timestamp) {
+    let Ok(record) = &row.record else { return };
+    let check = FinalCheck::of(record, workload, pods.iter(), now);
+    let standing = Standing::of(record, Some(workload), pods.iter());
+    let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);
+
+    // `status` names the owner.
+    let names_owner = workload.owner().is_some() && standing.todo == Todo::Keep && record.active().is_none();
+    let subcommands = if names_owner {
+        vec!["status"]
+    } else {
+        next_subcommands(workload, record, &row.holder, &standing, &check, &undo)
+    };
+    row.subcommands = Some(subcommands);
+    row.final_check = Some(check);
 }
 
 /// The warning for rows whose workload or pods could not be read.

@@ -148,7 +148,7 @@ async fn print_changed_records(session: &Session, all_namespaces: bool) -> Comma
         let needs_header = printed.is_empty();
         let mut rows = super::list_records(session, all_namespaces).await?;
         retain_changed(&mut rows, &mut recorded);
-        super::read_present(session, &mut rows).await;
+        super::read_present(session, &mut rows, None).await;
         retain_changed(&mut rows, &mut printed);
         warn(&Vec::from_iter(super::record_only_warning(&rows).filter(|_| needs_header)));
         if !rows.is_empty() {

@@ -214,11 +214,6 @@ pub trait Evaluator: Send + Sync {
         Vec::new()
     }
 
-    /// Warnings about the new values, from the series before the run.
-    fn plan_warnings(&self, _expected: &ExpectedPods, _index: &SeriesIndex<'_>) -> Vec<String> {
-        Vec::new()
-    }
-
     /// Metrics that preflight requires to exist.
     fn required_metrics(&self) -> &'static [&'static str] {
         &[]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::model::pod::{ContainerRole, ContainerState, PodUid, PodView};
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
 use crate::core::model::workload::WorkloadRef;
 
 /// A pod's group in the comparison.
@@ -113,9 +113,9 @@ impl ExpectedPods {
         Self { target: target.clone(), ..self }
     }
 
-    /// The containers for which the run sets this request, each with the amount.
-    pub(crate) fn new_requests(&self, key: ResourceKey) -> impl Iterator<Item = (&str, u64)> {
-        self.target.iter().filter_map(move |(name, values)| Some((name.as_str(), values.get(key)?)))
+    /// What the run sets for this key.
+    pub(crate) fn new_values(&self, key: ResourceKey) -> impl Iterator<Item = Setting> {
+        self.target.settings().filter(move |value| value.slot.key == key)
     }
 
     /// Gives the other canary pods no sample, as if their containers had restarted.

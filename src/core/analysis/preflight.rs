@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use super::auto::{self, Availability};
 use super::evaluator::Evaluator;
+use super::evaluators::current_usage;
 use super::expected::{ExpectedPod, ExpectedPods};
 use super::gate::ServerTiming;
 use super::policy::AnalysisPolicy;
@@ -16,6 +17,7 @@ use super::series::{QueryResult, Series};
 use super::window::{SeriesIndex, Window, refresh_interval};
 use crate::core::analysis::caveat::GapReason;
 use crate::core::base::time::elapsed;
+use crate::core::model::current_usage::CurrentUsage;
 use crate::core::model::duration_text;
 
 /// The largest clock skew that is tolerated.
@@ -26,6 +28,7 @@ const MAX_SKEW: Duration = Duration::from_secs(30);
 pub(crate) struct MetricsPreflight {
     pub server: ServerTiming,
     pub warnings: Vec<String>,
+    pub usage: CurrentUsage,
     /// Whether `auto` should select the evaluator.
     pub availability: Availability,
     /// The pods are so idle that the evaluator could never pass.
@@ -108,7 +111,7 @@ pub(crate) fn preflight(
     check_lookback(policy, interval).map_err(GapReason::Other)?;
     let index = SeriesIndex::new(result, evaluator);
     warnings.extend(evaluator.remarks(expected, &index).iter().map(ToString::to_string));
-    warnings.extend(evaluator.plan_warnings(expected, &index));
+    let usage = current_usage(expected.pods.iter(), &index);
     let availability = match evaluator.check_series(expected, &index, policy.lookback)? {
         _ if is_inapplicable && live_series().next().is_none() => Availability::Unavailable(GapReason::NoSeriesAtAll),
         _ if is_inapplicable => Availability::NotApplicable,
@@ -121,7 +124,7 @@ pub(crate) fn preflight(
     let newest = live_series().filter(|series| series.summary.samples > 1).map(|series| series.summary.last.at).max();
     let delay = newest.map_or(Duration::ZERO, |newest| ingestion_delay(elapsed(newest, now), interval, policy));
     let lacks_load = evaluator.lacks_load(expected, &index, policy.lookback);
-    Ok(MetricsPreflight { server: ServerTiming { interval, skew, delay }, warnings, availability, lacks_load })
+    Ok(MetricsPreflight { server: ServerTiming { interval, skew, delay }, warnings, usage, availability, lacks_load })
 }
 
 /// Estimates the store's delay from the age of its newest sample. Without a delay, that age is at most one scrape

@@ -7,7 +7,7 @@ use crate::core::model::suggestion::command;
 use crate::core::model::suggestion::keeping::persist_subcommand;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
-use crate::core::preflight::stale_template_error;
+use crate::core::preflight::refusals::stale_template_error;
 use crate::core::record::journal::{Record, RunStarted, Stage};
 use crate::core::record::lease::{LeaseHolder, operator_of};
 

@@ -5,6 +5,7 @@
 
 pub mod add_on;
 pub(crate) mod containers;
+pub mod current_usage;
 pub mod disruption_budget;
 pub mod duration_text;
 pub(crate) mod effective_resources;

@@ -76,6 +76,8 @@ pub struct PodView {
     pub ready_since: Option<Timestamp>,
     /// The control plane has marked the pod unready, because its node does not respond. Its status is then out of date.
     pub is_node_unready: bool,
+    /// The scheduler's message, if it has found no node.
+    pub unschedulable: Option<Arc<str>>,
     /// The `PodResizePending` condition.
     pub resize_pending: Option<ResizeCondition>,
     /// The `PodResizeInProgress` condition.
@@ -157,6 +159,8 @@ pub struct ContainerView {
     pub is_boosted: bool,
     /// The kubelet may add DRA claims to the limits in `actual` (KEP-5517).
     pub has_claimed_limits: bool,
+    /// From the metrics API. Empty unless a command has read that, and it has a sample.
+    pub usage: Amounts,
     pub restart_count: u32,
     pub state: ContainerState,
     /// `lastState.terminated`.

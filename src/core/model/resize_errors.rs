@@ -17,7 +17,7 @@ pub(crate) fn shorten_capacity_error(message: &str) -> String {
 }
 
 /// The kubelet's error for a failed resize. A refused memory decrease gets readable quantities and an explanation.
-pub(crate) fn explain_resize_error(message: &str) -> String {
+pub(crate) fn explain_resize_error(message: &str, fits_usage: bool) -> String {
     if lacks_statistics(message) {
         return format!(
             "{message}. The kubelet has no statistics, which says nothing about the values: try again later"
@@ -28,10 +28,12 @@ pub(crate) fn explain_resize_error(message: &str) -> String {
         let (limit, rest) = rest.split_once(") below current usage (")?;
         let (usage, _) = rest.split_once(')')?;
         let (limit, usage) = ResourceKey::LimitsMemory.display_pair(limit.parse().ok()?, usage.parse().ok()?);
-        Some(format!(
-            "{subject} memory limit {limit} is below current usage {usage}. The kubelet counts page cache as usage, so the limit may \
-             still be safe: apply it with a restart (resizePolicy RestartContainer) or a rolling update"
-        ))
+        let advice = if fits_usage {
+    ", so the limit may still be safe: apply it with a restart (resizePolicy RestartContainer) or a rolling update"
+} else {
+    ""
+};
+Some(format!("{subject} memory limit {limit} is below current usage {usage}. The kubelet counts page cache as usage{advice}"))
     });
     explained.unwrap_or_else(|| message.to_owned())
 }
@@ -131,7 +133,10 @@ mod tests {
                        attempting to set container \"app\" memory limit (50331648) below current usage (94371840)]";
         let expected =
             "container \"app\" memory limit 48Mi is below current usage 90Mi. The kubelet counts page cache as usage";
-        assert!(explain_resize_error(message).starts_with(expected), "{}", explain_resize_error(message));
-        assert_eq!(explain_resize_error("runtime error"), "runtime error");
+        assert_eq!(explain_resize_error(message, false), expected);
+        assert!(
+            explain_resize_error(message, true).starts_with(&format!("{expected}, so the limit may still be safe"))
+        );
+        assert_eq!(explain_resize_error("runtime error", true), "runtime error");
     }
 }

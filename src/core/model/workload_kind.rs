@@ -86,6 +86,11 @@ impl WorkloadKind {
         self.names()[1]
     }
 
+    /// kubectl's short name.
+    pub(crate) const fn short(self) -> &'static str {
+        self.names()[3]
+    }
+
     pub const fn plural(self) -> &'static str {
         self.names()[2]
     }

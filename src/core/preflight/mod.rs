@@ -18,6 +18,7 @@ pub(crate) mod oom_denials;
 pub(crate) mod operator;
 pub mod plan;
 pub(crate) mod recommender;
+pub(crate) mod refusals;
 mod rescue;
 pub(crate) mod reversibility;
 pub(crate) mod runtime;
@@ -25,6 +26,7 @@ pub(crate) mod safety;
 mod selection;
 pub(crate) mod start_decision;
 pub mod startup;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +40,7 @@ use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, rollback_ca
 use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
 use self::next_pod::NextPod;
 use self::plan::Plan;
+use self::refusals::{persist_error, plan_error, stale_template_error};
 use self::safety::{SafetyChecks, added_check, needs_startup_check};
 pub use self::start_decision::first_entries;
 use self::start_decision::{StartDecision, decide_start, denied_error};
@@ -49,6 +52,7 @@ use super::model::revision::Revision;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::analysis::caveat::Gap;
 use crate::core::analysis::usage::UsageHistory;
+use crate::core::model::current_usage::CurrentUsage;
 use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::resize_errors::ResizePatchResult;
@@ -91,6 +95,8 @@ pub struct PreflightReport {
     /// The API server's minor version.
     pub server_minor: u32,
     pub missing_permissions: Vec<MissingPermissions>,
+    /// From the metrics API for a cut, and from Prometheus for an analysis.
+    pub usage: CurrentUsage,
     /// Usage history, if requested.
     pub usage_history: Vec<UsageHistory>,
     /// Only with `--persist`.
@@ -307,6 +313,7 @@ impl PreflightReport {
         notes.extend(runtime::heap_warnings(&self.heap_checks));
         notes.extend(self.oversized_volumes.iter().map(ToString::to_string));
         if is_new_run {
+            notes.extend(self.usage_warnings(spec));
             notes.extend(oom_denials::warnings(&self.record, target));
             notes.extend(self.safety.notes(spec));
             notes.extend(self.analysis_suggestion(spec));
@@ -433,57 +440,13 @@ impl PreflightReport {
             overruled: self.safety.overruled.clone(),
             not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
             task: RunTask::Rollout,
+            limits_fit_usage: self.limits_fit_usage(spec),
             job: None,
             known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),
             version: version.to_owned(),
         }
     }
-}
-
-/// The error if the plan has no eligible pod or cannot be rolled back.
-fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
-    if plan.eligible().next().is_none() {
-        let mut reasons = BTreeMap::new();
-        for (pod, reason) in plan.ineligible() {
-            reasons.entry(reason.to_string()).or_insert_with(|| (pod.name.clone(), 0, reason.clone())).1 += 1;
-        }
-        let workload = spec.recommendation.workload.clone();
-        return Some(PreflightError::NoEligiblePods { workload, reasons: reasons.into_values().collect() });
-    }
-    plan.irreversible_changes()
-        .pop_first()
-        .filter(|_| !spec.policy.allow_one_way)
-        .cloned()
-        .map(PreflightError::Irreversible)
-}
-
-/// The error if the workload does not support persistence, or if admission objects to the values.
-fn persist_error(
-    workload: &WorkloadRef,
-    persist_preflight: &PersistPreflight,
-    next_pod: &NextPod,
-) -> Option<PreflightError> {
-    if let Some(reason) = persist::unsupported_reason(workload.kind, &persist_preflight.template) {
-        return Some(PreflightError::NotPersistable { workload: workload.clone(), reason });
-    }
-    if let Some(error) = &persist_preflight.adopt_error {
-        return Some(PreflightError::NotAdoptable(Box::new(error.clone())));
-    }
-    let objection = next_pod.objection.clone()?;
-    Some(PreflightError::NotAdmitted { workload: workload.clone(), objection, is_on_pods: false })
-}
-
-/// The error if an evicted pod could be recreated from an older template.
-pub(crate) fn stale_template_error(workload: &WorkloadView) -> Option<PreflightError> {
-    workload.is_paused.then(|| {
-        PreflightError::EvictionFallback(EvictionFallbackError::TemplateNotRolledOut(workload.reference.clone()))
-    })
-}
-
-/// The error if the budget can never allow the pod's restart.
-pub(crate) fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Option<PreflightError> {
-    budget.permanent_block().map(|reason| PreflightError::RestartBlocked { pod, reason })
 }
 
 /// Whether persisting through admission policies with these settings needs permissions on `resource`. Of the workload

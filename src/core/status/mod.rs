@@ -7,6 +7,7 @@
 pub(crate) mod adoption;
 pub mod followup;
 pub mod history;
+pub(crate) mod overview;
 pub(crate) mod report;
 mod suggestions;
 pub mod trouble;
@@ -18,6 +19,9 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
+use crate::core::model::current_usage::NoUsage;
+use crate::core::model::pod::has_older_template;
+use crate::core::model::resources::Slot;
 use crate::core::rollout::undo::Undo;
 
 pub(crate) use self::suggestions::{admission_objection, next_subcommands, recorded_subcommands};
@@ -77,6 +81,7 @@ pub struct Status {
     pub troubles: Vec<trouble::Trouble>,
     /// The command that ends the OOM kills among them.
     pub remedy: Option<Suggestion>,
+    pub no_usage: Option<NoUsage>,
     pub standing: Standing,
     /// The subcommands to suggest, before `adoption_blocker` is considered.
     pub subcommands: Vec<&'static str>,
@@ -197,7 +202,7 @@ pub fn status(
     };
     let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
-    let keys = displayed_keys(&target, &template, observation.pods);
+    let keys = displayed_keys(&record, &template, observation);
     let sources = NewPodSources { template: &template, policy: &overrides };
     let pods = pod_statuses(observation, inspection.as_ref(), &keys, sources);
     // With an admission policy, new pods get its overrides instead of the template's values.
@@ -216,7 +221,7 @@ pub fn status(
     subcommands
         .retain(|subcommand| *subcommand != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
     let views = observation.pods.values().collect::<Vec<_>>();
-    let troubles = trouble::troubles(&views, &record, &standing.cuts(observation.now), observation.now);
+    let troubles = trouble::troubles(view, &views, &record, &standing.cuts(observation.now), observation.now);
     Status {
         remedy: undo.as_ref().and_then(|undo| trouble::remedy(&troubles, undo, &views, &record)),
         troubles,
@@ -235,6 +240,7 @@ pub fn status(
         owner: observation.workload.owner(),
         holder,
         foreign_record: false,
+        no_usage: None,
         record,
         inspection,
         values: keys,
@@ -293,19 +299,34 @@ fn sort_key(pod: &PodStatus) -> (usize, &str) {
 
 /// The recommendation's keys, plus any whose spec differs from the template or from the status.
 fn displayed_keys(
-    target: &ContainerResources,
+    record: &Record,
     template: &ContainerResources,
-    pods: &BTreeMap<PodUid, PodView>,
+    observation: &Observation<'_>,
 ) -> Vec<(String, ResourceKey)> {
+    let target = record.run.as_ref().map(|run| run.started.target.clone()).unwrap_or_default();
     let recommended =
         target.iter().flat_map(|(name, resources)| resources.present().map(|(key, _)| (name.clone(), key)));
     let mut keys = recommended.collect::<BTreeSet<_>>();
     let template_only = NewPodSources { template, policy: &ContainerResources::new() };
-    for pod in pods.values() {
+    let runs = record.all_runs();
+    let hash = observation.workload.view().and_then(|view| view.template_hash.as_deref());
+
+    for pod in observation.pods.values() {
+        let is_resized_by_another =
+            !pod.is_resized_by_kapr() && (pod.resized_by.is_some() || (runs.is_empty() && pod.generation > 1));
+        let may_differ = is_resized_by_another || has_older_template(pod, hash);
         for (name, container) in &pod.containers {
-            let drifted =
-                ResourceKey::ALL.into_iter().filter(|key| drift(name, *key, container, template_only).differs());
-            keys.extend(drifted.map(|key| (name.to_string(), key)));
+            for key in ResourceKey::ALL {
+                // Any other difference comes from admission, and a new pod would have it too.
+                let slot = Slot { container: name.to_string(), key };
+                let is_of_run = runs.iter().any(|run| run.started.target.amount(&slot).is_some());
+                let is_comparable = is_of_run
+                    || (may_differ && template.contains_key(&slot.container))
+                    || (pod.is_resized_by_kapr() && template.given(&slot).is_some());
+                if is_comparable && drift(name, key, container, template_only).differs() {
+                    keys.insert((slot.container, key));
+                }
+            }
         }
     }
     keys.into_iter().collect()

@@ -1,16 +1,18 @@
 //! What is wrong with a workload's pods now, with or without a run, and the command that ends their OOM kills.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::core::base::time::elapsed;
-use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView};
 use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::suggestion::Suggestion;
+use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::oom::{kill_at_current_limit, with_memory_limit};
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::timeline::Cut;
@@ -18,6 +20,9 @@ use crate::core::rollout::undo::Undo;
 
 /// For how long an eviction counts, or an OOM kill from which the pod has recovered. It covers a daily peak.
 const RECENT: Duration = Duration::from_hours(24);
+
+/// Usage from this share of a limit is a finding. A throttled container rarely gets all of its quota.
+const NEAR_LIMIT_PERCENT: u64 = 90;
 
 /// The worst first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -28,6 +33,15 @@ pub enum TroubleKind {
         container: String,
         limit: Option<u64>,
     },
+    /// With the scheduler's message.
+    Unschedulable {
+        reason: Arc<str>,
+    },
+    /// `limit` is in millicores.
+    CpuAtLimit {
+        container: String,
+        limit: u64,
+    },
     /// With the reason, such as `CrashLoopBackOff`.
     NotRunning {
         container: String,
@@ -35,6 +49,17 @@ pub enum TroubleKind {
     },
     Evicted,
     NotReady,
+    /// It has replicas, but its controller has created no pod.
+    NoPods,
+    /// `limit` is in bytes. The working set includes page cache, which the kernel can reclaim.
+    MemoryNearLimit {
+        container: String,
+        limit: u64,
+    },
+    /// It has neither a CPU nor a memory request.
+    NoRequests {
+        container: String,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -58,6 +83,10 @@ impl TroubleKind {
         }
         if pod.terminating {
             return Vec::new();
+        }
+
+        if let Some(reason) = pod.unschedulable.clone().filter(|_| pod.is_live() && pod.node.is_none()) {
+            return vec![Self::Unschedulable { reason }];
         }
 
         let mut kinds = Vec::new();
@@ -86,28 +115,81 @@ impl TroubleKind {
         kinds
     }
 
+    /// The findings about the amounts of a pod that may be healthy.
+    fn of_amounts(pod: &PodView, workload: Option<&WorkloadView>) -> Vec<Self> {
+        let mut kinds = Vec::new();
+        for (name, view) in pod.containers.iter().filter(|(_, view)| pod.is_live() && view.role != ContainerRole::Init)
+        {
+            let container = name.to_string();
+            if let Some(limit) = reached_limit(view, ResourceKey::LimitsCpu) {
+                kinds.push(Self::CpuAtLimit { container: container.clone(), limit });
+            }
+            if let Some(limit) = reached_limit(view, ResourceKey::LimitsMemory) {
+                kinds.push(Self::MemoryNearLimit { container: container.clone(), limit });
+            }
+
+            // Sidecars often have none, and the workload does not decide about an injected container.
+            let is_own = view.role == ContainerRole::Regular
+                && workload.is_some_and(|workload| workload.template.contains_key(&container));
+            if is_own && view.desired.with_implied_requests().requests.is_empty() && pod.pod_level.is_empty() {
+                kinds.push(Self::NoRequests { container });
+            }
+        }
+        kinds
+    }
+
+    /// Whether pods are failing or have failed. The other findings only say that they may.
+    pub(crate) const fn is_failure(&self) -> bool {
+        !matches!(self, Self::CpuAtLimit { .. } | Self::MemoryNearLimit { .. } | Self::NoRequests { .. })
+    }
+
     fn is_caused_by(&self, cut: &Cut) -> bool {
         let at_cut = Self::OomKilled { container: cut.slot.container.clone(), limit: Some(cut.new) };
         cut.slot.key == ResourceKey::LimitsMemory && *self == at_cut
     }
 }
 
-/// The worst first: what keeps pods down now, then what they have recovered from.
-pub(super) fn troubles(pods: &[&PodView], record: &Record, cuts: &[Cut], now: Timestamp) -> Vec<Trouble> {
+/// The container's limit, if its usage is near it.
+fn reached_limit(container: &ContainerView, key: ResourceKey) -> Option<u64> {
+    let limit = applied_resources(container).without_zero_limits().get(key)?;
+    (container.usage.get(key)?.saturating_mul(100) >= limit.saturating_mul(NEAR_LIMIT_PERCENT)).then_some(limit)
+}
+
+impl Trouble {
+    /// Orders the findings of different workloads too.
+    pub(super) const fn rank(&self) -> impl Ord + '_ {
+        (!self.is_ongoing, &self.kind)
+    }
+}
+
+/// The worst first: what keeps pods down now, then what they have recovered from or may run into.
+pub(crate) fn troubles(
+    workload: Option<&WorkloadView>,
+    pods: &[&PodView],
+    record: &Record,
+    cuts: &[Cut],
+    now: Timestamp,
+) -> Vec<Trouble> {
     let runs = record.summaries(now);
     let mut by_kind = BTreeMap::<TroubleKind, Vec<&PodView>>::new();
     for pod in pods {
-        for kind in TroubleKind::of(pod, &runs, now) {
+        for kind in TroubleKind::of(pod, &runs, now).into_iter().chain(TroubleKind::of_amounts(pod, workload)) {
             by_kind.entry(kind).or_default().push(pod);
         }
+    }
+    let wants_pods = workload.is_some_and(|view| view.replicas > 0 && !view.reference.kind.runs_to_completion());
+    if wants_pods && !pods.iter().any(|pod| pod.is_live() || pod.terminating) {
+        by_kind.insert(TroubleKind::NoPods, Vec::new());
     }
 
     let mut troubles = Vec::new();
     for (kind, mut affected) in by_kind {
         affected.sort_unstable_by_key(|pod| &pod.name);
+        let may_keep_down = kind.is_failure() || matches!(kind, TroubleKind::CpuAtLimit { .. });
         troubles.push(Trouble {
             pods: affected.iter().map(|pod| pod.name.clone()).collect(),
-            is_ongoing: affected.iter().any(|pod| pod.is_live() && !pod.is_ready()),
+            is_ongoing: affected.is_empty()
+                || (may_keep_down && affected.iter().any(|pod| pod.is_live() && !pod.is_ready())),
             cut: cuts.iter().filter(|cut| kind.is_caused_by(cut)).max_by_key(|cut| cut.started).cloned(),
             kind,
         });

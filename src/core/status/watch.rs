@@ -263,6 +263,7 @@ mod tests {
             overruled: [].into(),
             not_admitted: None,
             task: crate::core::record::journal::RunTask::Rollout,
+            limits_fit_usage: false,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),

@@ -132,7 +132,7 @@ impl PreflightRunner<'_> {
         for evaluator in &policy.evaluators {
             for checked in probe.check(&policy, evaluator).await.map_err(query_failed)? {
                 let checked = checked.map_err(|reason| unusable(reason.to_string()))?;
-                merge_result(&checked, &mut timing, &mut report.input_warnings);
+                merge_result(&checked, &mut timing, report);
                 report.input_warnings.extend(checked.availability_warning(&evaluator.name));
             }
         }
@@ -140,8 +140,7 @@ impl PreflightRunner<'_> {
             let mut results = Vec::new();
             for candidate in auto::candidates(&policy, &report.lowered_values(spec)) {
                 for checked in probe.check(&policy, &candidate.spec).await.map_err(query_failed)? {
-                    let checked =
-                        checked.inspect(|checked| merge_result(checked, &mut timing, &mut report.input_warnings));
+                    let checked = checked.inspect(|checked| merge_result(checked, &mut timing, report));
                     results.push((candidate.clone(), strictness.availability(checked)));
                 }
             }
@@ -169,10 +168,13 @@ impl PreflightRunner<'_> {
     }
 }
 
-/// Keeps the longest interval and delay, and adds the warnings that are new.
-fn merge_result(checked: &MetricsPreflight, timing: &mut ServerTiming, warnings: &mut Vec<String>) {
+/// Keeps the longest interval and delay, and adds the usage and the warnings that are new.
+fn merge_result(checked: &MetricsPreflight, timing: &mut ServerTiming, report: &mut PreflightReport) {
     timing.interval = timing.interval.max(checked.server.interval);
     timing.delay = timing.delay.max(checked.server.delay);
+    report.usage.merge(&checked.usage);
+
+    let warnings = &mut report.input_warnings;
     let new = checked.warnings.iter().filter(|warning| !warnings.contains(warning)).cloned().collect::<Vec<_>>();
     warnings.extend(new);
 }

@@ -5,6 +5,7 @@ mod next_pod;
 mod permissions;
 mod runtimes;
 mod startup;
+mod usage;
 mod verify;
 
 pub(crate) use self::analysis::find_http_source;
@@ -44,9 +45,8 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::{Plan, plan};
 use crate::core::preflight::recommender::with_injected;
-use crate::core::preflight::{
-    DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, restart_blocked,
-};
+use crate::core::preflight::refusals::restart_blocked;
+use crate::core::preflight::{DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec};
 use crate::core::record::journal::{Append, Record, Run};
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::effect::Resize;
@@ -152,15 +152,14 @@ impl PreflightRunner<'_> {
         let policy = spec.paced_policy(safety.rescue.as_ref(), &record);
         let plan = plan(&workload, owned, spec.recommendation.containers(), &policy, self.version.minor);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
-        let is_plan_or_run = matches!(depth, PreflightDepth::Plan | PreflightDepth::Run);
-        let dry_runs =
-            async { if is_plan_or_run { self.dry_runs(&workload, &plan, &pods).await } else { Ok(Vec::new()) } };
-        let (dry_runs, nodes, quotas, node_autoscaler, (heap_checks, oversized_volumes)) = tokio::join!(
+        let dry_runs = self.dry_runs(&workload, &plan, &pods, depth);
+        let (dry_runs, nodes, quotas, node_autoscaler, (heap_checks, oversized_volumes), usage) = tokio::join!(
             dry_runs,
             self.node_capacity(namespace, &plan),
             quotas(read, namespace),
             node_autoscalers::of_cluster(read, self.clock.now()),
-            self.runtimes(&workload, &plan, &pods, &record, &mut warnings)
+            self.runtimes(&workload, &plan, &pods, &record, &mut warnings),
+            Box::pin(self.current_usage(&workload, &pods, spec, depth))
         );
         let mut preflight = PreflightReport {
             dry_runs: dry_runs?,
@@ -177,6 +176,7 @@ impl PreflightRunner<'_> {
             node_autoscaler,
             server_minor: self.version.minor,
             missing_permissions: Vec::new(),
+            usage: usage.clone().unwrap_or_default(),
             usage_history: Vec::new(),
             persist: None,
             next_pod: NextPod::default(),
@@ -188,6 +188,7 @@ impl PreflightRunner<'_> {
             input_warnings: warnings,
         };
         self.check_plan(&mut preflight, spec, pods, depth).await?;
+        preflight.notices.extend(usage.err().filter(|_| preflight.usage.is_empty()).map(|reason| reason.to_string()));
         Ok((preflight, record_version))
     }
 
@@ -346,7 +347,11 @@ impl PreflightRunner<'_> {
         workload: &WorkloadView,
         plan: &Plan,
         pods: &[PodView],
+        depth: PreflightDepth,
     ) -> Result<Vec<DryRunResult>, PreflightFailure> {
+        if !matches!(depth, PreflightDepth::Plan | PreflightDepth::Run) {
+            return Ok(Vec::new());
+        }
         let resizes = plan.shapes().into_iter().take(MAX_SHAPES).filter_map(|shape| {
             let first = &plan.pods[*shape.first()?];
             let view = pods.iter().find(|pod| pod.uid == first.uid)?;

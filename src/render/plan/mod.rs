@@ -12,6 +12,7 @@ use super::term::page::Page;
 use super::term::table::{Column, Table, TruncateAt};
 use super::term::text;
 use super::usage;
+use crate::core::model::current_usage::display_used;
 use crate::core::model::operator_owner;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
 use crate::core::model::suggestion::{command, hint};
@@ -89,7 +90,8 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     page.field("namespace", &text::sanitize(&workload.namespace));
     page.field("workload", &text::sanitize(&workload.to_string()));
     page.field("revision", revision.short());
-    page.fields("change", &changes(spec.recommendation.containers(), plan));
+    let target = spec.recommendation.containers();
+    page.fields("change", &changes(target, plan, &preflight.usage_at_cuts(target)));
     let steps = plan.nonempty_steps().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
     let steps = steps.collect::<Vec<_>>().join(", ");
     page.field("steps", if steps.is_empty() { "none" } else { &steps });
@@ -121,7 +123,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
 
 /// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct current values are listed.
 /// Changes of pod-level resources follow on their own lines.
-pub(crate) fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
+pub(crate) fn changes(target: &ContainerResources, plan: &Plan, usage: &ContainerResources) -> Vec<String> {
     let line = |(name, resources): (&String, &Resources)| {
         let values = resources.present().map(|(key, value)| {
             let current = current_values(plan, name, key);
@@ -130,16 +132,23 @@ pub(crate) fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
                 return format!("{key} {new}");
             }
             let current = current.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
-            format!("{key} {} → {new}", current.collect::<Vec<_>>().join(" or "))
+            format!("{key} {} → {new}{}", current.collect::<Vec<_>>().join(" or "), usage_note(usage, name, key))
         });
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
     target.iter().map(line).chain(pod_level_changes(plan)).collect()
 }
 
+/// ` (uses 123Mi)`, or nothing.
+fn usage_note(usage: &ContainerResources, container: &str, key: ResourceKey) -> String {
+    let used = usage.get(container).and_then(|amounts| amounts.get(key));
+    used.map_or_else(String::new, |used| format!(" (uses {})", display_used(key, used)))
+}
+
 /// One short text per changed value, such as `cpu 20m→25m`. A container is named if there are several.
 pub(crate) fn short_changes(target: &ContainerResources, report: &PreflightReport) -> Vec<String> {
     let (plan, is_named) = (&report.plan, target.len() > 1 || !target.keys().eq(report.workload.template.keys()));
+    let usage = report.usage_at_cuts(target);
     let mut texts = Vec::new();
     for (name, resources) in target {
         let prefix = if is_named { format!("{name}: ") } else { String::new() };
@@ -148,7 +157,11 @@ pub(crate) fn short_changes(target: &ContainerResources, report: &PreflightRepor
             if current.iter().any(|old| *old != Some(value)) {
                 let current = current.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
                 let (label, current) = (key_label(key), current.collect::<Vec<_>>().join(" or "));
-                texts.push(format!("{prefix}{label} {current}→{}", key.display(value)));
+                texts.push(format!(
+                    "{prefix}{label} {current}→{}{}",
+                    key.display(value),
+                    usage_note(&usage, name, key)
+                ));
             }
         }
     }
@@ -388,6 +401,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "objections": view.preflight.errors(view.spec).into_iter().map(|error| error.to_string()).collect::<Vec<_>>(),
         "notes": view.preflight.side_effect_warnings(view.spec),
         "history": view.preflight.usage_history,
+        "usage": view.preflight.usage_at_cuts(view.spec.recommendation.containers()),
         "owner": operator_owner::operator_owner(&view.preflight.workload),
         "runtimes": view.preflight.heap_checks.iter().map(runtime_json).collect::<Vec<_>>(),
         "wayBack": view.preflight.rollback_warning(),

@@ -59,7 +59,7 @@ pub(super) fn drift_tables(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     }
     let is_exception = |state| !matches!(state, PodState::Ready | PodState::Restored | PodState::Unhealthy);
     let has_exceptions = status.pods.iter().filter_map(PodStatus::state).any(is_exception);
-    if wide || status.record.active().is_some() || has_exceptions {
+    if (wide && !status.values.is_empty()) || status.record.active().is_some() || has_exceptions {
         run_table(view, wide, page);
     } else {
         values_table(status, page);

@@ -39,6 +39,9 @@ pub(crate) fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
     if let Some(collision_count) = status.required_collision_count {
         fields["staleHash"] = json!({"repair": repair_command(&status.workload, collision_count)});
     }
+    if let Some(reason) = &status.no_usage {
+        fields["notes"] = json!([reason.to_string()]);
+    }
     Document::with_pods(fields, &status.pods, |pod| pod_json(status, pod))
 }
 
@@ -140,5 +143,6 @@ fn container_json(name: &str, container: &ContainerView) -> Value {
         "restarts": container.restart_count,
         "lastTermination": container.last_termination(),
         "resources": applied_resources(container),
+        "usage": Some(container.usage).filter(|usage| !usage.is_empty()),
     })
 }

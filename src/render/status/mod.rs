@@ -4,6 +4,7 @@ mod drift;
 pub(crate) mod history;
 pub(crate) mod json;
 pub(crate) mod list;
+pub(crate) mod overview;
 mod pods;
 pub(crate) mod withdrawn;
 pub(crate) mod workload;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
+use crate::core::model::current_usage::display_used;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView};
 use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::ResourceKey;
@@ -36,9 +37,9 @@ pub(super) fn findings(status: &Status, page: &mut Page) {
         .troubles
         .iter()
         .take(MAX_FINDINGS)
-        .map(|trouble| format!("{BAD} {}", describe(trouble)))
+        .map(|trouble| format!("{} {}", if trouble.kind.is_failure() { BAD } else { WARNING }, describe(trouble)))
         .collect::<Vec<_>>();
-    if lines.is_empty() {
+    if !status.troubles.iter().any(|trouble| trouble.kind.is_failure()) {
         lines.extend(status.final_check.alarm().map(|alarm| format!("{WARNING} {alarm}")));
     }
     for line in lines {
@@ -61,6 +62,17 @@ fn describe(Trouble { kind, pods, cut, .. }: &Trouble) -> String {
         }
         TroubleKind::Evicted => format!("the kubelet has evicted {count}"),
         TroubleKind::NotReady => format!("{count} not ready"),
+        TroubleKind::Unschedulable { reason } => format!("{count} cannot be scheduled ({reason})"),
+        TroubleKind::CpuAtLimit { container, limit } => format!(
+            "container {container} is at its CPU limit of {} in {count}",
+            ResourceKey::LimitsCpu.display(*limit)
+        ),
+        TroubleKind::MemoryNearLimit { container, limit } => {
+            let limit = memory(*limit);
+            format!("container {container} is near its memory limit of {limit}, counting page cache, in {count}")
+        }
+        TroubleKind::NoRequests { container } => return format!("container {container} has no requests"),
+        TroubleKind::NoPods => return "the controller has created no pod".to_owned(),
     };
     let finding = format!("{finding}: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES));
 
@@ -151,9 +163,10 @@ pub(super) fn table(status: &Status, wide: bool, now: Timestamp, page: &mut Page
     }
 
     let shown = if wide { usize::MAX } else { MAX_GROUPS };
+    let has_usage = pods().flat_map(|pod| pod.containers.values()).any(|view| !view.usage.is_empty());
     let mut table = Table::new(COLUMNS, wide);
     for (likeness, alike) in groups.iter().take(shown) {
-        add_rows(&mut table, likeness, alike, now);
+        add_rows(&mut table, likeness, alike, has_usage, now);
     }
     table.fit(page.line_width(), &[(0, TruncateAt::Middle), (3, TruncateAt::End)]);
     page.table(&table);
@@ -163,11 +176,15 @@ pub(super) fn table(status: &Status, wide: bool, now: Timestamp, page: &mut Page
         page.line(&format!("{} {hidden} more", text::ELLIPSIS));
     }
     let more = if is_grouped { "; -o wide lists each pod" } else { "" };
-    page.line(&format!("CPU and MEMORY are request/limit{more}"));
+    let used = if has_usage { "used/" } else { "" };
+    page.line(&format!("CPU and MEMORY are {used}request/limit{more}"));
+    if let Some(reason) = &status.no_usage {
+        page.line(&text::sanitize(&reason.to_string()));
+    }
 }
 
 /// One row, and one more for each container if there are several.
-fn add_rows(table: &mut Table, likeness: &Likeness<'_>, pods: &[&PodView], now: Timestamp) {
+fn add_rows(table: &mut Table, likeness: &Likeness<'_>, pods: &[&PodView], has_usage: bool, now: Timestamp) {
     let name = if let [only] = pods { only.name.to_string() } else { text::plural(pods.len(), "pod") };
     let node = pods[0].node.as_deref().unwrap_or("-");
     let is_single = likeness.containers.len() == 1;
@@ -186,7 +203,13 @@ fn add_rows(table: &mut Table, likeness: &Likeness<'_>, pods: &[&PodView], now: 
         let age = exited_at.map_or_else(String::new, |at| format!(" {} ago", text::age_at(at, now)));
         let last_exit = format!("{}{age}", cells.last_exit.unwrap_or("-"));
 
-        let (cpu, memory) = (cells.cpu.clone(), cells.memory.clone());
+        let [cpu, memory] = [(ResourceKey::RequestsCpu, &cells.cpu), (ResourceKey::RequestsMemory, &cells.memory)].map(
+            |(key, values)| match views().filter_map(|view| view.usage.get(key)).max() {
+                Some(busiest) => format!("{}/{values}", display_used(key, busiest)),
+                None if has_usage => format!("-/{values}"),
+                None => values.clone(),
+            },
+        );
         table.row(if is_single {
             [name.clone(), likeness.ready.clone(), restarts, last_exit, cpu, memory, node.to_owned()]
         } else {

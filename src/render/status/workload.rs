@@ -52,7 +52,9 @@ pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> Str
     }
     page.gap();
     // The findings must stay on the screen.
-    let is_brief = !wide && !view.status.troubles.is_empty() && view.status.record.active().is_none();
+    let is_brief = !wide
+        && view.status.troubles.iter().any(|trouble| trouble.kind.is_failure())
+        && view.status.record.active().is_none();
     header(view, &mut page);
     match &view.status.record.run {
         Some(run) => run_fields(view, run, is_brief, &mut page),

@@ -312,6 +312,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         overruled: [].into(),
         not_admitted: None,
         task: RunTask::Rollout,
+        limits_fit_usage: false,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -177,20 +177,4 @@ impl Evaluator for CpuStarvation {
         let lacks_psi = canaries().next().is_some() && psi::highest_waiting(canaries(), index).is_none();
         Vec::from_iter(lacks_psi.then_some(Remark::UnknownContention))
     }
-
-    fn plan_warnings(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
-        let key = ResourceKey::RequestsCpu;
-        let warnings = expected.new_requests(key).filter_map(|(container, request)| {
-            let usage_of = |pod| index.of_container(pod, container).metric(USAGE)?.summary.thousandths_per_second();
-            let above = expected.pods.iter().filter_map(usage_of).filter(|usage| *usage > request).collect::<Vec<_>>();
-            let (usage, request) = key.display_pair(*above.iter().max()?, request);
-            Some(format!(
-                "container {container} uses up to {usage}, above its new CPU request of {request}, in {} of {} pods: on a \
-                 full node, such pods are slowed down",
-                above.len(),
-                expected.pods.len()
-            ))
-        });
-        warnings.collect()
-    }
 }

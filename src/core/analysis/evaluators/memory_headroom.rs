@@ -17,7 +17,7 @@ use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "memory-headroom";
 
-const WORKING_SET: &str = "container_memory_working_set_bytes";
+pub(super) const WORKING_SET: &str = "container_memory_working_set_bytes";
 const OOM_EVENTS: &str = "container_oom_events_total";
 
 /// Above this share of the limit, the next burst risks an OOM kill.
@@ -99,7 +99,7 @@ impl Evaluator for MemoryHeadroom {
     }
 
     fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<Remark> {
-        // Before the run there are no canary pods, and every pod is about to get the request.
+        // Before the run there are no canary pods.
         let has_canaries = expected.in_group(AnalysisGroup::Canary).next().is_some();
         let pods = || expected.in_group(if has_canaries { AnalysisGroup::Canary } else { AnalysisGroup::Control });
         let has_metric = |metric| {
@@ -107,18 +107,9 @@ impl Evaluator for MemoryHeadroom {
         };
         let no_kill_counter =
             (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS)).then_some(Remark::NoChildKillCounter);
-        let above_request = expected.new_requests(ResourceKey::RequestsMemory).filter_map(|(container, request)| {
-            let working_sets = pods().filter_map(|pod| index.of_container(pod, container).metric(WORKING_SET));
-            let peaks = working_sets.map(|series| round_to_u64(series.summary.max));
-            let peaks_above = peaks.filter(|peak| *peak > request).collect::<Vec<_>>();
-            let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks_above.iter().max()?, request);
-            Some(format!(
-                "container {container} uses up to {peak}, above its new memory request of {request}, in {} of {} pods: \
-                 under node memory pressure, such pods are evicted first",
-                peaks_above.len(),
-                pods().count()
-            ))
-        });
+        let usage = super::current_usage(expected.in_group(AnalysisGroup::Canary), index);
+        let above_request =
+            expected.new_values(ResourceKey::RequestsMemory).filter_map(|request| usage.excess(&request));
         above_request.map(Remark::Other).chain(no_kill_counter).collect()
     }
 }

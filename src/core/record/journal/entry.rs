@@ -231,6 +231,9 @@ pub struct RunStarted {
     /// Admission's objection, at the start, to a template with these values and those that stood.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_admitted: Option<String>,
+    /// Before the run, the working sets were known, and not above the lowered memory limits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limits_fit_usage: bool,
     /// Identifies the Job whose pod started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,

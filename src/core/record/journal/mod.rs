@@ -197,6 +197,7 @@ impl Record {
             rescue: None,
             overruled: [].into(),
             not_admitted: None,
+            limits_fit_usage: false,
             job: None,
             known_rollback: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -35,7 +35,13 @@ pub enum Cause {
         waited: Duration,
     },
     /// The kubelet failed to apply the resize, for example a memory limit below current usage.
-    ResizeFailed { pod: Box<str>, message: String },
+    ResizeFailed {
+        pod: Box<str>,
+        message: String,
+        /// The working set was known, and not above the memory limit.
+        #[serde(default, rename = "fitsUsage", skip_serializing_if = "std::ops::Not::not")]
+        fits_usage: bool,
+    },
     /// The API server rejected the patch.
     Refused { pod: Box<str>, message: String },
     /// A `ResourceQuota` or `LimitRange` rejected the patch. This does not count against the revision.
@@ -205,8 +211,8 @@ impl fmt::Display for Cause {
             Self::NotReplaced { pod, message, waited } => {
                 write!(f, "pod {pod}: {message} after {}", format_wait(waited))
             }
-            Self::ResizeFailed { pod, message } => {
-                write!(f, "pod {pod}: the resize failed: {}", explain_resize_error(message))
+            Self::ResizeFailed { pod, message, fits_usage } => {
+                write!(f, "pod {pod}: the resize failed: {}", explain_resize_error(message, *fits_usage))
             }
             Self::Refused { pod, message } => write!(f, "pod {pod}: the API server rejected the resize: {message}"),
             Self::NamespaceLimit { pod, message } => {

@@ -114,6 +114,7 @@ impl FakeCluster {
             overruled: [].into(),
             not_admitted: None,
             task: crate::core::record::journal::RunTask::Rollout,
+            limits_fit_usage: false,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),

@@ -184,7 +184,11 @@ impl PodReconciler<'_> {
                 if !is_final {
                     return PodTransition::Unchanged;
                 }
-                PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: message.to_string() })
+                let fits_usage = self.run.started.limits_fit_usage;
+                PodTransition::failed(
+                    PodState::Failed,
+                    Cause::ResizeFailed { pod, message: message.to_string(), fits_usage },
+                )
             }
             ResizeState::Unsettled(message) if deadlines.has_elapsed(state_since, resize::DIVERGENCE_GRACE) => {
                 PodTransition::failed(PodState::Diverged, Cause::Diverged { pod, message: message.clone() })

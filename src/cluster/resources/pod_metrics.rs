@@ -1,0 +1,96 @@
+//! The current usage of pods, from `metrics.k8s.io`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::Client;
+use kube::api::ListParams;
+use kube::core::Request;
+use serde::Deserialize;
+
+use crate::cluster::errors::{format_error, one_line};
+use crate::cluster::wire::partial_pod::Quantities;
+use crate::cluster::wire::pods_api::Page;
+use crate::core::model::current_usage::{ContainerMetrics, NoUsage, PodMetrics};
+use crate::core::model::pod::PodView;
+
+/// No command waits longer for something that only adds to its answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// By namespace and name.
+#[derive(Default, Debug)]
+pub(crate) struct UsageListing(BTreeMap<Box<str>, BTreeMap<Box<str>, PodMetrics>>);
+
+#[derive(Deserialize)]
+struct Item {
+    metadata: Names,
+    timestamp: Option<Timestamp>,
+    containers: Option<Vec<Container>>,
+}
+
+#[derive(Deserialize)]
+struct Names {
+    namespace: Box<str>,
+    name: Box<str>,
+}
+
+#[derive(Deserialize)]
+struct Container {
+    name: Box<str>,
+    usage: Option<Quantities>,
+}
+
+impl UsageListing {
+    /// `client` must not retry, or a stopped server would cost the whole timeout.
+    pub(crate) async fn read(client: &Client, namespace: Option<&str>, selector: &str) -> Result<Self, NoUsage> {
+        let scope = namespace.map_or_else(String::new, |namespace| format!("/namespaces/{namespace}"));
+        let request = Request::new(format!("/apis/metrics.k8s.io/v1beta1{scope}/pods"))
+            .list(&ListParams::default().labels(selector));
+        let request = request.map_err(|error| NoUsage::Failed(error.to_string()))?;
+
+        let page = match tokio::time::timeout(TIMEOUT, client.request::<Page<Item>>(request)).await {
+            Ok(Ok(page)) => page,
+            Ok(Err(kube::Error::Api(status))) if status.code == 404 => return Err(NoUsage::NotInstalled),
+            Ok(Err(kube::Error::Api(status))) if status.code == 403 => return Err(NoUsage::Forbidden),
+            Ok(Err(kube::Error::Api(status))) if status.code == 503 => {
+                return Err(NoUsage::Failed("its server is unavailable".to_owned()));
+            }
+            Ok(Err(error)) => return Err(NoUsage::Failed(one_line(&format_error(&error)))),
+            Err(_) => return Err(NoUsage::Silent),
+        };
+
+        let mut listing = Self::default();
+        for Item { metadata, timestamp, containers } in page.items.into_iter().flatten() {
+            let Some(at) = timestamp else { continue };
+            let containers = containers
+                .into_iter()
+                .flatten()
+                .filter_map(|one| Some(ContainerMetrics { usage: one.usage?.amounts(), name: one.name }));
+            listing
+                .0
+                .entry(metadata.namespace)
+                .or_default()
+                .insert(metadata.name, PodMetrics { at, containers: containers.collect() });
+        }
+        Ok(listing)
+    }
+
+    /// Fails if pods are running, and none of them has a sample.
+    pub(crate) fn apply_to<'a>(
+        &self,
+        pods: impl Iterator<Item = (&'a str, &'a mut PodView)>,
+        now: Timestamp,
+    ) -> Result<(), NoUsage> {
+        let mut is_running = false;
+        let mut is_sampled = false;
+        for (namespace, pod) in pods {
+            if let Some(metrics) = self.0.get(namespace).and_then(|pods| pods.get(&pod.name)) {
+                metrics.apply_to(pod, now);
+            }
+            is_running |= pod.is_ready();
+            is_sampled |= pod.containers.values().any(|container| !container.usage.is_empty());
+        }
+        if is_running && !is_sampled { Err(NoUsage::NoSamples) } else { Ok(()) }
+    }
+}

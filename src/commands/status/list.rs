@@ -1,0 +1,280 @@
+//! `status` without a single name: the workloads of one or more clusters, and their runs.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use jiff::Timestamp;
+
+use super::contexts::{combined_exit, warn_failed};
+use super::{
+    StatusArgs, detached, evictions, list_records, name_line, read_present, record_only_warning, table,
+    table_or_notice, verify, with_verdicts,
+};
+use crate::clock::Clock as _;
+use crate::cluster::ClusterError;
+use crate::cluster::discovery::namespace_exists;
+use crate::cluster::resources::inventory::{Inventory, ListedWorkload};
+use crate::commands::args::formats;
+use crate::commands::args::global::OutputFormat;
+use crate::commands::args::workload::parse_all;
+use crate::commands::followup;
+use crate::commands::session::{Session, warn, write_stderr};
+use crate::commands::ui::printer::show;
+use crate::commands::ui::progress;
+use crate::core::base::exit::Exit;
+use crate::core::eviction::pending::PendingEviction;
+use crate::core::model::suggestion::{command, hint};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::PreflightError;
+use crate::core::record::journal::Record;
+use crate::core::status::overview::WorkloadOverview;
+use crate::core::status::scheduled_check_exit;
+use crate::core::status::trouble::troubles;
+use crate::error::{CommandError, CommandResult};
+use crate::render::followup::Row;
+use crate::render::status::list::{self, StatusRow};
+use crate::render::status::overview::Overview;
+
+#[derive(Default)]
+struct Listing {
+    /// `None` if the user may not list workloads, or the output has only runs.
+    overview: Option<Overview>,
+    runs: Vec<StatusRow>,
+    pending: Vec<PendingEviction>,
+    detached: Vec<detached::DetachedPod>,
+    /// What fails the command, after the rest is shown.
+    failure: Option<CommandError>,
+}
+
+pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
+    // All sessions have the same output flags.
+    let first = &sessions[0];
+    formats::validate(&first.output.output, "status")?;
+    followup::validate(args.verify, &args.prometheus)?;
+
+    let reads = join_all(sessions.iter().map(|session| Box::pin(Listing::read(args, session))));
+    let results = progress::during(first.mode(), "reading workloads", None, reads).await;
+    let mut all = Listing::default();
+    let mut failed = Vec::new();
+    for (session, result) in sessions.iter().zip(results) {
+        let mut listing = result.unwrap_or_else(|error| Listing { failure: Some(error), ..Listing::default() });
+        if let Some(error) = listing.failure.take() {
+            if sessions.len() > 1 {
+                warn_failed(session, &error);
+            }
+            failed.push(error);
+        }
+        all.add(listing, session.connection.context.as_ref().filter(|_| args.contexts_arg.contexts.len() > 1));
+    }
+    warn(&Vec::from_iter(record_only_warning(&all.runs)));
+
+    let exit = combined_exit(failed, sessions);
+    if exit.is_ok() || all.overview.is_some() || !all.runs.is_empty() {
+        show(first, || all.document(exit.is_ok()), |wide, columns| all.text(args, first, wide, columns))?;
+    }
+    let exits = all.runs.iter().map(row_exit).chain([detached::exit(&all.detached)]);
+    Ok(exits.filter(|_| args.exit_code).fold(exit?, Exit::max))
+}
+
+fn row_exit(row: &StatusRow) -> Exit {
+    match (&row.record, &row.final_check) {
+        _ if row.needs_attention() => Exit::ChangesPending,
+        (Ok(record), Some(check)) => scheduled_check_exit(record, check),
+        (Ok(_), None) => Exit::Done,
+        (Err(_), _) => Exit::Unexpected,
+    }
+}
+
+impl Listing {
+    async fn read(args: &StatusArgs, session: &Session) -> CommandResult<Self> {
+        let names = parse_all(&args.workload.workload, &session.connection.namespace)?;
+        let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
+        let has_only_runs = session.output.no_headers || session.output.output == OutputFormat::Name;
+        let (records, inventory, pending, detached) = tokio::join!(
+            list_records(session, args.all_namespaces),
+            Box::pin(read_inventory(args, session, namespace)),
+            Box::pin(evictions::list(session, namespace)),
+            Box::pin(detached::list(session, namespace)),
+        );
+        let mut inventory = inventory?;
+        let mut listing = Self { pending, detached, ..Self::default() };
+        match records {
+            Ok(runs) => listing.runs = runs,
+            Err(error) => listing.failure = Some(error),
+        }
+
+        if listing.failure.is_none() {
+            if listing.runs.is_empty() && inventory.as_ref().is_none_or(|inventory| inventory.workloads.is_empty()) {
+                require_namespace(args, session).await?;
+            }
+            if args.verify {
+                verify(args, session, &mut listing.runs).await?;
+            }
+        }
+        if args.selector.is_some() || !names.is_empty() {
+            listing.select(&names, inventory.as_mut(), session).await;
+        }
+        read_present(session, &mut listing.runs, inventory.as_ref()).await;
+
+        let shown = inventory.filter(|_| !has_only_runs);
+        listing.overview = shown.map(|inventory| overview(&inventory, &listing.runs, &names, session.clock.now()));
+        Ok(listing)
+    }
+
+    /// Keeps what belongs to the named workloads, or without names to those of the inventory.
+    async fn select(&mut self, names: &[WorkloadRef], inventory: Option<&mut Inventory>, session: &Session) {
+        let mut listed = Vec::new();
+        if let Some(Inventory { workloads, other_pods, .. }) = inventory {
+            other_pods.clear();
+            workloads.retain(|_, one| names.is_empty() || names.contains(&one.view.reference));
+            self.pending
+                .retain(|eviction| workloads.values().flat_map(|one| &one.pods).any(|pod| pod.uid == eviction.pod.uid));
+            listed.extend(workloads.values().map(|one| one.view.reference.clone()));
+        }
+        self.runs.retain(|row| names.contains(&row.workload) || listed.contains(&row.workload));
+        self.detached.retain(|pod| names.contains(&pod.workload) || listed.contains(&pod.workload));
+
+        for name in names.iter().filter(|name| !listed.contains(name)) {
+            match session.workload(name).await {
+                Ok(_) => {
+                    session.suggest(hint![format!("{name} is not in the list; to see it: "), command("status", name)]);
+                }
+                Err(error) if self.failure.is_some() => warn(&[format!("{:#}", error.error)]),
+                Err(error) => self.failure = Some(error),
+            }
+        }
+    }
+
+    fn add(&mut self, other: Self, context: Option<&String>) {
+        self.runs.extend(other.runs.into_iter().map(|row| StatusRow { context: context.cloned(), ..row }));
+        self.pending
+            .extend(other.pending.into_iter().map(|item| PendingEviction { context: context.cloned(), ..item }));
+        self.detached.extend(other.detached);
+
+        let Some(mut overview) = other.overview else { return };
+        if let Some(context) = context {
+            overview.rows.iter_mut().for_each(|row| row.context = Some(context.clone()));
+            overview.notes.iter_mut().for_each(|note| *note = format!("context {context}: {note}"));
+        }
+        self.overview.get_or_insert_default().add(overview);
+    }
+
+    fn document(&self, is_complete: bool) -> crate::render::format::document::Document<'_> {
+        let mut fields = list::json(&self.runs);
+        if let Some(overview) = &self.overview {
+            overview.add_to_json(&mut fields);
+        }
+        // Runs that could not be read are not the same as none.
+        if !is_complete && self.runs.is_empty() {
+            fields["items"].take();
+        }
+        detached::add_to_document(evictions::add_to_document(fields, &self.pending), &self.detached)
+    }
+
+    fn text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
+        if session.output.output == OutputFormat::Name {
+            return self.runs.iter().map(|row| name_line(&row.workload)).collect();
+        }
+
+        let tables = match &self.overview {
+            None => table_or_notice(session, &self.runs, args.all_namespaces),
+            Some(overview) if self.runs.is_empty() => overview.table(args.all_namespaces, wide, columns),
+            Some(overview) => joined(
+                overview.table(args.all_namespaces, wide, columns),
+                &table(session, &self.runs, args.all_namespaces),
+            ),
+        };
+        let verified = self.runs.iter().filter_map(|row| {
+            Some(Row { context: row.context.as_deref(), workload: &row.workload, follow_up: row.follow_up.as_ref()? })
+        });
+        let text = with_verdicts(tables, args, session, verified.collect(), columns);
+        let text = detached::add_to_text(text, session, &self.detached, columns);
+        let text = evictions::add_to_text(text, session, &self.pending, args.all_namespaces, columns);
+
+        match &self.overview {
+            Some(overview) if !text.is_empty() || overview.other_pods > 0 => {
+                joined(text, &overview.summary(self.most_urgent(overview), &session.connection_flags, columns))
+            }
+            Some(_) => {
+                let scope = if args.all_namespaces {
+                    String::new()
+                } else {
+                    format!(" in namespace {:?}", session.connection.namespace)
+                };
+                write_stderr(&format!("no workloads found{scope}\n"));
+                text
+            }
+            None => text,
+        }
+    }
+
+    /// The worst trouble, or else a run that needs attention, or else the first row.
+    fn most_urgent<'a>(&self, overview: &'a Overview) -> Option<&'a WorkloadOverview> {
+        let first = overview.rows.first()?;
+        let run = self.runs.iter().find(|run| row_exit(run) != Exit::Done).filter(|_| !first.is_in_trouble());
+        let of_run = run.and_then(|run| {
+            overview.rows.iter().find(|row| row.workload == run.workload && row.context == run.context)
+        });
+        of_run.or(Some(first))
+    }
+}
+
+fn joined(first: String, second: &str) -> String {
+    if first.is_empty() { second.to_owned() } else { first + "\n" + second }
+}
+
+/// `None` if no workload can be listed. With `-l`, a failed list would hide runs, so it fails the command.
+async fn read_inventory(
+    args: &StatusArgs,
+    session: &Session,
+    namespace: Option<&str>,
+) -> CommandResult<Option<Inventory>> {
+    let selector = args.selector.as_deref();
+    let error = match session.cluster.inventory(namespace, selector.unwrap_or_default(), session.clock.now()).await {
+        Ok(mut inventory) if !inventory.gaps.is_empty() && (inventory.workloads.is_empty() || selector.is_some()) => {
+            inventory.gaps.remove(0)
+        }
+        Ok(inventory) => return Ok(Some(inventory)),
+        Err(error) => error,
+    };
+
+    if selector.is_some() {
+        return Err(error.into());
+    }
+    if !matches!(error, ClusterError::Forbidden { .. }) {
+        warn(&[format!("the workloads are not shown: {error}")]);
+    }
+    Ok(None)
+}
+
+/// A scheduled check of a misspelled namespace would pass forever.
+async fn require_namespace(args: &StatusArgs, session: &Session) -> CommandResult<()> {
+    let namespace = &session.connection.namespace;
+    if args.exit_code
+        && !args.all_namespaces
+        && let Ok(Some(false)) = namespace_exists(&session.connection.read, namespace).await
+    {
+        return Err(PreflightError::NamespaceNotFound(namespace.clone()).into());
+    }
+    Ok(())
+}
+
+fn overview(inventory: &Inventory, runs: &[StatusRow], names: &[WorkloadRef], now: Timestamp) -> Overview {
+    let no_record = Record::default();
+    let records = runs.iter().filter_map(|row| Some((&row.uid, row.record.as_ref().ok()?))).collect::<BTreeMap<_, _>>();
+    let mut overview = Overview::default();
+    for ListedWorkload { view, pods } in inventory.workloads.values() {
+        let row = WorkloadOverview::of(view, pods, records.get(&view.uid).copied().unwrap_or(&no_record), now);
+        overview.rows.extend(Some(row).filter(|row| !row.has_finished() || names.contains(&row.workload)));
+    }
+
+    for pod in &inventory.other_pods {
+        let is_in_trouble = !troubles(None, &[&pod.view], &no_record, &[], now).is_empty();
+        overview.other_pods += usize::from(is_in_trouble || pod.view.is_live());
+        overview.others_in_trouble.extend(is_in_trouble.then(|| format!("{}/{}", pod.namespace, pod.view.name)));
+    }
+
+    overview.notes.extend(inventory.gaps.iter().map(|error| format!("the list is incomplete: {error}")));
+    overview.notes.extend(inventory.no_usage.as_ref().map(ToString::to_string));
+    overview
+}

@@ -1,0 +1,166 @@
+//! What containers use now. One sample is no history: it can warn, but it passes no check and yields no recommendation.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::pod::PodView;
+use super::quantity::Bytes;
+use super::resources::{Amounts, ResourceKey, Setting, Slot};
+use crate::core::base::time::elapsed;
+
+/// An older sample says nothing about the present. Adapters for Prometheus average over up to five minutes.
+const MAX_AGE: Duration = Duration::from_mins(10);
+
+const MIB: u64 = 1 << 20;
+
+/// One pod in the metrics API.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct PodMetrics {
+    pub at: Timestamp,
+    pub containers: Vec<ContainerMetrics>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ContainerMetrics {
+    pub name: Box<str>,
+    pub usage: Amounts,
+}
+
+/// Why no usage is known.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NoUsage {
+    NotInstalled,
+    Forbidden,
+    Silent,
+    Failed(String),
+    NoSamples,
+}
+
+/// The usage of one workload, by container and pod.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CurrentUsage(BTreeMap<String, BTreeMap<Box<str>, Amounts>>);
+
+impl PodMetrics {
+    /// Gives the pod's containers their usage. The API has no UIDs, so a sample may be of an earlier pod of that name.
+    pub(crate) fn apply_to(&self, pod: &mut PodView, now: Timestamp) {
+        if !pod.is_live() || pod.created_at > Some(self.at) || elapsed(self.at, now) > MAX_AGE {
+            return;
+        }
+        for ContainerMetrics { name, usage } in &self.containers {
+            if let Some(container) = pod.containers.get_mut(name) {
+                container.usage = *usage;
+            }
+        }
+    }
+}
+
+/// As `kubectl top` shows it, in whole mebibytes. Less than one is not shown as none.
+pub(crate) fn display_used(key: ResourceKey, used: u64) -> String {
+    match used {
+        0 if key.is_cpu() => "0m".to_owned(),
+        _ if key.is_cpu() => key.display(used),
+        0..MIB => Bytes::new(used.next_multiple_of(1024)).rounded(),
+        _ => key.display(used - used % MIB),
+    }
+}
+
+impl CurrentUsage {
+    pub(crate) fn of<'a>(pods: impl Iterator<Item = &'a PodView>) -> Self {
+        let mut usage = Self::default();
+        for pod in pods {
+            for (name, container) in &pod.containers {
+                usage.add(name, &pod.name, container.usage);
+            }
+        }
+        usage
+    }
+
+    /// Of two sources, the higher amount counts.
+    pub(crate) fn add(&mut self, container: &str, pod: &str, amounts: Amounts) {
+        if !amounts.is_empty() {
+            let known = self.0.entry(container.to_owned()).or_default().entry(pod.into()).or_default();
+            *known = Amounts { cpu: known.cpu.max(amounts.cpu), memory: known.memory.max(amounts.memory) };
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for (container, pods) in &other.0 {
+            for (pod, amounts) in pods {
+                self.add(container, pod, *amounts);
+            }
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn samples(&self, slot: &Slot) -> impl Iterator<Item = u64> {
+        self.0.get(&slot.container).into_iter().flat_map(BTreeMap::values).filter_map(|amounts| amounts.get(slot.key))
+    }
+
+    /// That of the busiest pod.
+    pub(crate) fn peak(&self, slot: &Slot) -> Option<u64> {
+        self.samples(slot).max()
+    }
+
+    /// The warning for a new request or limit that is below the usage.
+    pub(crate) fn excess(&self, Setting { slot, amount }: &Setting) -> Option<String> {
+        let peak = self.peak(slot).filter(|peak| peak > amount)?;
+        let above = self.samples(slot).filter(|used| used > amount).count();
+        let (value, harm) = match slot.key {
+            ResourceKey::RequestsCpu => ("CPU request", "on a full node, such pods are slowed down"),
+            ResourceKey::LimitsCpu => ("CPU limit", "such pods are throttled"),
+            ResourceKey::RequestsMemory => {
+                ("memory request", "under node memory pressure, such pods are evicted first")
+            }
+            ResourceKey::LimitsMemory => {
+                ("memory limit", "the kubelet may refuse the resize, and new pods may be OOM-killed")
+            }
+        };
+
+        let rounded = if slot.key.is_cpu() || peak - amount < MIB { peak } else { peak - peak % MIB };
+        let (used, new) = slot.key.display_pair(rounded, *amount);
+        let pods = self.samples(slot).count();
+        Some(format!(
+            "container {} uses up to {used}, above its new {value} of {new}, in {above} of {pods} pods: {harm}",
+            slot.container
+        ))
+    }
+}
+
+impl fmt::Display for NoUsage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("usage is not shown: ")?;
+        match self {
+            Self::NotInstalled => f.write_str("the cluster has no metrics API (metrics-server)"),
+            Self::Forbidden => f.write_str("you may not list pods.metrics.k8s.io"),
+            Self::Silent => f.write_str("the metrics API has not answered within 2s"),
+            Self::Failed(reason) => write!(f, "the metrics API has failed: {reason}"),
+            Self::NoSamples => f.write_str("the metrics API has no sample of these pods"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::{parse_resources, pod};
+
+    #[rstest]
+    #[case::fresh(1000, 1030, true)]
+    #[case::of_an_earlier_pod(899, 930, false)]
+    #[case::stale(1000, 1601, false)]
+    fn only_a_current_sample_counts(#[case] sampled: i64, #[case] now: i64, #[case] counts: bool) {
+        let mut web = PodView { created_at: Some(Timestamp::constant(900, 0)), ..pod(&[("app", "")]) };
+        let app = ContainerMetrics { name: "app".into(), usage: parse_resources("requests.cpu=5m").requests };
+        PodMetrics { at: Timestamp::constant(sampled, 0), containers: vec![app] }
+            .apply_to(&mut web, Timestamp::constant(now, 0));
+        assert_eq!(!CurrentUsage::of([web].iter()).is_empty(), counts);
+    }
+}

@@ -1,0 +1,56 @@
+//! Refusals that follow from one part of the preflight.
+
+use std::collections::BTreeMap;
+
+use crate::core::model::disruption_budget::DisruptionBudget;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::error::{EvictionFallbackError, PreflightError};
+use crate::core::preflight::next_pod::NextPod;
+use crate::core::preflight::plan::Plan;
+use crate::core::preflight::{PersistPreflight, RunSpec};
+use crate::core::record::persist::{self, Persist, TemplateResources};
+
+/// The error if the plan has no eligible pod or cannot be rolled back.
+pub(super) fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
+    if plan.eligible().next().is_none() {
+        let mut reasons = BTreeMap::new();
+        for (pod, reason) in plan.ineligible() {
+            reasons.entry(reason.to_string()).or_insert_with(|| (pod.name.clone(), 0, reason.clone())).1 += 1;
+        }
+        let workload = spec.recommendation.workload.clone();
+        return Some(PreflightError::NoEligiblePods { workload, reasons: reasons.into_values().collect() });
+    }
+    plan.irreversible_changes()
+        .pop_first()
+        .filter(|_| !spec.policy.allow_one_way)
+        .cloned()
+        .map(PreflightError::Irreversible)
+}
+
+/// The error if the workload does not support persistence, or if admission objects to the values.
+pub(super) fn persist_error(
+    workload: &WorkloadRef,
+    persist_preflight: &PersistPreflight,
+    next_pod: &NextPod,
+) -> Option<PreflightError> {
+    if let Some(reason) = persist::unsupported_reason(workload.kind, &persist_preflight.template) {
+        return Some(PreflightError::NotPersistable { workload: workload.clone(), reason });
+    }
+    if let Some(error) = &persist_preflight.adopt_error {
+        return Some(PreflightError::NotAdoptable(Box::new(error.clone())));
+    }
+    let objection = next_pod.objection.clone()?;
+    Some(PreflightError::NotAdmitted { workload: workload.clone(), objection, is_on_pods: false })
+}
+
+/// The error if an evicted pod could be recreated from an older template.
+pub(crate) fn stale_template_error(workload: &WorkloadView) -> Option<PreflightError> {
+    workload.is_paused.then(|| {
+        PreflightError::EvictionFallback(EvictionFallbackError::TemplateNotRolledOut(workload.reference.clone()))
+    })
+}
+
+/// The error if the budget can never allow the pod's restart.
+pub(crate) fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Option<PreflightError> {
+    budget.permanent_block().map(|reason| PreflightError::RestartBlocked { pod, reason })
+}

@@ -1,0 +1,34 @@
+//! What the current usage says about a cut. It refuses nothing.
+
+use std::collections::BTreeSet;
+
+use super::{PreflightReport, RunSpec};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
+use crate::core::record::standing::lowered;
+
+impl PreflightReport {
+    /// The values of `target` that are below those of any pod.
+    pub(crate) fn cuts(&self, target: &ContainerResources) -> ContainerResources {
+        lowered(target, self.plan.pods.iter().map(|pod| &*pod.before).collect::<BTreeSet<_>>())
+    }
+
+    /// What the busiest pod uses, in the slot of each cut.
+    pub(crate) fn usage_at_cuts(&self, target: &ContainerResources) -> ContainerResources {
+        self.cuts(target)
+            .settings()
+            .filter_map(|cut| Some(Setting { amount: self.usage.peak(&cut.slot)?, ..cut }))
+            .collect()
+    }
+
+    pub(super) fn usage_warnings(&self, spec: &RunSpec) -> Vec<String> {
+        spec.recommendation.containers().settings().filter_map(|value| self.usage.excess(&value)).collect()
+    }
+
+    /// Whether a memory limit is cut, and no such limit is below a usage or lacks one.
+    pub(super) fn limits_fit_usage(&self, spec: &RunSpec) -> bool {
+        let cuts = self.cuts(spec.recommendation.containers());
+        let limits = cuts.settings().filter(|cut| cut.slot.key == ResourceKey::LimitsMemory).collect::<Vec<_>>();
+        !limits.is_empty()
+            && limits.iter().all(|limit| self.usage.peak(&limit.slot).is_some_and(|used| used <= limit.amount))
+    }
+}

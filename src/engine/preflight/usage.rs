@@ -1,0 +1,37 @@
+//! The current usage of the pods that a plan cuts.
+
+use std::collections::BTreeSet;
+
+use super::{PreflightDepth, PreflightRunner};
+use crate::core::model::current_usage::{CurrentUsage, NoUsage};
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::RunSpec;
+use crate::core::record::standing::lowered;
+
+impl PreflightRunner<'_> {
+    /// Empty without a cut, so that a raise never waits for the metrics API. A recommendation and the text of a pull
+    /// request have the history instead.
+    pub(super) async fn current_usage(
+        &self,
+        workload: &WorkloadView,
+        pods: &[PodView],
+        spec: &RunSpec,
+        depth: PreflightDepth,
+    ) -> Result<CurrentUsage, NoUsage> {
+        let target = spec.recommendation.containers();
+        let replicas = pods.iter().filter(|pod| workload.has_replica(pod));
+        let current = replicas.clone().map(|pod| pod.desired_of(target.keys())).collect::<BTreeSet<_>>();
+        if matches!(depth, PreflightDepth::Recommendation | PreflightDepth::Review)
+            || lowered(target, &current).is_empty()
+        {
+            return Ok(CurrentUsage::default());
+        }
+
+        let listing = self.cluster.usage(workload).await?;
+        let mut replicas = replicas.cloned().collect::<Vec<_>>();
+        listing
+            .apply_to(replicas.iter_mut().map(|pod| (workload.reference.namespace.as_str(), pod)), self.clock.now())?;
+        Ok(CurrentUsage::of(replicas.iter()))
+    }
+}
