@@ -36,6 +36,8 @@ mod months;
 mod on_call;
 mod one_way;
 #[cfg(test)]
+mod overview;
+#[cfg(test)]
 mod persistence;
 #[cfg(test)]
 mod pod;
@@ -53,6 +55,8 @@ mod scenario;
 mod sequence;
 #[cfg(test)]
 mod shared_prometheus;
+#[cfg(test)]
+mod shop;
 #[cfg(test)]
 mod shrink;
 #[cfg(test)]

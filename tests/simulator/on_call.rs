@@ -10,45 +10,22 @@ use tokio::time::sleep;
 use crate::command_line::text;
 use crate::environment::{NAMESPACE, START};
 use crate::process::{Launch, Process, WallClock};
+use crate::shop::{Shop, deployment};
 
 const OLD_LIMIT: &str = "64Mi";
-
-struct Shop {
-    clock: WallClock,
-    sandbox: Sandbox,
-}
 
 impl Shop {
     /// Each container needs `needed_mib` to start.
     async fn new(replicas: usize, needed_mib: i64) -> Self {
-        let clock = WallClock::new();
-        let sandbox =
-            Sandbox::start(SandboxConfig { start_time: START.parse().ok(), ..SandboxConfig::default() }).await;
+        let shop = Self::empty(SandboxConfig::default()).await;
+        let sandbox = &shop.sandbox;
         sandbox.behave(NAMESPACE, "web", move |pod| pod.startup_memory = Some(needed_mib << 20));
         sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 16 << 20);
 
         let resources = json!({"requests": {"cpu": "100m", "memory": "32Mi"}, "limits": {"memory": OLD_LIMIT}});
-        let container = json!({"name": "app", "image": "x", "resources": resources});
-        let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}});
-        let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": NAMESPACE},
-            "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": "web"}}, "template": template}});
-        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
-        sandbox.apply(web).await.unwrap();
+        sandbox.apply(deployment("web", replicas, &resources)).await.unwrap();
         sleep(Duration::from_mins(1)).await;
-        Self { clock, sandbox }
-    }
-
-    fn start(&self, line: &str) -> Process {
-        Launch::new(1, &self.clock, std::slice::from_ref(&self.sandbox)).start(line)
-    }
-
-    /// The command line and its output.
-    async fn screen(&self, line: &str, expected_code: u8) -> String {
-        let (code, output) = self.start(line).finish().await;
-        assert_eq!(code, expected_code, "{line}: {output:#?}");
-        // The tests may run outside a git work tree.
-        let stdout = output.stdout.split_inclusive('\n').filter(|line| !line.contains("without git"));
-        format!("$ kubectl kapr {line}\n{}{}", output.stderr, stdout.collect::<String>())
+        shop
     }
 
     fn pods_with(&self, limit: &str) -> Vec<String> {
