@@ -100,6 +100,7 @@ async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
         LIST_VPAS,
         "list scaledobjects.keda.sh",
         "list rollouts.argoproj.io",
+        "list pods.metrics.k8s.io",
     ];
     wait_missing(&kubeconfig, &name, "kapr-ann", &[&not_in_admin_role[..], &CLUSTER_SCOPED[..]].concat()).await;
 

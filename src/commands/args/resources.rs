@@ -14,10 +14,10 @@ use crate::source::quantity;
 #[derive(Args, Clone, Debug, Default)]
 pub struct ResourceFlags {
     /// New requests, such as cpu=250m,memory=256Mi
-    #[arg(long, value_name = "RESOURCES", value_delimiter = ',')]
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub requests: Vec<String>,
     /// New limits, such as cpu=1,memory=512Mi
-    #[arg(long, value_name = "RESOURCES", value_delimiter = ',')]
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub limits: Vec<String>,
     /// The containers that --requests and --limits apply to; * is a wildcard [default: *]
     #[arg(short, long, alias = "container", value_name = "NAME", value_delimiter = ',')]

@@ -29,6 +29,10 @@ fn workload_status(workload: WorkloadRef, related: Vec<RelatedWorkload>, templat
 #[test]
 fn without_a_run_only_what_differs_is_shown() {
     let mut pod = testing::pod(&[("app", "requests.cpu=25m,requests.memory=64Mi")]);
+    let by_admission = deployment_status("requests.cpu=20m", vec![pod.clone()]);
+    assert_eq!(by_admission.values, []);
+
+    pod.resized_by = Some("kubectl-patch".into());
     let same = deployment_status("requests.cpu=25m,requests.memory=64Mi", vec![pod.clone()]);
     assert_eq!(same.values, []);
     let got = deployment_status("requests.cpu=20m,requests.memory=64Mi", vec![pod.clone()]);

@@ -126,7 +126,7 @@ async fn the_example_workflow_merges_the_values_that_pass() {
 
     workflow.complete_the_cycle().await;
     assert_eq!(workflow.remote(&["ls-tree", "-r", "--name-only", "main"]), "api.yaml\nweb.yaml\n");
-    assert!(!workflow.team.kapr("status -n shop", 0).contains("other"));
+    assert!(!workflow.team.kapr("status -n shop -o name", 0).contains("other"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

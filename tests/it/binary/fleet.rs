@@ -136,6 +136,7 @@ async fn a_large_fleet_lists_and_watches_each_kind_once() {
     let log = cluster.sandbox.requests();
     for kind in ["pods", "deployments", "replicasets", "configmaps"] {
         let reads = log.iter().filter(|request| request.path.ends_with(&format!("/namespaces/shop/{kind}")));
+        let reads = reads.filter(|request| !request.path.contains("metrics.k8s.io"));
         // Ignore reads with one workload's label selector (`app=`).
         let reads = reads.filter(|request| request.method == "GET" && !request.query.contains("app%3D"));
         let reads = reads.map(|request| if request.query.contains("watch=true") { "watch" } else { "list" });
@@ -282,7 +283,8 @@ async fn several_clusters_are_read_in_one_table() {
     let output = rollout_in_both(&workdir, &[both, "--parallel=4"]);
     assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 4)])), "{output:?}");
     let status = run(&["status", "-n", "shop", both]);
-    let rows = status.stdout.lines().map(|line| line.split_whitespace().take(2).collect::<Vec<_>>());
+    let runs = status.stdout.lines().skip_while(|line| !line.contains(" RUN "));
+    let rows = runs.map(|line| line.split_whitespace().take(2).collect::<Vec<_>>());
     let want = [["CONTEXT", "WORKLOAD"], ["one", "deployment/w0"], ["one", "deployment/w1"]];
     assert_eq!(rows.take(3).collect::<Vec<_>>(), want, "{status:?}");
     let history = run(&["history", "deploy/w0", "-n", "shop", both]);

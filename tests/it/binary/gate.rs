@@ -102,7 +102,7 @@ async fn require_canary_refuses_the_whole_branch_before_any_write() {
         let refusal = words(&team.kapr(&command.replace("--from git", "--from git --require-canary"), 7));
         assert!(refusal.contains("deployment/api: a cut cannot be tested"), "{refusal}");
     }
-    assert!(team.kapr("status -n shop", 0).contains("no runs are recorded"));
+    assert!(!team.kapr("status -n shop -o name", 0).contains("deployment"));
     team.kapr(&rollout(), 0);
 }
 

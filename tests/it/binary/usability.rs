@@ -22,7 +22,8 @@ async fn kubectl_style_commands_inspect_a_run() {
     assert!(stdout_of(run("history deploy/web")).contains("RolledBack  cpu 100m→500  "));
     let table = stdout_of(run("history"));
     assert!(table.starts_with("WORKLOAD        RUN  ") && table.contains("\ndeployment/web  1    "), "{table}");
-    for list in ["status", "history", "history deploy/web", "denied deploy/web", "evict deploy/web --dry-run=client"] {
+    assert_eq!(stdout_of(run("status --no-headers")).lines().count(), 1);
+    for list in ["history", "history deploy/web", "denied deploy/web", "evict deploy/web --dry-run=client"] {
         let (with_header, without) = (stdout_of(run(list)), stdout_of(run(&format!("{list} --no-headers"))));
         assert_eq!(without.lines().count() + 1, with_header.lines().count(), "{list}: {without}");
     }

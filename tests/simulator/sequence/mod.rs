@@ -232,7 +232,7 @@ impl Simulation<'_> {
     }
 
     async fn inspect(&mut self, selected: usize) {
-        let (code, list) = self.read("status -o wide --exit-code").await;
+        let (code, list) = self.read("status -o wide --no-headers --exit-code").await;
         let (list, mut health) = (list.stdout.to_lowercase(), Vec::new());
         let report = self.read("report -o json").await.1.document();
         let status = self.read(&format!("status {} -o json", self.sequence.reference(selected))).await.1.document();
