@@ -305,7 +305,9 @@ impl<'a> ControlRequest<'a> {
             Err(error) if error.is_noop() => {
                 // A fleet shows no hints.
                 if self.args.is_fleet() {
-                    control::undo_hints(&undo).into_iter().for_each(|hint| session.suggest(hint));
+                    for hint in control::undo_hints(&undo) {
+                        session.suggest(hint);
+                    }
                 }
                 return Ok(Err(control::undo_hints(&undo)
                     .into_iter()

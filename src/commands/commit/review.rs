@@ -67,7 +67,7 @@ impl Chooser<'_> {
             ProposalVerdict::Failed(reason) => (values, left_out) = (ContainerResources::new(), Some(reason)),
             verdict => review.is_proposal = verdict == ProposalVerdict::Open,
         }
-        let (standing, replaced) = self.standing_beside(present, &values).await?;
+        let (standing, replaced) = Box::pin(self.standing_beside(present, &values)).await?;
         let validated = present.standing.values_with(None);
         let kept = standing.values_with(None);
         let is_replaced = |one: &Setting| validated.has(one) && kept.amount(&one.slot).is_none();

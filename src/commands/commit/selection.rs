@@ -156,22 +156,16 @@ async fn plan_each(
             promises.extend(render_ahead(chooser, &selected[index..], proposed, tally).await?);
         }
         let name = workload_label(&present.reference);
+        let has_own_reason = !present.standing.unmerged.is_empty() || present.standing.is_undoing;
         let choice = Box::pin(choose(chooser, present, proposed)).await;
         tally.set_planned(index + 1);
         let item = match choice {
-            Ok(Choice::Placed(item)) => {
-                // A named workload has been checked, even if git has its values.
-                let is_unchecked = args.workloads.is_empty() || proposed.is_some() || present.is_undoing();
-                let writes_validated =
-                    !item.placement.changes.is_empty() && !item.evidence.validated.is_empty() && item.undo.is_none();
-                let health = if is_unchecked && writes_validated { reject_unhealthy(args, present) } else { Ok(()) };
-                health.and(reject_dirty(git, &planner.dirty, &item.placement)).map(|()| *item)
-            }
+            Ok(Choice::Placed(item)) => check_placed(chooser, present, proposed, &item).map(|()| *item),
             Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || args.from.is_some() || proposed.is_some() => {
                 report_left_out(&name, reason);
                 continue;
             }
-            Ok(Choice::Nothing(Some(reason))) if !present.standing.unmerged.is_empty() => {
+            Ok(Choice::Nothing(Some(reason))) if has_own_reason => {
                 Err(CommandError::refused(format!("nothing to commit for {name}: {reason}")))
             }
             Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
@@ -203,7 +197,7 @@ async fn plan_each(
                 items.push(item);
             }
             Err(error) if args.workloads.is_empty() || (selected.len() > 1 && present.is_undoing()) => {
-                refused.push(Refused::skip(&present.reference, &error))
+                refused.push(Refused::skip(&present.reference, &error));
             }
             Err(error) => return Err(error),
         }
@@ -212,6 +206,22 @@ async fn plan_each(
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
     Ok(Edits { items, refused, absent })
+}
+
+fn check_placed(
+    chooser: &Chooser<'_>,
+    present: &Present,
+    proposed: Option<&Proposed>,
+    item: &CommitItem,
+) -> CommandResult<()> {
+    // A named workload has been checked, even if git has its values.
+    let is_unchecked = chooser.args.workloads.is_empty() || proposed.is_some() || present.is_undoing();
+    let writes_validated =
+        !item.placement.changes.is_empty() && !item.evidence.validated.is_empty() && item.undo.is_none();
+    if is_unchecked && writes_validated {
+        reject_unhealthy(chooser.args, present)?;
+    }
+    reject_dirty(chooser.git, &chooser.planner.dirty, &item.placement)
 }
 
 /// Renders for the first of the `remaining` workloads, with the values that they usually get.

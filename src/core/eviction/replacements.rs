@@ -107,6 +107,10 @@ pub(crate) fn warnings(
     // Pods that were replaced or changed since the run have no values to lose.
     let is_on_any_pod = |started: &&RunStarted| pods.iter().any(|pod| !is_off_target(pod, &started.target));
     let Some(started) = effective_run(record).filter(is_on_any_pod) else { return out };
+    let undone = record.run.as_ref().map(|last| &last.undone_edits);
+    if undone.is_some_and(|undone| started.target.settings().all(|value| undone.has(&value))) {
+        return out;
+    }
     let Some(differences) = replacement_differences(workload, record, &started.target) else { return out };
     let consequence = match (record.active(), lease_holder.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
