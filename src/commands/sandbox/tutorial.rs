@@ -11,6 +11,9 @@ use crate::render::term::shell::Shell;
 
 const SET_UP: &str = include_str!("tutorial.sh");
 
+/// The user's settings are for another cluster.
+const UNSET_VARIABLES: &str = "eval \"$(env | sed -n 's/^\\(KAPR_[A-Z0-9_]*\\)=.*/unset \\1/p')\"\n";
+
 /// Each with arguments that need no cluster.
 const PROGRAMS: [(&str, &[&str]); 3] =
     [("sh", &["-c", ":"]), ("git", &["--version"]), ("kubectl", &["version", "--client"])];
@@ -71,7 +74,7 @@ impl Tutorial {
         let enter = self.directory.join("enter.sh");
         let directory = Shell::Posix.quote(&self.directory.to_string_lossy());
         let script = format!(
-            "cd {directory} && export KUBECONFIG=\"$PWD/kubeconfig.yaml\" PATH=\"$PWD/bin:$PATH\" && cd manifests\n"
+            "cd {directory} && export KUBECONFIG=\"$PWD/kubeconfig.yaml\" PATH=\"$PWD/bin:$PATH\" && cd manifests\n{UNSET_VARIABLES}"
         );
         std::fs::write(&enter, script)?;
         Ok(format!(". {}", Shell::Posix.quote(&enter.to_string_lossy())))
