@@ -124,7 +124,7 @@ impl HeapCheck {
     }
 
     fn unused_limit_warning(&self, max_heap: u64) -> Option<String> {
-        let is_raised_above_heap = self.before.is_some_and(|before| before < self.after) && max_heap < self.after;
+        let is_raised_above_heap = self.before.is_some_and(|before| (max_heap..self.after).contains(&before));
         // A restarted runtime computes its percentage from the new limit.
         let heap_stays = is_raised_above_heap && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
         let runtime = self.heap.runtime.filter(|_| heap_stays)?;
