@@ -21,8 +21,7 @@ use kapr::core::model::resources::{ContainerResources, Resources};
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::plan::plan;
-use kapr::core::record::journal::RunTask;
-use kapr::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
+use kapr::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, RunTask, SCHEMA, UnwellPods};
 use kapr::core::record::run::policy::Policy;
 use kapr::core::rollout::machine::{Rollout, reconcile};
 use kapr::core::rollout::observation::{Observation, ObservedWorkload};
@@ -89,6 +88,7 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             resize_pending: None,
             resize_in_progress: None,
             resized_by: None,
+            resized_at: None,
             containers: [("app".into(), container(initial["app"]))].into_iter().collect(),
         };
         (uid, view)
@@ -154,6 +154,7 @@ fn started_rollout(count: usize) -> Rollout {
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -43,17 +43,13 @@ pub(crate) async fn get_custom_resource(
 
 /// The chart and values of a deployed Helm release. They may contain secrets: never show or store them.
 pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
-    let mut release = deployed_release(connection, namespace, name).await?;
+    let mut release = deployed_release(&connection.read, namespace, name).await?;
     Some(json!({"chart": release.get_mut("chart")?.take(), "config": release["config"]}))
 }
 
 /// A deployed Helm release with what it has rendered. It may contain secrets: never show or store it.
-pub(crate) async fn installed_release(
-    connection: &Connection,
-    namespace: &str,
-    name: &str,
-) -> Option<InstalledRelease> {
-    let release = deployed_release(connection, namespace, name).await?;
+pub(crate) async fn installed_release(client: &kube::Client, namespace: &str, name: &str) -> Option<InstalledRelease> {
+    let release = deployed_release(client, namespace, name).await?;
     let files = release["chart"]["templates"].as_array().into_iter().flatten();
     let templates = files.filter_map(|file| {
         let text = STANDARD.decode(file["data"].as_str()?).ok()?;
@@ -76,9 +72,9 @@ fn rendered_object(document: &str) -> Option<RenderedObject> {
     Some(RenderedObject { source: path.to_owned(), manifest: serde_saphyr::from_str(document).ok()? })
 }
 
-async fn deployed_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
+async fn deployed_release(client: &kube::Client, namespace: &str, name: &str) -> Option<Value> {
     let deployed = ListParams::default().labels(&format!("owner=helm,name={name},status=deployed"));
-    let secrets = Api::<Secret>::namespaced(connection.read.clone(), namespace).list(&deployed).await.ok()?;
+    let secrets = Api::<Secret>::namespaced(client.clone(), namespace).list(&deployed).await.ok()?;
     let revision = |secret: &Secret| secret.metadata.labels.as_ref()?.get("version")?.parse::<u64>().ok();
     let latest = secrets.items.into_iter().max_by_key(revision)?;
     // Helm adds its own base64 layer inside the Secret's data.

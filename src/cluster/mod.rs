@@ -7,6 +7,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resize_errors::ResizePatchResult;
 
 pub(crate) mod adopt;
+mod advice;
 pub(crate) mod cache;
 pub mod client;
 pub(crate) mod error_class;

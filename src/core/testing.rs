@@ -14,8 +14,10 @@ use super::model::revision::Revision;
 use super::model::workload::{ConflictingController, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
+use crate::core::model::current_usage::CurrentUsage;
+use crate::core::model::resources::Amounts;
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
-use crate::core::record::journal::{Record, RunStarted, RunSummary};
+use crate::core::record::journal::{Record, RunStarted, RunSummary, RunTask, UnwellPods};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
 
@@ -60,7 +62,7 @@ pub(crate) fn container(desired: Resources) -> ContainerView {
         fractions: FractionalBytes::default(),
         is_boosted: false,
         has_claimed_limits: false,
-        usage: crate::core::model::resources::Amounts::default(),
+        usage: Amounts::default(),
         restart_count: 0,
         state: ContainerState::Running { since: None, ready: true },
         previous_termination: None,
@@ -87,8 +89,9 @@ pub(crate) fn run_started() -> RunStarted {
         rescue: None,
         overruled: [].into(),
         not_admitted: None,
-        task: crate::core::record::journal::RunTask::Rollout,
+        task: RunTask::Rollout,
         limits_fit_usage: false,
+        unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),
@@ -176,6 +179,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
         resize_pending: None,
         resize_in_progress: None,
         resized_by: None,
+        resized_at: None,
         eviction: None,
         containers,
     };
@@ -212,7 +216,7 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         server_minor: 37,
         missing_permissions: Vec::new(),
         usage_history: Vec::new(),
-        usage: crate::core::model::current_usage::CurrentUsage::default(),
+        usage: CurrentUsage::default(),
         persist: None,
         next_pod: super::preflight::next_pod::NextPod::default(),
         safety: crate::core::preflight::safety::SafetyChecks::default(),

@@ -221,7 +221,7 @@ impl PreflightRunner<'_> {
     /// The heap settings by container.
     async fn heaps(&self, candidate: &Candidate, manifests: &[Value]) -> Vec<(String, Heap)> {
         let names = manifests.iter().flat_map(containers_of).flat_map(config_map_names).collect();
-        let maps = self.config_maps(&candidate.subject.namespace, names).await;
+        let maps = pod_config::config_maps(&self.connection.read, &candidate.subject.namespace, names).await;
         manifests.iter().flat_map(|manifest| configured_heaps(manifest, &maps)).collect()
     }
 }

@@ -15,10 +15,13 @@ use super::pod_cache::PodCache;
 use crate::clock::Clock;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 use crate::core::record::lease::{LeaseHolder, LeaseView};
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
+use crate::core::status::remedy::{Remedy, RemedyFacts};
+use crate::core::status::trouble::TroubleKind;
 use crate::core::status::{Status, status};
 use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
 
@@ -76,7 +79,28 @@ impl<S: Store + Sync> StatusReader<'_, S> {
         {
             status.check_adoption(&snapshot, &values);
         }
+        Box::pin(self.refine_suggestions(&mut status, workload)).await;
         Ok(status)
+    }
+
+    async fn refine_suggestions(&self, status: &mut Status, workload: &WorkloadView) {
+        let namespace = &workload.reference.namespace;
+        let mut facts = RemedyFacts::default();
+        if let Some(pod) = status.pod_with(|kind| matches!(kind, TroubleKind::OomKilled { .. })) {
+            facts.heaps = self.cluster.heaps_of(namespace, pod).await.unwrap_or_default();
+        }
+        if let Some(pod) = status.pod_with(|kind| matches!(kind, TroubleKind::Unschedulable { .. })) {
+            facts.nodes = self.cluster.nodes_for(namespace, pod).await.unwrap_or_default();
+        }
+        if matches!(status.remedy, Some(Remedy::RaiseLimit(_) | Remedy::RaiseInTemplate(_) | Remedy::AddHeadroom(_))) {
+            facts.max_limits = self.cluster.limit_ranges(namespace).await.unwrap_or_default().container.max;
+            facts.own_nodes = self.cluster.nodes_named(namespace, status.nodes_of_guaranteed_pods()).await;
+        }
+        status.choose_remedy(workload, &facts, self.server_minor);
+
+        if status.next_commands().iter().any(Suggestion::is_for_helm) {
+            status.helm_upgrade = self.cluster.helm_upgrade(workload, &status.standing.values()).await;
+        }
     }
 
     /// The status of a deleted workload whose record has not been garbage-collected yet.

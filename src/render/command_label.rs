@@ -22,6 +22,7 @@ fn label_of_verb(command: &Suggestion) -> &'static str {
         Verb::Status if command.is_follow_up() => "in a day",
         Verb::Status => "to inspect",
         Verb::Rollback => "to undo it",
+        Verb::History if command.flags.is_empty() => "past runs",
         Verb::History | Verb::Denied => "to see why",
         Verb::Resume => "to resume",
         Verb::ResumeWithoutAnalysis => "to skip it",

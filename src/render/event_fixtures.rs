@@ -193,6 +193,8 @@ impl EventScript {
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             remaining_edit: None,
+            still_unwell: Vec::new(),
+            standing_values: ContainerResources::new(),
             template_restored: false,
             restored_persistence: ContainerResources::new(),
             final_check: None,

@@ -100,6 +100,11 @@ const OMIT_ADOPT: &str = "omit --persist=adopt to validate the values without pe
 const USE_REPLACE: &str =
     "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
 
+fn status_hint(workload: &WorkloadRef, reason: &IneligibleReason) -> Option<Hint> {
+    let is_down = matches!(reason, IneligibleReason::NotRunning { .. } | IneligibleReason::NotReady);
+    is_down.then(|| hint!["for the cause and the next step: ", command("status", workload)])
+}
+
 /// The suggested next steps for an error.
 pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
     use PreflightError as E;
@@ -115,9 +120,10 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::ResizeForbidden(_) => vec![hint!["`", Suggestion::kapr("check"), "` lists the missing permissions"]],
         E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
         E::Branch { workload, objection } => branch::hints(workload, objection),
-        E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => {
-            reasons.iter().take(MAX_LISTED).map(describe_reason).map(Hint::from).collect()
-        }
+        E::NoEligiblePods { workload, reasons } => match &reasons[..] {
+            [(_, _, reason)] => Vec::from_iter(status_hint(workload, reason)),
+            several => several.iter().take(MAX_LISTED).map(describe_reason).map(Hint::from).collect(),
+        },
         E::Irreversible(_) => single("this change cannot be rolled back; pass --allow-one-way to continue"),
         E::DryRunRejected { workload, target, .. } => {
             let plan = command("plan", workload).with_flags(&format_set_flags(target));
@@ -147,8 +153,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::ArgoPersistUnsupported { .. } => {
             single("--persist=adopt puts the values into its template, and no pod is replaced")
         }
-        E::NoEligiblePods { .. }
-        | E::RestartBlocked { .. }
+        E::RestartBlocked { .. }
         | E::NotPersistable { .. }
         | E::MetricsUnavailable(_)
         | E::OperatorManaged { .. }

@@ -12,7 +12,7 @@ use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::journal::{
-    Append, CompactedHistory, Entry, Generations, Record, RunStarted, RunTask, SCHEMA, SelectedPod,
+    Append, CompactedHistory, Entry, Generations, Record, RunStarted, RunTask, SCHEMA, SelectedPod, UnwellPods,
 };
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::cause::Cause;
@@ -141,6 +141,7 @@ impl RecordBuilder {
             not_admitted: None,
             task: RunTask::Rollout,
             limits_fit_usage: false,
+            unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),
@@ -159,6 +160,7 @@ impl RecordBuilder {
             baseline: 0,
             restarts: BTreeMap::new(),
             is_late: false,
+            was_unwell: false,
         });
         let pods = selected.collect::<Vec<_>>();
         self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);
@@ -168,7 +170,12 @@ impl RecordBuilder {
     pub(crate) fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
         self.select(step, pods);
         self.advance(12);
-        self.write(vec![Entry::AtTarget { step, pods: at_target, generations: Generations::default() }]);
+        self.write(vec![Entry::AtTarget {
+            has_unwell_pods: false,
+            step,
+            pods: at_target,
+            generations: Generations::default(),
+        }]);
         self.advance(60);
         self.write(vec![Entry::Passed { step }]);
     }

@@ -12,6 +12,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::record::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, RunTask, SCHEMA, SelectedPod,
+    UnwellPods,
 };
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
@@ -67,6 +68,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),
@@ -96,7 +98,14 @@ impl SizedRecord {
             let build_pod = |n: usize| {
                 let (uid, name) = pod(n);
                 let restarts = if n.is_multiple_of(10) { BTreeMap::from([("app".into(), 3)]) } else { BTreeMap::new() };
-                SelectedPod { uid, name, baseline: n * 7 % DISTINCT_BASELINES, restarts, is_late: false }
+                SelectedPod {
+                    uid,
+                    name,
+                    baseline: n * 7 % DISTINCT_BASELINES,
+                    restarts,
+                    is_late: false,
+                    was_unwell: false,
+                }
             };
             let pods = (selected..desired).map(build_pod).collect();
             selected = desired;
@@ -107,6 +116,7 @@ impl SizedRecord {
             self.append(
                 "steps",
                 vec![Entry::AtTarget {
+                    has_unwell_pods: false,
                     step,
                     pods: desired,
                     generations: Generations { common: 2, ..Generations::default() },

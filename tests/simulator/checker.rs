@@ -301,6 +301,9 @@ impl Checker {
         if is_restored || is_withdrawn || !run.resized.insert(uid.to_owned()) {
             return;
         }
+        if !previous.ready {
+            run.resized_unready.insert(uid.to_owned());
+        }
         self.check_first_resize(uid, &pod.name);
     }
 
@@ -317,7 +320,8 @@ impl Checker {
         };
         let counts_as_resized =
             |(other, pod): &(&String, &Pod)| run.resized.contains(*other) && (*other == uid || !is_undone(other, pod));
-        let resized = self.owned().into_iter().filter(counts_as_resized).count();
+        let resized = self.owned().into_iter().filter(counts_as_resized);
+        let resized = resized.filter(|(other, pod)| pod.ready || !run.resized_unready.contains(*other)).count();
         let eligible = self.eligible_history.iter().map(|(_, eligible)| *eligible).max().unwrap_or(0);
         let share = run.steps.get(run.step).copied().unwrap_or(Share::Percent(100));
         let (allowed, step) = (share.of(eligible), run.step + 1);

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use kapr::sandbox::{Sandbox, SandboxConfig};
+use kapr::sandbox::SandboxConfig;
 use rstest::rstest;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::command_line::text;
-use crate::environment::{NAMESPACE, START};
-use crate::process::{Launch, Process, WallClock};
+use crate::environment::NAMESPACE;
 use crate::shop::{Shop, deployment};
 
 const OLD_LIMIT: &str = "64Mi";

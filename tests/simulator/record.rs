@@ -43,6 +43,8 @@ pub struct Run {
     pub resized: BTreeSet<String>,
     /// Pods that another client has resized after they were back at their baseline, and kapr has not resized since.
     pub resized_from_baseline: BTreeSet<String>,
+    /// Pods that were not ready at their first resize. While that lasts, they take no slot of a step.
+    pub resized_unready: BTreeSet<String>,
     pub ended: bool,
     /// The name of the outcome. Empty until the run has ended.
     pub ending: String,

@@ -1,13 +1,15 @@
 //! A pod's manifest and the `ConfigMap`s it references, for runtime detection. Secrets are never read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures::stream::{StreamExt as _, iter};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::{ApiResource, DynamicObject};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterError;
+use crate::core::preflight::runtime::ConfigMaps;
 
 /// The pod as JSON. `None` if it does not exist.
 pub(crate) async fn pod(client: &Client, namespace: &str, name: &str) -> Result<Option<Value>, ClusterError> {
@@ -16,6 +18,15 @@ pub(crate) async fn pod(client: &Client, namespace: &str, name: &str) -> Result<
     let object =
         api.get_opt(name).await.map_err(|error| ClusterError::of(format!("cannot read pod {name}"), &error))?;
     Ok(object.map(|object| json!(object)))
+}
+
+pub(crate) async fn config_maps(client: &Client, namespace: &str, names: BTreeSet<String>) -> ConfigMaps {
+    const CONCURRENT_READS: usize = 8;
+    let reads = iter(names).map(|name| async move {
+        let map = config_map(client, namespace, &name).await;
+        map.map(|map| (name, map))
+    });
+    reads.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect().await
 }
 
 /// A `ConfigMap`'s data. `None` if it does not exist; `Some(None)` if it is unreadable.

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
 use super::inventory::each_item;
 use super::owners::{controller, controlling_workload};
 use super::revisions::{StoredTemplate, in_order};
-use super::workloads::PAGE_SIZE;
 use crate::cluster::ClusterError;
 use crate::cluster::wire::partial_workload::{api, resource};
 use crate::core::model::template_revision::TemplateRevision;

@@ -60,6 +60,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         unschedulable: conditions.iter().find_map(scheduling_failure).map(|message| interner.intern(message)),
         resize_pending: true_condition("PodResizePending").map(resize_condition),
         resize_in_progress: true_condition("PodResizeInProgress").map(resize_condition),
+        resized_at: meta.resized_at(),
         resized_by: meta.resized_by().map(|manager| interner.intern(manager)),
         eviction: true_condition("DisruptionTarget").and_then(kubelet_eviction),
         containers: containers(pod, interner),

@@ -42,12 +42,21 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
+    pub(crate) fn resized_at(&self) -> Option<Timestamp> {
+        self.resizes().filter_map(|entry| entry.time).max()
+    }
+
+    fn resizes(&self) -> impl Iterator<Item = &ManagedFieldsEntry> {
+        self.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() == Some("resize"))
+    }
+
     /// The field manager of the latest resize. Timestamps are whole seconds. In a tie with kapr, the other client is
     /// assumed to have written later, in reaction to kapr's resize.
     pub(crate) fn resized_by(&self) -> Option<&str> {
-        let resizes =
-            self.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() == Some("resize"));
-        resizes.max_by_key(|entry| (entry.time, entry.manager.as_deref() != Some(FIELD_MANAGER)))?.manager.as_deref()
+        self.resizes()
+            .max_by_key(|entry| (entry.time, entry.manager.as_deref() != Some(FIELD_MANAGER)))?
+            .manager
+            .as_deref()
     }
 }
 

@@ -9,6 +9,7 @@ use super::{Prepared, Target};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::events::EventRecorder;
 use crate::commands::session::Session;
+use crate::commands::session::write_stderr_verbatim;
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
 use crate::core::base::level::Level;
@@ -22,6 +23,7 @@ use crate::engine::eviction::EvictionTasks;
 use crate::engine::{DeployGate, InFlightByNode, RunRequest, Runner, Shutdown};
 use crate::error::CommandResult;
 use crate::metrics::Metrics;
+use crate::render::rollout::checks;
 use crate::render::rollout::workload_event::WorkloadEvent;
 use crate::render::{eviction, reporter};
 
@@ -99,6 +101,7 @@ pub(crate) async fn execute_run_in(
         deploy_gate,
         in_flight,
         evictor: Some(&evictions),
+        trial_log: Arc::default(),
         cluster: &session.cluster,
         store: &session.store,
         clock: &session.clock,
@@ -127,6 +130,9 @@ pub(crate) async fn execute_run_in(
     recorder.flush().await;
     // The screen is finished in any case, but an error of the run takes precedence.
     let finished = screen.finish();
+    if let Some(log) = runner.trial_log.get() {
+        write_stderr_verbatim(&checks::trial_log(log));
+    }
     let result = outcome?;
     finished?;
     Ok(result)

@@ -14,25 +14,22 @@ use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
 use jiff::Timestamp;
 
-use self::contexts::{combined_exit, warn_failed};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::OutputFormat;
 use super::args::prometheus::PrometheusFlags;
 use super::args::workload::{OptionalWorkloadArg, full_name};
 use super::followup;
-use super::session::{CONCURRENT_READS, Session, warn, write_stderr};
+use super::session::{CONCURRENT_READS, Session, write_stderr};
 use super::ui::printer::{show, stdout_columns};
-use super::ui::progress;
 use crate::clock::Clock;
-use crate::cluster::discovery::namespace_exists;
 use crate::cluster::resources::inventory::Inventory;
+use crate::commands::args::workload::parse_all;
 use crate::core::base::exit::Exit;
 use crate::core::eviction::pending::PendingEviction;
 use crate::core::model::pod::PodView;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::Record;
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::standing::{Standing, Todo};
@@ -199,7 +196,20 @@ fn with_verdicts(text: String, args: &StatusArgs, session: &Session, rows: Vec<R
     if !args.verify || session.output.no_headers || text.is_empty() {
         return text;
     }
-    format!("{text}\n{}", verdicts::section(rows, args.all_namespaces, &session.connection_flags, columns))
+    let other_check = if rows.is_empty() { recommend_hint(args, session) } else { String::new() };
+    format!("{text}\n{}{other_check}", verdicts::section(rows, args.all_namespaces, &session.connection_flags, columns))
+}
+
+fn recommend_hint(args: &StatusArgs, session: &Session) -> String {
+    let namespace = &session.connection.namespace;
+    let names = parse_all(&args.workload.workload, namespace).unwrap_or_default();
+    let recommend = names.iter().fold(Suggestion::kapr("recommend"), Suggestion::operand);
+    let recommend = if args.all_namespaces { recommend.with_flags(" -A") } else { recommend.in_namespace(namespace) };
+    let server = args.prometheus.source().and_then(|source| source.as_url_flag()).unwrap_or_default();
+    format!(
+        "To look for throttling and killed child processes in Prometheus:\n  {}\n",
+        session.connection_flags.show(recommend.with_flags(&server))
+    )
 }
 
 fn name_line(workload: &WorkloadRef) -> String {

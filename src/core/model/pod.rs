@@ -84,6 +84,7 @@ pub struct PodView {
     pub resize_in_progress: Option<ResizeCondition>,
     /// The field manager of the latest write to the `resize` subresource.
     pub resized_by: Option<Arc<str>>,
+    pub resized_at: Option<Timestamp>,
     /// Set if the kubelet has ended the pod, as it does when its node runs short of a resource.
     pub eviction: Option<Box<KubeletEviction>>,
     /// Regular containers, sidecars and ordinary init containers by name.

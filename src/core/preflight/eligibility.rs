@@ -15,7 +15,9 @@ use crate::core::model::resize::{ResizeState, classify, may_keep_pod_memory_limi
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::model::{pod_health, pod_level};
+use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::{lowered, raised};
 
 /// The inputs besides the pod and the target.
 #[derive(Clone, Debug, Default)]
@@ -29,12 +31,14 @@ pub(crate) struct EligibilityContext<'a> {
     /// The pod-level resources in the workload's template.
     pub pod_level: Resources,
     pub conflicting_controllers: &'a [ConflictingController],
+    pub unwell_pods: UnwellPods,
 }
 
 impl<'a> EligibilityContext<'a> {
     /// The workload-level context, shared by a plan and its run.
-    pub(crate) fn of(workload: &'a WorkloadView, policy: &Policy, server_minor: u32) -> Self {
+    pub(crate) fn of(workload: &'a WorkloadView, policy: &Policy, unwell_pods: UnwellPods, server_minor: u32) -> Self {
         Self {
+            unwell_pods,
             server_minor,
             only_current: policy.only_current,
             template_hash: workload.template_hash.as_deref(),
@@ -97,7 +101,8 @@ pub(crate) fn check_eligibility(
     context: &EligibilityContext<'_>,
 ) -> Result<Eligible, IneligibleReason> {
     check_pod(pod, context)?;
-    let changes = target.iter().map(|(name, values)| container_change(pod, name, values));
+    let may_be_unwell = may_help(pod, target, context.unwell_pods);
+    let changes = target.iter().map(|(name, values)| container_change(pod, name, values, may_be_unwell));
     let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
     changes.retain(|change| !change.patch.is_empty());
     changes.iter().try_for_each(check_limits)?;
@@ -109,7 +114,7 @@ pub(crate) fn check_eligibility(
         check_fractional_bytes(pod, &changes)?;
     }
     // Checked last, because a container that is not running is the more specific reason.
-    if !pod.is_ready() && !is_recoverable(pod, &changes) {
+    if !pod.is_ready() && !may_be_unwell {
         return Err(IneligibleReason::NotReady);
     }
     let restarting = changes.iter().filter(|change| change.view.restarts_for(&change.patch));
@@ -123,14 +128,28 @@ pub(crate) fn check_eligibility(
     })
 }
 
-/// Whether the resize may make an unready pod ready: it addresses an OOM crash loop, and every other container runs.
-fn is_recoverable(pod: &PodView, changes: &[ContainerChange<'_>]) -> bool {
-    let mut stopped = pod
+/// Whether the resize may make an unready pod ready. Beside a cut, that is certain enough only if it raises the memory
+/// limit of each container that is down, after an OOM kill.
+fn may_help(pod: &PodView, target: &ContainerResources, unwell_pods: UnwellPods) -> bool {
+    if !unwell_pods.are_skipped() && !pod.is_node_unready {
+        let current = [pod.desired_of(target.keys())];
+        if lowered(target, &current).is_empty() && !raised(target, &current).is_empty() {
+            return true;
+        }
+    }
+
+    let (rescued, others): (Vec<_>, Vec<_>) = pod
         .containers
         .iter()
-        .filter(|(_, view)| view.role != ContainerRole::Init && !matches!(view.state, ContainerState::Running { .. }));
-    changes.iter().any(|change| change.addresses_oom_loop)
-        && stopped.all(|(name, _)| changes.iter().any(|change| change.addresses_oom_loop && change.name == &**name))
+        .partition(|(name, view)| target.get(&***name).is_some_and(|values| addresses_oom_loop(view, values)));
+    !rescued.is_empty()
+        && others
+            .iter()
+            .all(|(_, view)| view.role == ContainerRole::Init || matches!(view.state, ContainerState::Running { .. }))
+}
+
+fn addresses_oom_loop(view: &ContainerView, target: &Resources) -> bool {
+    pod_health::is_oom_looping(view) && raises_memory_limit(&view.desired, target)
 }
 
 /// Checks that do not depend on the target: pod state and conflicting controllers.
@@ -183,6 +202,7 @@ fn container_change<'a>(
     pod: &'a PodView,
     name: &'a str,
     target: &Resources,
+    may_be_unwell: bool,
 ) -> Result<ContainerChange<'a>, IneligibleReason> {
     let container = || name.to_owned();
     let Some(view) = pod.containers.get(name) else {
@@ -206,8 +226,9 @@ fn container_change<'a>(
         ContainerState::Terminated(end) => Some(format!("terminated: {}", end.reason)),
         ContainerState::Unknown => Some("no status yet".to_owned()),
     };
-    let addresses_oom_loop = pod_health::is_oom_looping(view) && raises_memory_limit(&view.desired, target);
-    if let Some(state) = not_running_state.filter(|_| !addresses_oom_loop) {
+    let addresses_oom_loop = addresses_oom_loop(view, target);
+    let may_be_down = addresses_oom_loop || (may_be_unwell && pod_health::is_crash_looping(view));
+    if let Some(state) = not_running_state.filter(|_| !may_be_down) {
         return Err(IneligibleReason::ContainerNotRunning { container: container(), state });
     }
     if view.is_boosted {

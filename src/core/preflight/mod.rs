@@ -53,7 +53,6 @@ use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::analysis::caveat::Gap;
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::model::current_usage::CurrentUsage;
-use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::record::journal::{Record, RunStarted, RunTask};
@@ -440,6 +439,7 @@ impl PreflightReport {
             overruled: self.safety.overruled.clone(),
             not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
             task: RunTask::Rollout,
+            unwell_pods: self.plan.unwell_pods,
             limits_fit_usage: self.limits_fit_usage(spec),
             job: None,
             known_rollback: None,

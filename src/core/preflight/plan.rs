@@ -13,6 +13,7 @@ use crate::core::model::resources::{BeforeAfter, ContainerResources, Resources};
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadView;
 use crate::core::model::{pod_level, stable_hash};
+use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::policy::Policy;
 
 /// The plan for one workload.
@@ -21,6 +22,7 @@ pub struct Plan {
     /// Eligible pods in stable hash order, then ineligible ones by name.
     pub pods: Vec<PodPlan>,
     pub steps: Vec<PlannedStep>,
+    pub unwell_pods: UnwellPods,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,7 +68,9 @@ pub fn plan<'a>(
     policy: &Policy,
     server_minor: u32,
 ) -> Plan {
-    let context = eligibility::EligibilityContext::of(workload, policy, server_minor);
+    let pods = pods.into_iter().collect::<Vec<_>>();
+    let unwell_pods = UnwellPods::of(&pods, target, policy);
+    let context = eligibility::EligibilityContext::of(workload, policy, unwell_pods, server_minor);
     let mut eligible = Vec::new();
     let mut ineligible = Vec::new();
     let mut interner = ResourcesInterner::default();
@@ -102,7 +106,7 @@ pub fn plan<'a>(
     }
     ineligible.sort_by(|a, b| a.name.cmp(&b.name));
     eligible.extend(ineligible);
-    Plan { pods: eligible, steps }
+    Plan { pods: eligible, steps, unwell_pods }
 }
 
 /// The pod's effective resources, and its pod-level resources if it has any, before and after the changes.

@@ -8,7 +8,7 @@ use crate::core::preflight::error::{EvictionFallbackError, PreflightError};
 use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::{PersistPreflight, RunSpec};
-use crate::core::record::persist::{self, Persist, TemplateResources};
+use crate::core::record::persist::{self};
 
 /// The error if the plan has no eligible pod or cannot be rolled back.
 pub(super) fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {

@@ -7,11 +7,12 @@ use jiff::Timestamp;
 
 use super::{PreflightReport, RunSpec};
 use crate::core::base::time::elapsed;
+use crate::core::model::pod::PodPhase;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize::raises_memory_limit;
-use crate::core::model::resources::ResourceKey;
-use crate::core::record::evidence::oom::kill_at_current_limit;
-use crate::core::record::journal::{Pace, Record, Rescue, Run};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::record::evidence::oom::LastKill;
+use crate::core::record::journal::{Pace, Record, Rescue, Run, UnwellPods};
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::{lowered, raised};
 
@@ -43,7 +44,10 @@ impl Rescue {
         let was_killed = |pod: &PodView, name: &String| {
             let container = pod.containers.get(name.as_str());
             let has_old_limit = container.is_some_and(|view| raises_memory_limit(&view.desired, &target[name]));
-            has_old_limit && kill_at_current_limit(&runs, pod, name, now).is_some_and(|at| elapsed(at, now) <= RECENT)
+            has_old_limit
+                && LastKill::of(&runs, pod, name, now)
+                    .and_then(LastKill::at_current_limit)
+                    .is_some_and(|at| elapsed(at, now) <= RECENT)
         };
         let pace = if spec.has_explicit_pace {
             Pace::Explicit
@@ -53,6 +57,23 @@ impl Rescue {
             Pace::Default
         };
         Some(Self { containers, pace, since: now, kills: BTreeMap::new() })
+    }
+}
+
+impl UnwellPods {
+    /// Steps that leave pods out are meant as a canary, and only a ready pod can be one.
+    pub(crate) fn of(pods: &[&PodView], target: &ContainerResources, policy: &Policy) -> Self {
+        let running = pods.iter().filter(|pod| pod.is_live() && pod.phase == PodPhase::Running).collect::<Vec<_>>();
+        // A crash-looping pod is ready now and then.
+        let are_all_well =
+            running.iter().all(|pod| pod.is_ready() && pod.containers.values().all(|view| view.restart_count == 0));
+        let covers_all = policy.steps.shares().last().is_none_or(|share| share.of(pods.len() + 1) > pods.len());
+        if are_all_well || (!covers_all && running.iter().any(|pod| pod.is_ready())) {
+            return Self::Skipped;
+        }
+
+        let befores = running.iter().map(|pod| pod.desired_of(target.keys())).collect::<BTreeSet<_>>();
+        if lowered(target, &befores).is_empty() { Self::Resized } else { Self::Skipped }
     }
 }
 

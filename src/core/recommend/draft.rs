@@ -21,7 +21,8 @@ use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
-use crate::core::record::journal::Record;
+use crate::core::record::evidence::oom::LastKill;
+use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::{Standing, is_on_pod};
 use crate::core::rollout::fleet::RequestsDelta;
 
@@ -39,7 +40,8 @@ impl Candidate {
     pub fn recommend(&self, usage: &WorkloadUsage, constraints: &Constraints<'_>) -> WorkloadRecommendation {
         // Another cluster's peaks and OOM kills are no risks of this workload.
         let own = if usage.may_be_foreign { &WorkloadUsage::new(usage.period) } else { usage };
-        let summaries = self.current().into_keys().map(|name| (self.summary(&name, own), name));
+        let runs = constraints.record.all_runs();
+        let summaries = self.current().into_keys().map(|name| (self.summary(&name, own, &runs), name));
         let summaries = summaries.map(|(summary, name)| (name, summary)).collect();
         let mut draft = self.recommend_from(&summaries, usage.period.span, constraints);
         if draft.skipped.is_none() {
@@ -68,7 +70,7 @@ impl Candidate {
     }
 
     /// Drops CPU figures that rest on too little data, and adds the OOM kills that pod status shows.
-    pub(super) fn summary(&self, name: &str, usage: &WorkloadUsage) -> UsageSummary {
+    pub(super) fn summary(&self, name: &str, usage: &WorkloadUsage, runs: &[RunSummary]) -> UsageSummary {
         let (mut summary, mut kills) = (usage.summary(name), 0);
         if self.pod_template.is_some() {
             summary.covered = summary.covered.max(usage.extent(name));
@@ -85,7 +87,9 @@ impl Candidate {
                 summary.oom_kills = summary.oom_kills.max(Some(kills));
                 // If the pod was resized, its current limit may not be the one at which it was killed.
                 let limit = view.desired.get(ResourceKey::LimitsMemory).filter(|_| pod.resized_by.is_none());
-                summary.oom_limit = summary.oom_limit.max(limit);
+                let kill = LastKill::of(runs, pod, name, usage.period.start())
+                    .map(|kill| kill.given_template(pod, name, self.resizable()));
+                summary.oom_limit = summary.oom_limit.max(kill.and_then(|kill| kill.earlier_limit).or(limit));
             }
         }
         summary

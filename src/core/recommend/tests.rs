@@ -480,6 +480,6 @@ fn pod_status_shows_oom_kills(
     let termination = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at };
     candidate.pods[0].containers.get_mut("app").unwrap().previous_termination = Some(termination);
     candidate.pods[0].resized_by = resized_by.map(Into::into);
-    let summary = candidate.summary("app", &WorkloadUsage::new(Period::new(now, SPAN)));
+    let summary = candidate.summary("app", &WorkloadUsage::new(Period::new(now, SPAN)), &[]);
     assert_eq!((summary.oom_kills, summary.oom_limit), (want_kills, want_limit));
 }

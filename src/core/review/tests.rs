@@ -57,6 +57,7 @@ pub(crate) fn record(runs: &[&str]) -> Record {
             baseline: 0,
             restarts: [].into(),
             is_late: false,
+            was_unwell: false,
         };
         entries.push(Entry::RunStarted(Box::new(started)));
         entries.push(Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![whole("")], pods: vec![pod] });

@@ -344,6 +344,7 @@ pub(crate) mod tests {
     use crate::core::model::pod::PodUid;
     use crate::core::model::revision::Revision;
     use crate::core::record::journal::{Append, CompactedHistory, Generations, RunStarted, SCHEMA, SelectedPod};
+    use crate::core::record::journal::{RunTask, UnwellPods};
     use crate::core::record::run::outcome::StopReason;
     use crate::core::record::run::policy::Policy;
     use crate::core::testing::containers;
@@ -368,8 +369,9 @@ pub(crate) mod tests {
             rescue: None,
             overruled: [].into(),
             not_admitted: None,
-            task: crate::core::record::journal::RunTask::Rollout,
+            task: RunTask::Rollout,
             limits_fit_usage: false,
+            unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),
@@ -383,6 +385,7 @@ pub(crate) mod tests {
             baseline: 0,
             restarts: BTreeMap::new(),
             is_late: false,
+            was_unwell: false,
         };
         let baselines = vec![containers(&[("app", "requests.cpu=10m")])];
         let selected = Entry::PodsSelected { step: 0, wanted: 2, baselines, pods: vec![pod(0), pod(1)] };
@@ -401,7 +404,8 @@ pub(crate) mod tests {
         #[case] skipped_step: Option<usize>,
         #[case] want: Result<Vec<Entry>, ControlError>,
     ) {
-        let at_target = Entry::AtTarget { step: 0, pods: 2, generations: Generations::default() };
+        let at_target =
+            Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 2, generations: Generations::default() };
         let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
         let intent = ControlIntent {
             withdraws_nothing: false,

@@ -9,7 +9,7 @@ use crate::core::model::revision::Revision;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::evidence::Checks;
-use crate::core::record::evidence::problem::Problem;
+use crate::core::record::evidence::problem::{NamedPod, Problem};
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::OomKill;
 use crate::core::record::run::outcome::Conclusion;
@@ -85,6 +85,12 @@ pub struct RunResult {
     /// The step of an undo that no command takes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remaining_edit: Option<String>,
+    /// The pods that were unwell before the raise, and still are.
+    #[serde(skip)]
+    pub still_unwell: Vec<NamedPod>,
+    /// What the template should have.
+    #[serde(skip)]
+    pub standing_values: ContainerResources,
     /// Suggested next commands, most likely first.
     pub next: Vec<Suggestion>,
 }

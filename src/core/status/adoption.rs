@@ -1,8 +1,10 @@
 //! Whether `adopt` or `rollout` would be refused, so that `status` suggests only commands that work.
 
 use super::Status;
+use super::remedy::Remedy;
 use super::suggestions::is_undo_next;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
+use crate::core::model::suggestion::add_helm_upgrade;
 use crate::core::model::suggestion::keeping::MERGE_BRANCH;
 use crate::core::model::suggestion::keeping::suggestion;
 use crate::core::model::suggestion::{Suggestion, from_git};
@@ -85,7 +87,12 @@ impl Status {
         let steps = undo.map(Undo::commands).unwrap_or_default();
         let others = subcommands.skip(steps.len()).map(resolve);
         let others = steps.into_iter().chain(others);
-        self.remedy.clone().into_iter().chain(others.filter(|other| Some(other) != self.remedy.as_ref())).collect()
+        let fix = self.fix().map(Remedy::commands).unwrap_or_default();
+        let mut commands = fix.iter().cloned().chain(others.filter(|other| !fix.contains(other))).collect::<Vec<_>>();
+        if let Some(upgrade) = &self.helm_upgrade {
+            add_helm_upgrade(&mut commands, upgrade);
+        }
+        commands
     }
 
     /// The values that `adopt` would write by itself, if that is suggested.

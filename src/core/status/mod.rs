@@ -8,6 +8,7 @@ pub(crate) mod adoption;
 pub mod followup;
 pub mod history;
 pub(crate) mod overview;
+pub(crate) mod remedy;
 pub(crate) mod report;
 mod suggestions;
 pub mod trouble;
@@ -79,8 +80,9 @@ pub struct Status {
     pub final_check: FinalCheck,
     /// The worst first.
     pub troubles: Vec<trouble::Trouble>,
-    /// The command that ends the OOM kills among them.
-    pub remedy: Option<Suggestion>,
+    pub(crate) remedy: Option<remedy::Remedy>,
+    /// For the suggested commands of a plain Helm release.
+    pub helm_upgrade: Option<Suggestion>,
     pub no_usage: Option<NoUsage>,
     pub standing: Standing,
     /// The subcommands to suggest, before `adoption_blocker` is considered.
@@ -176,6 +178,14 @@ struct NewPodSources<'a> {
     policy: &'a ContainerResources,
 }
 
+impl NewPodSources<'_> {
+    /// With an admission policy, new pods get its overrides instead of the template's values.
+    fn differences_from(self, run: Option<&Run>) -> ContainerResources {
+        let run = run.filter(|run| self.policy.is_empty() && expects_values(&run.stage));
+        run.map(|run| resources::template_differences(&run.started.target, self.template)).unwrap_or_default()
+    }
+}
+
 /// Builds the snapshot. `ready_since` comes from the previous snapshot.
 pub fn status(
     workload: WorkloadRef,
@@ -187,7 +197,8 @@ pub fn status(
 ) -> Status {
     let run = record.run.as_ref();
     let view = observation.workload.view();
-    let check = |view| FinalCheck::of(&record, view, observation.pods.values(), observation.now);
+    let now = observation.now;
+    let check = |view| FinalCheck::of(&record, view, observation.pods.values(), now);
     let final_check = view.map_or(FinalCheck::WorkloadGone, check);
     let inspection = run.map(|run| {
         let mut inspection = inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since);
@@ -200,31 +211,24 @@ pub fn status(
         ObservedWorkload::Present(view) => (view.template.clone(), None),
         ObservedWorkload::Gone(message) => (ContainerResources::new(), Some(message.clone())),
     };
-    let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
     let keys = displayed_keys(&record, &template, observation);
     let sources = NewPodSources { template: &template, policy: &overrides };
     let pods = pod_statuses(observation, inspection.as_ref(), &keys, sources);
-    // With an admission policy, new pods get its overrides instead of the template's values.
-    let new_pod_values = if overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage)) {
-        resources::template_differences(&target, &template)
-    } else {
-        ContainerResources::new()
-    };
+    let new_pod_values = sources.differences_from(run);
     let parent = view.and_then(|view| view.related.first()).filter(|_| workload.kind.may_have_parent());
     let standing = Standing::of(&record, view, observation.pods.values());
     let undo = view.map(|view| Undo::of(run, &standing, view, observation.pods.values(), observation.now));
-    let subcommands = view
-        .zip(undo.as_ref())
-        .map(|(view, undo)| next_subcommands(view, &record, &holder, &standing, &final_check, undo));
-    let mut subcommands = subcommands.unwrap_or_else(|| vec!["history"]);
-    subcommands
-        .retain(|subcommand| *subcommand != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
+    let suggested = view.zip(undo.as_ref());
+    let suggested =
+        suggested.map(|(view, undo)| next_subcommands(view, &record, &holder, &standing, &final_check, undo));
+    let mut subcommands = suggested.unwrap_or_else(|| vec!["history"]);
+    subcommands.retain(|name| *name != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
     let views = observation.pods.values().collect::<Vec<_>>();
-    let troubles = trouble::troubles(view, &views, &record, &standing.cuts(observation.now), observation.now);
-    Status {
-        remedy: undo.as_ref().and_then(|undo| trouble::remedy(&troubles, undo, &views, &record)),
-        troubles,
+    let mut status = Status {
+        remedy: None,
+        helm_upgrade: None,
+        troubles: trouble::troubles(view, &views, &record, &standing.cuts(now), now),
         adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
         standing,
         subcommands,
@@ -246,7 +250,11 @@ pub fn status(
         values: keys,
         pods,
         new_pod_values,
+    };
+    if let Some(view) = view {
+        status.choose_remedy(view, &remedy::RemedyFacts::default(), server_minor);
     }
+    status
 }
 
 fn pod_statuses(

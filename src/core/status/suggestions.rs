@@ -49,7 +49,7 @@ pub(crate) fn next_subcommands(
         _ if check.evicting_run() == Some(run.started.run) => undo.into_iter().chain(["history"]).collect(),
         // It names the old value.
         _ if check.evicting_run().is_some() => vec!["status --verify", "history"],
-        (Some(RunOutcome::RollbackIncomplete { .. }), _) if check.problems().is_empty() => vec!["history"],
+        (Some(RunOutcome::RollbackIncomplete { .. }), Todo::Nothing) if check.problems().is_empty() => vec!["history"],
         _ if !run.is_validated() && !is_rolled_back => recorded_subcommands(reference, managed_by, run, holder),
         _ if admission_objection(record, standing).is_some() => undo.into_iter().chain(["history"]).collect(),
         // `adopt` gives a pod only the values of the last run.

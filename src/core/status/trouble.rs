@@ -1,4 +1,4 @@
-//! What is wrong with a workload's pods now, with or without a run, and the command that ends their OOM kills.
+//! What is wrong with a workload's pods now, with or without a run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,13 +10,11 @@ use serde::Serialize;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView};
 use crate::core::model::resize::applied_resources;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::evidence::oom::{kill_at_current_limit, with_memory_limit};
+use crate::core::record::evidence::oom::LastKill;
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::timeline::Cut;
-use crate::core::rollout::undo::Undo;
 
 /// For how long an eviction counts, or an OOM kill from which the pod has recovered. It covers a daily peak.
 const RECENT: Duration = Duration::from_hours(24);
@@ -71,13 +69,13 @@ pub struct Trouble {
     /// One of them is not ready now.
     #[serde(skip)]
     is_ongoing: bool,
-    /// The cut that has led to the limit of an OOM kill.
+    /// The cut that has led to the limit that the container has reached.
     #[serde(skip)]
     pub cut: Option<Cut>,
 }
 
 impl TroubleKind {
-    fn of(pod: &PodView, runs: &[RunSummary], now: Timestamp) -> Vec<Self> {
+    fn of(pod: &PodView, workload: Option<&WorkloadView>, runs: &[RunSummary], now: Timestamp) -> Vec<Self> {
         if let Some(eviction) = &pod.eviction {
             return Vec::from_iter(eviction.at.is_none_or(|at| elapsed(at, now) <= RECENT).then_some(Self::Evicted));
         }
@@ -100,7 +98,8 @@ impl TroubleKind {
                 | ContainerState::Running { .. }
                 | ContainerState::Unknown => None,
             };
-            if kill_at_current_limit(runs, pod, name, now).is_some_and(|at| elapsed(at, now) <= RECENT) {
+            let kill = LastKill::of(runs, pod, name, now).map(|kill| kill.given_template(pod, name, workload));
+            if kill.and_then(LastKill::at_current_limit).is_some_and(|at| elapsed(at, now) <= RECENT) {
                 let limit = applied_resources(view).without_zero_limits().get(ResourceKey::LimitsMemory);
                 kinds.push(Self::OomKilled { container, limit });
             } else if pod.is_live()
@@ -144,8 +143,12 @@ impl TroubleKind {
     }
 
     fn is_caused_by(&self, cut: &Cut) -> bool {
-        let at_cut = Self::OomKilled { container: cut.slot.container.clone(), limit: Some(cut.new) };
-        cut.slot.key == ResourceKey::LimitsMemory && *self == at_cut
+        let container = cut.slot.container.clone();
+        match cut.slot.key {
+            ResourceKey::LimitsMemory => *self == Self::OomKilled { container, limit: Some(cut.new) },
+            ResourceKey::LimitsCpu => *self == Self::CpuAtLimit { container, limit: cut.new },
+            ResourceKey::RequestsCpu | ResourceKey::RequestsMemory => false,
+        }
     }
 }
 
@@ -173,7 +176,8 @@ pub(crate) fn troubles(
     let runs = record.summaries(now);
     let mut by_kind = BTreeMap::<TroubleKind, Vec<&PodView>>::new();
     for pod in pods {
-        for kind in TroubleKind::of(pod, &runs, now).into_iter().chain(TroubleKind::of_amounts(pod, workload)) {
+        for kind in TroubleKind::of(pod, workload, &runs, now).into_iter().chain(TroubleKind::of_amounts(pod, workload))
+        {
             by_kind.entry(kind).or_default().push(pod);
         }
     }
@@ -196,28 +200,4 @@ pub(crate) fn troubles(
     }
     troubles.sort_by_key(|trouble| !trouble.is_ongoing);
     troubles
-}
-
-/// The undo of the cut that has caused OOM kills, or else a rollout of twice the limit.
-pub(super) fn remedy(troubles: &[Trouble], undo: &Undo, pods: &[&PodView], record: &Record) -> Option<Suggestion> {
-    let mut values = ContainerResources::new();
-    for Trouble { kind, cut, .. } in troubles {
-        let TroubleKind::OomKilled { container, limit: Some(limit) } = kind else { continue };
-        // A resize cannot take an added limit away.
-        let old_limit = cut.as_ref().and_then(|cut| cut.old);
-
-        let in_active_run =
-            record.active().and_then(|run| run.started.target.get(container)?.get(ResourceKey::LimitsMemory));
-        let can_be_resized = |pod: &&PodView| {
-            let view = pod.containers.get(container.as_str());
-            pod.is_live() && view.is_some_and(|view| view.role != ContainerRole::Init)
-        };
-        if in_active_run <= Some(*limit) && pods.iter().any(can_be_resized) {
-            let so_far =
-                values.get(container).and_then(|values| values.get(ResourceKey::LimitsMemory)).unwrap_or_default();
-            let wanted = old_limit.unwrap_or(limit.saturating_mul(2)).max(so_far);
-            values.insert(container.clone(), with_memory_limit(container, wanted, pods.iter().copied()));
-        }
-    }
-    undo.of_cuts(&troubles.iter().filter_map(|trouble| trouble.cut.as_ref()).collect::<Vec<_>>(), &values)
 }

@@ -217,6 +217,8 @@ mod tests {
     use super::*;
     use crate::core::model::revision::Revision;
     use crate::core::model::workload::WorkloadKind;
+    use crate::core::record::journal::RunTask;
+    use crate::core::record::journal::UnwellPods;
     use crate::core::record::journal::{
         Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod,
     };
@@ -262,8 +264,9 @@ mod tests {
             rescue: None,
             overruled: [].into(),
             not_admitted: None,
-            task: crate::core::record::journal::RunTask::Rollout,
+            task: RunTask::Rollout,
             limits_fit_usage: false,
+            unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),
@@ -284,6 +287,7 @@ mod tests {
             baseline: 0,
             restarts: BTreeMap::new(),
             is_late: false,
+            was_unwell: false,
         };
         let baselines = vec![testing::containers(&[("app", "requests.cpu=20m")])];
         Entry::PodsSelected { step, wanted: 1, baselines, pods: vec![pod] }
@@ -333,7 +337,11 @@ mod tests {
         assert_eq!(first, ["0: run 1 by ana@laptop", "1: step 0 1 web-0", "5: web-0 InProgress"]);
         assert_eq!(reported(&mut watcher, &record, &inspection_of(&[PodState::InProgress]), 6), [""; 0]);
 
-        let record = write(record, 7, vec![Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() }]);
+        let record = write(
+            record,
+            7,
+            vec![Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 1, generations: Generations::default() }],
+        );
         let record = write(record, 8, vec![Entry::Passed { step: 0 }]);
         let record = write(record, 8, vec![pods_selected(1)]);
         let more = reported(&mut watcher, &record, &inspection_of(&[PodState::Ready, PodState::Chosen]), 9);
@@ -359,6 +367,8 @@ mod tests {
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             remaining_edit: None,
+            still_unwell: Vec::new(),
+            standing_values: ContainerResources::new(),
             template_restored: false,
             restored_persistence: ContainerResources::new(),
             final_check: None,

@@ -155,7 +155,7 @@ impl PreflightRunner<'_> {
             return Ok(None);
         };
         let release = match helm::release(&snapshot) {
-            Some((namespace, name)) => installed_release(self.connection, namespace, name).await,
+            Some((namespace, name)) => installed_release(&self.connection.read, namespace, name).await,
             None => None,
         };
         let rendered = release.as_ref().and_then(|release| release.find(reference));
@@ -179,7 +179,7 @@ impl PreflightRunner<'_> {
             && let AdoptionError::ManagedByTool { deployer, chart_keys, owner: None, .. } = &mut **error
             && deployer.tool == ManagedBy::Helm
             && let Some((namespace, name)) = helm::release(&snapshot)
-            && let Some(release) = Box::pin(installed_release(self.connection, namespace, name)).await
+            && let Some(release) = Box::pin(installed_release(&self.connection.read, namespace, name)).await
         {
             *chart_keys = release.keys(reference, target);
         }

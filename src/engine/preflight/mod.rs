@@ -29,8 +29,8 @@ use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::namespaces;
+use crate::cluster::resources::node_autoscalers;
 use crate::cluster::resources::quotas::quotas;
-use crate::cluster::resources::{node_autoscalers, pod_config};
 use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle, WriteMode};
 use crate::core::analysis::auto;
 use crate::core::eviction::mode::Mode;
@@ -252,16 +252,10 @@ impl PreflightRunner<'_> {
     /// A warning if no node has capacity for a surge pod. Best effort: `None` if the pod or any candidate node cannot
     /// be read.
     async fn surge_warning(&self, preflight: &PreflightReport) -> Option<String> {
-        let (read, namespace) = (&self.connection.read, &preflight.workload.reference.namespace);
         let pod = preflight.surge_candidate()?;
         let name = &preflight.plan.pods.iter().find(|planned| planned.uid == pod.uid)?.name;
-        let all_nodes = self.cluster.capacity.list(read, surge::MAX_NODES).await?;
-        let manifest = pod_config::pod(read, namespace, name).await.ok()??;
-        let candidates = all_nodes.iter().filter(|node| surge::is_schedulable(&manifest, node));
-        let names = candidates.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
-        let candidate_count = names.len();
-        let capacities = self.cluster.capacity.read(read, namespace, names, NodeDetail::Pods).await;
-        surge::warning(&pod, &preflight.plan.pod_resizes(), &capacities).filter(|_| capacities.len() == candidate_count)
+        let nodes = self.cluster.nodes_for(&preflight.workload.reference.namespace, name).await?;
+        surge::warning(&pod, &preflight.plan.pod_resizes(), &nodes)
     }
 
     /// Checks node capacity for a rollback of the run.

@@ -1,7 +1,6 @@
 //! Preflight reads for heap settings and memory-backed volumes, for containers whose memory limit changes.
 
 use std::collections::BTreeSet;
-use std::future::ready;
 
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
@@ -11,7 +10,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::runtime::{
-    ConfigMaps, HeapCheck, OversizedVolumes, config_map_names, detect_heaps, oversized_volumes, pod_groups,
+    HeapCheck, OversizedVolumes, config_map_names, detect_heaps, oversized_volumes, pod_groups,
 };
 use crate::core::record::journal::Record;
 
@@ -51,18 +50,10 @@ impl PreflightRunner<'_> {
         let samples = samples.collect::<Vec<_>>();
         let containers = samples.iter().flat_map(|(group, manifest)| group.containers(manifest));
         let map_names = containers.flat_map(|(container, _)| config_map_names(container)).collect();
-        let maps = self.config_maps(namespace, map_names).await;
+        let maps = pod_config::config_maps(&self.connection.read, namespace, map_names).await;
         let runs = record.summaries(self.clock.now());
         let heaps = samples.iter().flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs));
         let volumes = samples.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest));
         (heaps.collect(), volumes.collect())
-    }
-
-    pub(crate) async fn config_maps(&self, namespace: &str, names: BTreeSet<String>) -> ConfigMaps {
-        let reads = iter(names).map(|name| async move {
-            let map = pod_config::config_map(&self.connection.read, namespace, &name).await;
-            map.map(|map| (name, map))
-        });
-        reads.buffered(CONCURRENCY).filter_map(ready).collect().await
     }
 }

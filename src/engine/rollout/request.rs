@@ -1,5 +1,7 @@
 //! The inputs of a run, shared by the runner and its reconcile loop: the request and the clients that execute it.
 
+use std::sync::{Arc, OnceLock};
+
 use tokio::time::Instant;
 
 use super::in_flight::InFlightByNode;
@@ -8,6 +10,7 @@ use crate::cluster::KubeCluster;
 use crate::core::model::pod::{PodUid, Target};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadView;
+use crate::core::record::startup::trial::TrialLog;
 use crate::core::rollout::intent::RunIntent;
 use crate::engine::Shutdown;
 use crate::engine::adopt::DeployGate;
@@ -34,6 +37,8 @@ pub struct Runner<'a, S> {
     pub process: &'a ProcessIdentity,
     /// The API server's minor version.
     pub server_minor: u32,
+    /// Set if a trial pod fails, and the user may read its log.
+    pub trial_log: Arc<OnceLock<TrialLog>>,
     /// The kubeconfig context, for display.
     pub context: Option<String>,
 }

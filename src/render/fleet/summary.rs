@@ -240,7 +240,8 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     for item in totals.items.iter().filter(|item| cannot_be_kept(item)) {
         add("cannot keep; undo", &with_flags(command("rollback", &item.member.workload), item));
     }
-    for edit in totals.items.iter().filter_map(|item| item.outcome.remaining_edit.as_ref()) {
+    let undone = totals.items.iter().filter(|item| item.outcome.outcome != Outcome::Failed);
+    for edit in undone.filter_map(|item| item.outcome.remaining_edit.as_ref()) {
         add("in git", &text::sanitize(edit));
     }
     for (matches, label, default_verb) in NEXT_STEPS {
@@ -259,18 +260,8 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
                 merged.push((item, next));
             }
         }
-        // The files select the same workloads only if one command covers them all.
-        // `commit -f` also takes the values of a failed workload out of a pull request.
-        let is_covered = |item: &FleetItem| {
-            let is_taken_out = item.outcome.outcome == Outcome::Failed && merged[0].1.verb == Verb::Commit;
-            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && has_next_step(item))
-        };
-        let is_whole = default_verb != Verb::Rollout
-            && merged.len() == 1
-            && !matches!(merged[0].1.verb, Verb::Evict | Verb::SetResources | Verb::Status)
-            && merged[0].1.purpose != Purpose::IfCommitted
-            && totals.items.len() > 1
-            && totals.items.iter().all(is_covered);
+        let is_whole =
+            default_verb != Verb::Rollout && matches!(&merged[..], [(_, only)] if covers_all(only, totals, matches));
         let files = totals.files.as_ref().filter(|_| is_whole);
         for (item, suggestion) in merged {
             let export = flags.without_git(&suggestion);
@@ -294,6 +285,19 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         add("to check tomorrow", &line);
     }
     text
+}
+
+/// Whether the command is for all workloads, so that the files select the same ones.
+fn covers_all(command: &Suggestion, totals: &FleetTotals, matches: OutcomeFilter) -> bool {
+    let takes_files = !matches!(command.verb, Verb::Evict | Verb::SetResources | Verb::Status)
+        && command.purpose != Purpose::IfCommitted;
+    takes_files
+        && totals.items.len() > 1
+        && totals.items.iter().all(|item| {
+            // `commit -f` also takes the values of a failed workload out of a pull request.
+            let is_taken_out = item.outcome.outcome == Outcome::Failed && command.verb == Verb::Commit;
+            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && has_next_step(item))
+        })
 }
 
 /// Only a run whose values are in git suggests `commit` when it fails, and the merge must wait for that.

@@ -63,12 +63,12 @@ fn server_rejections_are_shown_and_sanitized() {
         table(view, false, usize::MAX)
     });
     assert!(text.contains("server     pod payments-0 (and 8 more): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
-    assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would reject the resize of 9 pods\n"));
+    assert!(text.ends_with("9 to change (9 too large for the node), 1 at target, 1 refused; the API server would reject the resize of 9 pods\n"));
     let json = render_plan(11, record_fixtures::CPU_TARGET, &[rejected], |view| json(view).to_compact_json());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");
-    assert_eq!(json["counts"]["toChange"], 8);
+    assert_eq!(json["counts"]["toChange"], 9);
     let refused = json["pods"].as_array().unwrap().iter().filter(|pod| pod["verdict"] == "refused");
     let codes = refused.map(|pod| pod["refusal"]["code"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>();
-    assert_eq!(codes, BTreeSet::from(["not-ready".to_owned(), "not-running".to_owned()]));
+    assert_eq!(codes, BTreeSet::from(["not-running".to_owned()]));
 }

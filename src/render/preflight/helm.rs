@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::resources::{ContainerResources, Slot};
-use crate::core::model::suggestion::{Hint, command, deploy_command, hint};
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::adopt::chart_keys::upgrade;
 
 pub(super) fn hints(
     workload: &WorkloadRef,
@@ -13,20 +14,12 @@ pub(super) fn hints(
     values: &ContainerResources,
     chart_keys: &BTreeMap<Slot, String>,
 ) -> Vec<Hint> {
-    let mut upgrade = deploy_command(release).with_flags(" --reuse-values");
-    let mut without_key = ContainerResources::new();
-    for setting in values.settings() {
-        match chart_keys.get(&setting.slot) {
-            Some(key) => {
-                upgrade = upgrade.with_flags(&format!(" --set {key}={}", setting.slot.key.exact(setting.amount)));
-            }
-            None => without_key.set(setting),
-        }
-    }
+    let upgrade = upgrade(release, values, chart_keys);
+    let without_key: ContainerResources =
+        values.settings().filter(|value| !chart_keys.contains_key(&value.slot)).collect();
 
     let mut placeholders = vec!["CHART is the chart at its installed version".to_owned()];
     if !without_key.is_empty() {
-        upgrade = upgrade.with_flags(" -f FILE");
         let needed = without_key.iter().map(|(name, resources)| format!("{resources} for container {name}"));
         placeholders.push(format!("FILE must set the chart's values to {}", needed.collect::<Vec<_>>().join(" and ")));
     }

@@ -82,7 +82,10 @@ fn analyzed_run(text: &str, evaluator: &str) -> RecordBuilder {
     builder.select(0, &pods[..2]);
     builder.advance(12);
     let generations = crate::core::record::journal::Generations::default();
-    builder.write(vec![Entry::AtTarget { step: 0, pods: 2, generations }, Entry::Analyzing { step: 0 }]);
+    builder.write(vec![
+        Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 2, generations },
+        Entry::Analyzing { step: 0 },
+    ]);
     for percent in [3, 4] {
         builder.advance(60);
         let measurements = vec![measurement(evaluator, text, percent, builder.now)];

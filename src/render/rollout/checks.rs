@@ -10,6 +10,7 @@ use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::evidence::{CheckResult, Checks};
 use crate::core::record::run::outcome::{Conclusion, StopReason};
+use crate::core::record::startup::trial::TrialLog;
 use crate::core::rollout::fleet::FleetMember;
 use crate::core::rollout::run_result::RunResult;
 use crate::render::term::text;
@@ -128,6 +129,19 @@ pub(crate) fn grouped_by_text<'a>(notes: impl Iterator<Item = (&'a FleetMember, 
     groups
         .into_iter()
         .map(|(note, names)| format!("{}: {note}", text::list(names.iter().map(String::as_str), MAX_NAMES)))
+        .collect()
+}
+
+/// Each line has a prefix, and GitHub's older markers are broken up, so that a CI runner takes none for a command.
+pub(crate) fn trial_log(TrialLog { pod, container, text: log }: &TrialLog) -> String {
+    const MAX_CHARACTERS: usize = 500;
+    let heading = format!("The log of container {container} in trial pod {pod} ends with:");
+    let lines = log
+        .lines()
+        .map(|line| format!("  | {}", line.chars().take(MAX_CHARACTERS).collect::<String>().replace("##[", "# #[")));
+    std::iter::once(heading)
+        .chain(lines)
+        .map(|line| crate::render::term::text::sanitize(&line).into_owned() + "\n")
         .collect()
 }
 

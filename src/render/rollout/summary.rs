@@ -12,7 +12,8 @@ use super::caveats::Detail;
 use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
 use crate::core::model::resources::restrict_to_keys;
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Suggestion, Verb};
+use crate::core::record::evidence::CheckResult;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::pod_state::PodState;
@@ -104,7 +105,9 @@ impl Summary {
 
         lines.push(self.workload_line(result));
         lines.push(field("run", self.run_summary(at, result)));
-        lines.extend(self.command_lines(result.next.iter()));
+        // Only its measurements would add to this result.
+        let has_details = result.checks.metrics != CheckResult::NotChecked && !result.outcome.is_success();
+        lines.extend(self.command_lines(result.next.iter().filter(|next| next.verb != Verb::History || has_details)));
         lines
     }
 
@@ -138,7 +141,10 @@ impl Summary {
         let mut lines = Vec::new();
         for command in commands {
             lines.push(field(command_label(command), self.flags.show(command.clone())));
-            lines.extend(self.flags.without_git(command).map(|export| field(WITHOUT_GIT, self.flags.show(export))));
+            let stand_in = self.flags.without_git(command);
+            let placeholders = stand_in.as_ref().unwrap_or(command).placeholders();
+            lines.extend(stand_in.map(|stand_in| field(WITHOUT_GIT, self.flags.show(stand_in))));
+            lines.extend(placeholders.map(|note| field("", note.to_owned())));
         }
         lines
     }

@@ -10,6 +10,7 @@ use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, ResourceKey, Resources, format_values};
 use crate::core::model::steps::{Share, describe_uncovered};
 use crate::core::model::suggestion::keeping::owner_advice;
+use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::pod_state::PodState;
@@ -280,6 +281,10 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     if let Some(message) = final_check_headline(result) {
         return if result.outcome.counts_as_failure() { failure(message) } else { warning(message) };
     }
+    if !result.still_unwell.is_empty() {
+        let pods = text::plural(result.still_unwell.len(), "pod");
+        return warning(format!("the raise has not helped {pods}; the pods keep {}", values_in_prose(&result.target)));
+    }
     match &result.conclusion {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => success(validated_summary(result, "")),
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
@@ -407,6 +412,9 @@ pub(crate) fn short_state(state: &'static str) -> &'static str {
 
 pub(crate) fn state_label(entry: &HistoryEntry) -> &'static str {
     let run = &entry.summary;
+    if run.outcome.is_validated() && run.started.unwell_pods == UnwellPods::NotCured {
+        return "Kept (unhealthy)";
+    }
     if run.outcome.is_validated() && run.started.is_outgrown() { OUTGROWN } else { short_state(entry.state) }
 }
 

@@ -171,7 +171,7 @@ pub(super) fn present_state(check: &FinalCheck, run: &Run) -> Option<&'static st
         Problem::Unready { .. } | Problem::NoneReady => "Unready",
         Problem::Evicted { .. } => "Evicted",
         Problem::TemplateLacksValues => "Overwritten",
-        Problem::LacksValues { pods } if pods.iter().all(|pod| run.started.task.is_stuck(&pod.uid)) => "NotRestored",
+        Problem::LacksValues { pods } if pods.iter().any(|pod| run.started.task.is_stuck(&pod.uid)) => "NotRestored",
         Problem::LacksValues { .. } if !matches!(check, FinalCheck::Read { with_values: 0, .. }) => "PartlyLost",
         Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. } => "Lost",
         Problem::KeepsValues { .. } | Problem::TemplateKeepsValues { .. } => "NotRestored",

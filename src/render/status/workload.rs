@@ -21,6 +21,7 @@ use crate::core::record::standing::Todo;
 use crate::core::rollout::undo::Undo;
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::followup::FollowUp;
+use crate::core::status::remedy::Remedy;
 use crate::core::status::{PodStatus, Status, admission_objection, state_name, state_since, step_of};
 use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
@@ -47,8 +48,10 @@ pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> Str
     let mut page = Page::new(if wide { usize::MAX } else { line_width }).with_flags(view.flags);
     pods::findings(view.status, &mut page);
     if let Some(remedy) = &view.status.remedy {
-        page.line(if remedy.verb == Verb::Rollback { "To undo the cut:" } else { "To raise the limit:" });
-        page.line(&format!("  {}", view.flags.show(remedy.clone())));
+        page.line(&text::sanitize(&remedy_heading(remedy)));
+        for command in remedy.commands() {
+            page.line(&format!("  {}", text::sanitize(&view.flags.show(command.clone()))));
+        }
     }
     page.gap();
     // The findings must stay on the screen.
@@ -64,13 +67,28 @@ pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> Str
     page.gap();
     pods::table(view.status, wide, view.now, &mut page);
     page.gap();
-    let is_terse = is_brief && view.status.remedy.is_some();
+    let is_terse = is_brief && view.status.fix().is_some();
     if !is_terse {
         drift_tables(view, wide, &mut page);
         lost_values(view.status, &mut page);
     }
     footer(view, &mut page);
     page.into_text()
+}
+
+fn remedy_heading(remedy: &Remedy) -> String {
+    let heading = match remedy {
+        Remedy::UndoCut(_) => "To undo the cut".to_owned(),
+        Remedy::RaiseLimit(_) => "To raise the limit".to_owned(),
+        Remedy::RaisePodLimit(_) => "To raise the limit of the whole pod, until it is replaced".to_owned(),
+        Remedy::RaiseInTemplate(change) => format!("To raise the limit, {change}"),
+        Remedy::MovePods(change) => format!("The raise does not fit its node. If another has room, {change}"),
+        Remedy::LowerRequest(change) => format!("Add a node. Or, if less is enough, {change}"),
+        Remedy::DeletePods(_) => "The template has changed since. To replace the pod".to_owned(),
+        Remedy::AddHeadroom(_) => "Unless that is page cache, raise the limit".to_owned(),
+        Remedy::Inspect(_) => "To find the cause".to_owned(),
+    };
+    heading + if remedy.commands().is_empty() { "." } else { ":" }
 }
 
 fn header(view: &StatusView<'_>, page: &mut Page) {
@@ -165,7 +183,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, is_brief: bool, page: &mut Page)
         // The state line has the crashes.
         let is_note = |problem: &&Problem| match problem {
             Problem::Crashed { .. } | Problem::LacksValues { .. } | Problem::TemplateLacksValues => false,
-            Problem::Unready { .. } if status.remedy.is_some() => false,
+            Problem::Unready { .. } if status.fix().is_some() => false,
             _ => result.contradiction.as_ref() != Some(problem),
         };
         for problem in status.final_check.problems().iter().filter(is_note) {
@@ -196,10 +214,16 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
         }
     };
     let mut hints = Vec::new();
-    for command in status.next_commands().into_iter().filter(|command| Some(command) != status.remedy.as_ref()) {
+    for command in status
+        .next_commands()
+        .into_iter()
+        .filter(|command| status.fix().is_none_or(|fix| !fix.commands().contains(command)))
+    {
         let export = view.flags.without_git(&command);
+        let placeholders = export.as_ref().unwrap_or(&command).placeholders();
         hints.push(hint![label(&command), ": ", command]);
         hints.extend(export.map(|export| hint![WITHOUT_GIT, ": ", export]));
+        hints.extend(placeholders.map(|note| hint![note]));
     }
     page.hints("next", hints);
 }
@@ -222,7 +246,7 @@ fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
     let label = wording::short_state(state_name(run, &view.status.holder));
     let result = view.status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref());
     // The findings name the pods.
-    if run.is_validated() && run.is_ended() && view.status.remedy.is_some() && !view.status.unhealthy.is_empty() {
+    if run.is_validated() && run.is_ended() && view.status.fix().is_some() && !view.status.unhealthy.is_empty() {
         let label = if run.started.is_outgrown() { wording::OUTGROWN } else { label };
         return format!("{label}, {since} ago");
     }

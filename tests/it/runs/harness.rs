@@ -12,8 +12,7 @@ use kapr::core::model::recommendation::Recommendation;
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::consent::{ConsentDecision, SupersedeScope};
-use kapr::core::record::journal::RunTask;
-use kapr::core::record::journal::{Record, RunStarted};
+use kapr::core::record::journal::{Record, RunStarted, RunTask, UnwellPods};
 use kapr::core::record::run::policy::Policy;
 use kapr::core::record::standing::Standing;
 use kapr::core::rollout::adopt::AdoptableValues;
@@ -271,6 +270,7 @@ impl TestProcess {
             metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
             deploy_gate: &self.deploy_gate,
             in_flight: None,
+            trial_log: Arc::default(),
             shutdown: &self.shutdown,
             evictor: Some(&self.evictor),
             cluster: &self.cluster,
@@ -313,6 +313,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,
         template_revisions: Vec::new(),

@@ -17,7 +17,6 @@ use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{SeriesIndex, Window};
-use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "cpu-starvation";
 

@@ -4,6 +4,7 @@
 //! `render::connection_flags` supplies them when text is written for a person.
 
 pub mod keeping;
+pub(crate) mod template_change;
 mod verb;
 
 use std::fmt::{self, Write as _};
@@ -12,7 +13,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::verb::Verb;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Program {
@@ -37,8 +38,12 @@ pub struct Suggestion {
     pub flags: String,
     /// The deploy command that follows `--`.
     deploys_with: Option<Box<Self>>,
-    /// Its workloads are of a plain Helm release.
-    is_for_helm: bool,
+    /// The tool that deploys its workloads.
+    managed_by: Option<ManagedBy>,
+    /// The kind of its last workload.
+    kind: Option<WorkloadKind>,
+    /// For a `commit`, the upgrade that gives a Helm release the values without git.
+    helm_upgrade: Option<Box<Self>>,
     pub(crate) purpose: Purpose,
 }
 
@@ -62,7 +67,9 @@ impl Suggestion {
             namespace: None,
             flags: String::new(),
             deploys_with: None,
-            is_for_helm: false,
+            managed_by: None,
+            kind: None,
+            helm_upgrade: None,
             purpose: Purpose::OfVerb,
         }
     }
@@ -94,7 +101,7 @@ impl Suggestion {
     /// Names a workload and its namespace.
     #[must_use]
     pub fn on(self, workload: &WorkloadRef) -> Self {
-        self.operand(workload).in_namespace(&workload.namespace)
+        Self { kind: Some(workload.kind), ..self }.operand(workload).in_namespace(&workload.namespace)
     }
 
     /// Appends flags, each with a leading space.
@@ -122,7 +129,14 @@ impl Suggestion {
 
     #[must_use]
     pub(crate) fn managed_by(self, tool: Option<ManagedBy>) -> Self {
-        Self { is_for_helm: tool == Some(ManagedBy::Helm), ..self }
+        let needs_format = self.verb == Verb::Export && self.flags.is_empty() && self.operands.len() == 1;
+        let format = match self.kind.filter(|_| needs_format) {
+            Some(kind) if !kind.merges_containers() => " --format json6902",
+            // The default is a component of Kustomize.
+            Some(_) if tool.is_none() => " --format strategic",
+            Some(_) | None => "",
+        };
+        Self { managed_by: tool, ..self }.with_flags(format)
     }
 
     #[must_use]
@@ -130,11 +144,30 @@ impl Suggestion {
         Self { purpose, ..self }
     }
 
-    /// What stands in for a `commit` without a repository. For a Helm release, `adopt` prints the whole upgrade.
+    /// What stands in for a `commit` without a repository.
     pub(crate) fn without_git(&self) -> Option<Self> {
-        let verb = if self.is_for_helm { Verb::Adopt } else { Verb::Export };
-        (self.verb == Verb::Commit && self.has_operands() && self.purpose == Purpose::OfVerb)
-            .then(|| Self { verb, ..self.clone() })
+        if self.verb != Verb::Commit || !self.has_operands() || self.purpose != Purpose::OfVerb {
+            return None;
+        }
+        if self.is_for_helm() {
+            return Some(Self { verb: Verb::Adopt, ..self.clone() }.running(*self.helm_upgrade.clone()?));
+        }
+        Some(Self { verb: Verb::Export, ..self.clone() }.managed_by(self.managed_by))
+    }
+
+    /// What the user must fill in.
+    pub(crate) fn placeholders(&self) -> Option<&'static str> {
+        let upgrade = self.deploys_with.as_ref().filter(|deploy| deploy.program == Program::Helm)?;
+        Some(if upgrade.flags.ends_with(" -f FILE") {
+            "CHART is the installed chart version; FILE sets the values"
+        } else {
+            "CHART is the chart at its installed version"
+        })
+    }
+
+    /// Whether it keeps values in a plain Helm release.
+    pub(crate) fn is_for_helm(&self) -> bool {
+        self.managed_by == Some(ManagedBy::Helm) && matches!(self.verb, Verb::Adopt | Verb::Commit)
     }
 
     pub(crate) const fn deploys(&self) -> bool {
@@ -152,7 +185,7 @@ impl Suggestion {
     /// The same command for the workloads that these flags select.
     #[must_use]
     pub(crate) fn selecting(self, flags: &str) -> Self {
-        Self { operands: Vec::new(), namespace: None, ..self }.with_flags(flags)
+        Self { operands: Vec::new(), namespace: None, kind: None, helm_upgrade: None, ..self }.with_flags(flags)
     }
 
     /// Adds the workloads of `other`, if one command can do both.
@@ -169,6 +202,7 @@ impl Suggestion {
         let can_merge =
             takes_several(self) && takes_several(other) && self.verb == other.verb && self.namespace == other.namespace;
         if can_merge {
+            self.helm_upgrade = None;
             self.operands.extend(other.operands.iter().cloned());
             if self.purpose != other.purpose {
                 self.purpose = Purpose::OfVerb;
@@ -206,6 +240,16 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
     // The default format of `export` would replace the whole container list of a custom resource.
     let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
     Suggestion::kapr(verb).on(workload).with_flags(if needs_json_patch { " --format json6902" } else { flags })
+}
+
+/// Gives the upgrade to the `adopt` among a workload's commands, or else to the `commit`.
+pub(crate) fn add_helm_upgrade(commands: &mut [Suggestion], upgrade: &Suggestion) {
+    let upgrade = Some(Box::new(upgrade.clone()));
+    if let Some(adopt) = commands.iter_mut().find(|command| command.is_for_helm() && command.deploys()) {
+        adopt.deploys_with = upgrade;
+    } else if let Some(commit) = commands.iter_mut().find(|command| command.is_for_helm()) {
+        commit.helm_upgrade = upgrade;
+    }
 }
 
 const VERIFY: &str = " --verify";

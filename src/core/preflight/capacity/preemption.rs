@@ -328,8 +328,14 @@ mod tests {
         };
         let baselines = vec![testing::containers(&[("app", "requests.cpu=400m")])];
         let restarts = std::collections::BTreeMap::new();
-        let selected =
-            SelectedPod { uid: pod.uid.clone(), name: pod.name.clone(), baseline: 0, restarts, is_late: false };
+        let selected = SelectedPod {
+            uid: pod.uid.clone(),
+            name: pod.name.clone(),
+            baseline: 0,
+            restarts,
+            is_late: false,
+            was_unwell: false,
+        };
         let started = Entry::RunStarted(Box::new(testing::run_started()));
         let entries = vec![started, Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![selected] }];
         let append = Append { schema: SCHEMA, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), entries };

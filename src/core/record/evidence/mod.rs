@@ -15,6 +15,7 @@ use super::run::cause::Cause;
 use super::startup::StartupCheck;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::verdict::Verdict;
+use crate::core::record::journal::UnwellPods;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -61,7 +62,7 @@ impl Checks {
             metrics: passed_if(steps_passed && metrics_passed(&analyzed_steps(run))),
             startup: passed_if(run.startup == Some(StartupCheck::Passed)),
         };
-        if run.started.is_outgrown() {
+        if run.started.is_outgrown() || run.started.unwell_pods == UnwellPods::NotCured {
             checks.readiness = CheckResult::Failed;
         }
         if run.started.is_outgrown() || run.started.is_urgent() {

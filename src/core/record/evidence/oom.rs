@@ -7,55 +7,96 @@ use jiff::Timestamp;
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::{PodView, QosClass};
 use crate::core::model::resize::{applied_resources, raises_memory_limit};
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{OomKill, RunSummary};
 
 const MAX_LISTED_PODS: usize = 3;
 
-/// The time of the container's last termination, if that was an OOM kill and none of the `runs` has raised the limit
-/// since. A kill without a time counts as one of `now`.
-pub(crate) fn kill_at_current_limit(
-    runs: &[RunSummary],
-    pod: &PodView,
-    name: &str,
-    now: Timestamp,
-) -> Option<Timestamp> {
-    let container = pod.containers.get(name)?;
-    let exit = container.last_termination().filter(|exit| exit.is_oom_kill())?;
-    let killed_at = exit.finished_at.unwrap_or(now);
-    let current = applied_resources(container);
-
-    // Pod status has whole seconds.
-    let second = killed_at.as_second();
-    let has_raised_since = |run: &RunSummary| {
-        let Some(target) = run.started.target.get(name) else { return false };
-        if run.outcome.cause().is_some() {
-            // The pods had the values before a run that undoes an earlier change.
-            let is_cut_older = !run.undone_edits.is_empty();
-            let was_at_cut = second <= run.ended.as_second() && (is_cut_older || second >= run.at.as_second());
-            return was_at_cut && raises_memory_limit(target, &current);
-        }
-        let was_lower =
-            |before: &ContainerResources| before.get(name).is_some_and(|old| raises_memory_limit(old, target));
-        let has_raised = target.limits.memory == current.limits.memory && run.values_before().any(was_lower);
-        let completed = run.validated_at().unwrap_or(run.ended);
-        has_raised && second < completed.as_second() && !run.started.is_outgrown_by(&pod.uid, name)
-    };
-    (!runs.iter().any(has_raised_since)).then_some(killed_at)
+/// A container's last termination, if that was an OOM kill.
+pub(crate) struct LastKill {
+    /// A kill without a time counts as one of now.
+    pub at: Timestamp,
+    /// The limit at that time, if it has been raised or restored since.
+    pub earlier_limit: Option<u64>,
 }
 
-/// The values that give the container at least this memory limit. They lower it in no pod, and keep the `QoS` class.
-pub(crate) fn with_memory_limit<'a>(name: &str, limit: u64, pods: impl Iterator<Item = &'a PodView>) -> Resources {
+impl LastKill {
+    pub(crate) fn of(runs: &[RunSummary], pod: &PodView, name: &str, now: Timestamp) -> Option<Self> {
+        let exit = pod.containers.get(name)?.last_termination().filter(|exit| exit.is_oom_kill())?;
+        let at = exit.finished_at.unwrap_or(now);
+        Some(Self { at, earlier_limit: runs.iter().find_map(|run| limit_raised_by(run, pod, name, at)) })
+    }
+
+    /// Also counts a later resize by another client, if the pod has more than the template. Only the time of the
+    /// last resize is known, so it must be the only one.
+    pub(crate) fn given_template(mut self, pod: &PodView, name: &str, workload: Option<&WorkloadView>) -> Self {
+        let (Some(workload), Some(container)) = (workload, pod.containers.get(name)) else { return self };
+        if pod.is_resized_by_kapr()
+            || pod.generation > 2
+            || pod.resized_at < Some(self.at)
+            || pod.resize_pending.is_some()
+        {
+            return self;
+        }
+
+        let in_template = workload
+            .template
+            .get(name)
+            .and_then(|values| values.get(ResourceKey::LimitsMemory))
+            .or(workload.pod_level.get(ResourceKey::LimitsMemory));
+        let current = container.desired.get(ResourceKey::LimitsMemory).or(pod.pod_level.get(ResourceKey::LimitsMemory));
+        self.earlier_limit = self.earlier_limit.or(in_template.filter(|limit| Some(*limit) < current));
+        self
+    }
+
+    pub(crate) fn at_current_limit(self) -> Option<Timestamp> {
+        self.earlier_limit.is_none().then_some(self.at)
+    }
+}
+
+/// The limit that the run, or its rollback, has raised since the kill.
+fn limit_raised_by(run: &RunSummary, pod: &PodView, name: &str, killed_at: Timestamp) -> Option<u64> {
+    let target = run.started.target.get(name)?;
+    let current = applied_resources(pod.containers.get(name)?);
+    // Pod status has whole seconds.
+    let second = killed_at.as_second();
+
+    if run.outcome.cause().is_some() {
+        // The pods had the values before a run that undoes an earlier change.
+        let is_cut_older = !run.undone_edits.is_empty();
+        let was_at_cut = second <= run.ended.as_second() && (is_cut_older || second >= run.at.as_second());
+        return target.get(ResourceKey::LimitsMemory).filter(|_| was_at_cut && raises_memory_limit(target, &current));
+    }
+
+    let completed = run.validated_at().unwrap_or(run.ended);
+    let is_earlier = second < completed.as_second() && !run.started.is_outgrown_by(&pod.uid, name);
+    let lower =
+        run.values_before().filter_map(|before| before.get(name)).find(|old| raises_memory_limit(old, target))?;
+    lower
+        .get(ResourceKey::LimitsMemory)
+        .filter(|_| is_earlier && target.get(ResourceKey::LimitsMemory) == current.get(ResourceKey::LimitsMemory))
+}
+
+/// The values that give the container at least this limit. They lower it in no pod, and keep the `QoS` class.
+pub(crate) fn with_limit<'a>(
+    name: &str,
+    key: ResourceKey,
+    limit: u64,
+    pods: impl Iterator<Item = &'a PodView>,
+) -> Resources {
     let mut values = Resources::default();
-    values.set(ResourceKey::LimitsMemory, Some(limit));
+    values.set(key, Some(limit));
+
     let mut is_guaranteed = false;
     for pod in pods.filter(|pod| pod.is_live()) {
-        let current = pod.containers.get(name).and_then(|container| container.desired.limits.memory);
-        values.limits.memory = values.limits.memory.max(current);
+        let current = pod.containers.get(name).and_then(|container| container.desired.get(key));
+        values.set(key, values.get(key).max(current));
         is_guaranteed |= pod.qos == QosClass::Guaranteed;
     }
+
     if is_guaranteed {
-        values.requests.memory = values.limits.memory;
+        values.requests = values.limits;
     }
     values
 }

@@ -19,8 +19,8 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::symptom::Symptom;
 use crate::core::model::template_revision::TemplateRevision;
-use crate::core::record::journal::RunTask;
 use crate::core::record::journal::adoption::Adoption;
+use crate::core::record::journal::{RunTask, UnwellPods};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
@@ -62,6 +62,9 @@ pub enum Entry {
         /// `metadata.generation` of the run's pods, so that a resumed run can tell that their specs are unchanged.
         #[serde(default, skip_serializing_if = "Generations::is_empty")]
         generations: Generations,
+        /// Some of `pods` were unwell before their resize, and still are.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        has_unwell_pods: bool,
     },
     /// The pause is over and the step's analysis starts.
     Analyzing {
@@ -181,6 +184,8 @@ pub struct RunStarted {
     pub run: u32,
     #[serde(default, skip_serializing_if = "RunTask::is_rollout")]
     pub task: RunTask,
+    #[serde(default, skip_serializing_if = "UnwellPods::are_skipped")]
+    pub unwell_pods: UnwellPods,
     pub revision: Revision,
     pub workload_uid: String,
     /// The recommendation's values.
@@ -294,6 +299,8 @@ pub struct SelectedPod {
     /// The pod was created after the run began.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_late: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_unwell: bool,
 }
 
 /// `metadata.generation` by pod, compressed: nearly all pods of a workload share one value.

@@ -26,7 +26,7 @@ pub use entry::{Append, Entry, Reference, RunStarted};
 pub(crate) use entry::{ExclusionReason, GIT_ORIGIN, Generations, SelectedPod};
 pub use pod::PodDisposition;
 pub(crate) use pod::RecordedPod;
-pub use rescue::{OomKill, Pace, Rescue};
+pub use rescue::{OomKill, Pace, Rescue, UnwellPods};
 pub(crate) use run::most_frequent;
 pub use run::{Run, Stage};
 pub(crate) use step::{Approval, StepRecord};
@@ -198,6 +198,7 @@ impl Record {
             overruled: [].into(),
             not_admitted: None,
             limits_fit_usage: false,
+            unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -24,6 +24,8 @@ pub struct RecordedPod {
     pub is_from_adoption: bool,
     /// It was created after the run began, or selected after the steps, so its baseline may have the run's values.
     pub is_late: bool,
+    /// It was not ready when a run that only raises values selected it.
+    pub was_unwell: bool,
 }
 
 impl RecordedPod {

@@ -8,7 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{Run, RunStarted, Stage};
 use crate::core::model::pod::PodUid;
+use crate::core::record::journal::StepRecord;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::lowered;
 
 /// The most pods whose kills the summary of a run keeps.
 const RETAINED_PODS: usize = 100;
@@ -34,6 +38,25 @@ pub enum Pace {
     Default,
     /// One last step, without a pause or an analysis.
     Urgent,
+}
+
+/// What a run does about running pods that are unready or crash-looping.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum UnwellPods {
+    #[default]
+    Skipped,
+    /// The run only raises values, which may be what they need.
+    Resized,
+    /// It has resized them, and some have not recovered.
+    NotCured,
+}
+
+impl UnwellPods {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    pub(crate) const fn are_skipped(&self) -> bool {
+        matches!(self, Self::Skipped)
+    }
 }
 
 /// The first OOM kill of a pod's container at one limit.
@@ -62,6 +85,29 @@ impl RunStarted {
     /// Whether the run is a rescue that raises this container's memory limit.
     pub(crate) fn rescues(&self, container: &str) -> bool {
         self.rescue.as_ref().is_some_and(|rescue| rescue.containers.contains(container))
+    }
+
+    pub(super) const fn note_unwell_pods(&mut self, any_remain: bool) {
+        if !self.unwell_pods.are_skipped() {
+            self.unwell_pods = if any_remain { UnwellPods::NotCured } else { UnwellPods::Resized };
+        }
+    }
+
+    /// Whether the run has failed because a pod's node was full, and the template lacked its values.
+    pub(crate) fn lacked_room(&self, outcome: &RunOutcome) -> bool {
+        let was_full =
+            outcome.cause().is_some_and(|cause| cause.is_insufficient_capacity() && !cause.is_static_policy());
+        was_full && !self.is_from_git() && !self.template.gives_all(&self.target)
+    }
+
+    /// Whether it also lowered nothing. A template with its values then moves the pods on purpose. So does one with those
+    /// of a rescue that a user gave up before it had reached a pod.
+    pub(crate) fn only_lacked_room(&self, outcome: &RunOutcome, steps: &[StepRecord]) -> bool {
+        let is_given_up = matches!(outcome.cause(), Some(Cause::Requested { .. }))
+            && steps.iter().all(|step| step.at_target.is_none());
+        let is_unapplied_rescue =
+            is_given_up && self.is_urgent() && !self.is_from_git() && !self.template.gives_all(&self.target);
+        (self.lacked_room(outcome) || is_unapplied_rescue) && lowered(&self.target, [&self.template]).is_empty()
     }
 
     pub(crate) fn is_urgent(&self) -> bool {

@@ -206,7 +206,8 @@ impl Run {
         self.check_step(&entry)?;
         match entry {
             Entry::PodsSelected { step, baselines, pods, .. } => self.select_pods(step, &baselines, pods, at)?,
-            Entry::AtTarget { step, pods, generations } => {
+            Entry::AtTarget { step, pods, generations, has_unwell_pods } => {
+                self.started.note_unwell_pods(has_unwell_pods);
                 self.enter(Stage::Pausing { step, since: at });
                 self.settle(&generations, at);
                 let record = self.step_record(step, at);
@@ -461,9 +462,17 @@ impl Run {
             })?;
             let disposition = PodDisposition::Selected { step };
             let is_late = is_after_steps || pod.is_late;
-            let SelectedPod { uid, name, restarts, .. } = pod;
-            let recorded =
-                RecordedPod { name, baseline, restarts, disposition, ready_at_target: None, is_from_adoption, is_late };
+            let SelectedPod { uid, name, restarts, was_unwell, .. } = pod;
+            let recorded = RecordedPod {
+                name,
+                baseline,
+                restarts,
+                disposition,
+                ready_at_target: None,
+                is_from_adoption,
+                is_late,
+                was_unwell,
+            };
             self.pods.insert(uid, recorded);
         }
         Ok(())

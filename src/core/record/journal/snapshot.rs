@@ -79,6 +79,8 @@ struct PodSnapshot {
     is_from_adoption: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_late: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_unwell: bool,
 }
 
 impl RunSnapshot {
@@ -94,6 +96,7 @@ impl RunSnapshot {
             settled: recorded.ready_at_target,
             is_from_adoption: recorded.is_from_adoption,
             is_late: recorded.is_late,
+            was_unwell: recorded.was_unwell,
         });
         let pods = pods.collect();
         Self {
@@ -140,6 +143,7 @@ impl RunSnapshot {
                     ready_at_target: settled,
                     is_from_adoption,
                     is_late,
+                    was_unwell: pod.was_unwell,
                 },
             );
         }

@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::timeline::retained::{baselines, changes_no_pod, is_target_of};
+use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::template_revision::{TemplateRevision, is_released_after};
 use crate::core::record::journal::RunSummary;
@@ -44,6 +45,8 @@ struct Undone {
     changes: BTreeMap<Slot, Change>,
     /// See [`is_part_deliberate`].
     is_part_deliberate: bool,
+    /// See [`RunStarted::only_lacked_room`](crate::core::record::journal::RunStarted::only_lacked_room).
+    only_lacked_room: bool,
 }
 
 /// What became of the values of a run that does not count as validated.
@@ -164,6 +167,14 @@ impl Ledger {
         self
     }
 
+    /// A raise that has lacked room is rejected after all while a pod finds no node.
+    pub(super) fn with_pods(mut self, pods: &[&PodView]) -> Self {
+        if pods.iter().any(|pod| pod.unschedulable.is_some()) {
+            self.undone.iter_mut().for_each(|undone| undone.only_lacked_room = false);
+        }
+        self
+    }
+
     /// A run decides on every slot of its containers: it validates its target, and the other slots keep only what its
     /// pods have [`inherited`].
     fn validate(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
@@ -222,7 +233,8 @@ impl Ledger {
                 changes.insert(tried.slot, change);
             }
         }
-        self.undone.push(Undone { run: run.started.run, fate, changes, is_part_deliberate: false });
+        let only_lacked_room = run.started.only_lacked_room(&run.outcome, &run.steps);
+        self.undone.push(Undone { run: run.started.run, only_lacked_room, fate, changes, is_part_deliberate: false });
     }
 
     /// `None` if the run has changed nothing in this slot, or has only tried the validated value again.
@@ -281,6 +293,10 @@ impl Ledger {
 impl Rejected<'_> {
     /// The old values for the selected changes of one run.
     fn old_values(self, undone: &Undone) -> Vec<Setting> {
+        if undone.only_lacked_room && matches!(self, Self::InTemplate(_) | Self::InManifest { .. }) {
+            return Vec::new();
+        }
+
         let changes = undone.changes.iter().filter(|(slot, change)| self.is_in_force(undone.run, slot, change));
         let mut changes = changes.collect::<Vec<_>>();
         if let Self::InTemplate(source) | Self::InManifest { manifest: source, .. } = self {

@@ -137,7 +137,7 @@ impl Standing {
     }
 
     pub(crate) fn of_facts(facts: &Facts<'_>) -> Self {
-        let ledger = Ledger::of(facts.runs).with_releases(facts.runs, facts.revisions);
+        let ledger = Ledger::of(facts.runs).with_releases(facts.runs, facts.revisions).with_pods(facts.pods);
         let restored = ledger.restored(Rejected::InTemplate(facts.template));
         let containers = ledger.validated.keys().map(|slot| slot.container.clone()).collect::<BTreeSet<_>>();
         let mut standing = Self { restored, timelines: ValueTimelines::of(facts), ledger, ..Self::default() };
@@ -346,6 +346,15 @@ impl Standing {
         }
         missing.retain(|_, values| !values.is_empty());
         missing
+    }
+
+    /// These values, and the raises that stand, which the pods would lose with a change of the template.
+    pub(crate) fn beside_raises(
+        &self,
+        values: &ContainerResources,
+        template: &ContainerResources,
+    ) -> ContainerResources {
+        raised(&self.missing_from(template), [template]).settings().chain(values.settings()).collect()
     }
 
     /// Whether deploying the values would replace pods that have them, and that no release is replacing anyway.

@@ -53,6 +53,7 @@ fn record(runs: &[&str]) -> Record {
             baseline: 0,
             restarts: [].into(),
             is_late: false,
+            was_unwell: false,
         };
         let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![pod] };
         [vec![Entry::RunStarted(Box::new(started)), selected], ending_entries(ending)].concat()

@@ -26,6 +26,15 @@ pub struct Request {
     pub workload: WorkloadRef,
     pub workload_uid: String,
     pub action: Action,
+    /// The action deletes a trial pod in which this container has failed.
+    pub failed_container: Option<String>,
+}
+
+/// It may contain secrets, so it is neither `Debug` nor `Serialize`, and is in no event.
+pub struct TrialLog {
+    pub(crate) pod: String,
+    pub(crate) container: String,
+    pub(crate) text: String,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::core::model::managed_by::Deployer;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Slot};
+use crate::core::model::suggestion::{Suggestion, deploy_command};
 use crate::core::model::workload::WorkloadRef;
 
 const VALUES: &str = ".Values.";
@@ -88,6 +90,21 @@ impl InstalledRelease {
         let reads = all.filter(|path| *path == block.path || path.starts_with(&prefix));
         reads.count() == references(&block.text).count()
     }
+}
+
+/// The `helm upgrade` that sets these values. Those without a key need a file.
+pub(crate) fn upgrade(release: &Deployer, values: &ContainerResources, keys: &BTreeMap<Slot, String>) -> Suggestion {
+    let mut upgrade = deploy_command(release).with_flags(" --reuse-values");
+    for setting in values.settings() {
+        let Some(key) = keys.get(&setting.slot) else { continue };
+        let amount = setting.slot.key.exact(setting.amount);
+        // Helm would read a whole number as an integer, which a values schema may reject.
+        let flag = if amount.bytes().all(|byte| byte.is_ascii_digit()) { "--set-string" } else { "--set" };
+        upgrade = upgrade.with_flags(&format!(" {flag} {key}={amount}"));
+    }
+
+    let needs_file = values.settings().any(|setting| !keys.contains_key(&setting.slot));
+    upgrade.with_flags(if needs_file { " -f FILE" } else { "" })
 }
 
 /// A `resources:` block of a template that reads one map of the values.

@@ -112,7 +112,20 @@ impl FinalCheck {
     /// Why repeating the last run is no success, although it would change nothing.
     pub(crate) fn lasting_failure(&self, record: &Record) -> Option<&Problem> {
         let is_outgrown = record.run.as_ref().is_some_and(|run| run.started.is_outgrown());
-        if is_outgrown && !self.crashed().is_empty() { self.problems().first() } else { self.unready() }
+        if is_outgrown && !self.crashed().is_empty() {
+            return self.problems().first();
+        }
+        self.unready().filter(|_| !self.has_only_earlier_trouble(record))
+    }
+
+    /// Whether some pods are ready, and the others were not before the last run either.
+    fn has_only_earlier_trouble(&self, record: &Record) -> bool {
+        let (Self::Read { pods: total, .. }, Some(Problem::Unready { pods }), Some(run)) =
+            (self, self.unready(), &record.run)
+        else {
+            return false;
+        };
+        pods.len() < *total && pods.iter().all(|pod| run.pods.get(&pod.uid).is_some_and(|pod| pod.was_unwell))
     }
 
     /// The run whose memory request has got pods evicted.

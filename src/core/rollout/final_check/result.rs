@@ -43,7 +43,7 @@ impl RunResult {
                     |pod: &NamedPod| self.oom_kills.iter().any(|kill| kill.is_at_new_limit && kill.uid == pod.uid);
                 self.conclusion.is_validated()
                     && !allow_unhealthy
-                    && !pods.iter().all(is_killed)
+                    && !pods.iter().all(|pod| is_killed(pod) || self.still_unwell.contains(pod))
                     && self.mark(pods, PodState::Unhealthy, "has the values and is not ready")
             }
             Problem::LacksValues { pods } => self.mark(pods, PodState::Skipped, "does not have the values"),
@@ -141,7 +141,7 @@ impl RunResult {
                 let is_note = |problem: &&Problem| {
                     let is_listed = matches!(problem, Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. });
                     let is_crash = matches!(problem, Problem::Crashed { .. } | Problem::Unready { .. });
-                    let is_explained = is_crash && self.outcome == Outcome::Outgrown;
+                    let is_explained = is_crash && (self.outcome == Outcome::Outgrown || !self.still_unwell.is_empty());
                     !is_listed && !is_explained && self.contradiction.as_ref() != Some(problem)
                 };
                 problems.iter().filter(is_note).map(ToString::to_string).collect()

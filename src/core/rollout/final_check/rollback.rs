@@ -46,7 +46,9 @@ impl<'a> ChangedValues<'a> {
     fn usual_changes(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
         // An older pod had its values before. Creation times are in whole seconds.
         let is_newer = pod.created_at.is_none_or(|at| at.as_second() >= self.run.at.as_second());
-        let baseline = is_newer.then_some(&self.usual_baseline);
+        let has_moved =
+            self.run.outcome().is_some_and(|outcome| self.run.started.only_lacked_room(outcome, &self.run.steps));
+        let baseline = (is_newer && !has_moved).then_some(&self.usual_baseline);
         baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline))
     }
 
@@ -168,6 +170,7 @@ pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodV
         let recorded = RecordedPod {
             is_from_adoption: false,
             is_late: true,
+            was_unwell: false,
             name: pod.name.clone(),
             baseline: Arc::new(baseline),
             restarts: restart_counts(pod),

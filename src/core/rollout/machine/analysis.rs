@@ -264,7 +264,9 @@ fn next_action(
 
 /// The run's selected pods that still exist, and whose nodes are ready.
 pub(super) fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
-    rollout.pods.iter().filter(|(_, pod)| pod.is_selected_and_present() && !pod.observed.is_node_unready)
+    rollout.pods.iter().filter(|(_, pod)| {
+        pod.is_selected_and_present() && !pod.observed.is_node_unready && !pod.observed.is_recovering
+    })
 }
 
 /// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.

@@ -239,6 +239,7 @@ mod tests {
         let recorded = RecordedPod {
             is_from_adoption: false,
             is_late: false,
+            was_unwell: false,
             name: "web-0".into(),
             baseline,
             restarts: BTreeMap::new(),
@@ -378,7 +379,9 @@ mod tests {
         let cause = Cause::Infeasible { pod: "web-0".into(), message: "CPU Manager policy \"static\"".into() };
         let run = run(ended(RunOutcome::RolledBack { cause }), false);
         let workload = WorkloadRef { kind: WorkloadKind::Rollout, namespace: "shop".into(), name: "web".into() };
-        let (pods, observed) = (BTreeMap::new(), ObservedWorkload::Gone("not read".into()));
+        let mut view = crate::core::testing::workload("requests.cpu=20m");
+        view.reference.clone_from(&workload);
+        let (pods, observed) = (BTreeMap::new(), ObservedWorkload::Present(Box::new(view)));
         let observation = Observation::new(START, &pods, &observed);
         let inspection = inspect_run(workload, &run, &Record::default(), SERVER_MINOR, &observation, &BTreeMap::new());
         let next = inspection.result.unwrap().next;

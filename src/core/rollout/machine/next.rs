@@ -4,15 +4,17 @@ use super::pods::selection;
 use super::reconciler::Rollout;
 use super::result::current_template;
 use crate::core::model::managed_by::ManagedBy;
-use crate::core::model::resources::{ContainerResources, Resources, format_set_flags};
+use crate::core::model::pod_health::was_last_oom_killed;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags};
 use crate::core::model::suggestion::Purpose;
+use crate::core::model::suggestion::template_change::TemplateChange;
 use crate::core::model::suggestion::{Suggestion, command, from_git, merge_branch};
 use crate::core::model::suggestion::{Verb, keeping};
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::evidence::oom::with_memory_limit;
+use crate::core::record::evidence::oom::with_limit;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
-use crate::core::record::standing::{Standing, Todo};
+use crate::core::record::standing::{Standing, Todo, raised};
 use crate::core::rollout::observation::Observation;
 use crate::core::rollout::undo::Undo;
 
@@ -22,6 +24,7 @@ pub(super) struct Next {
     pub commands: Vec<Suggestion>,
     /// See [`Undo::edit`].
     pub edit: Option<String>,
+    pub standing_values: ContainerResources,
 }
 
 /// A run that has just ended.
@@ -42,7 +45,7 @@ impl Next {
     ) -> Self {
         let outcome = match conclusion {
             Conclusion::Ended(outcome) => outcome,
-            Conclusion::Stopped(reason) => return Self { commands: after_stop(rollout, reason), edit: None },
+            Conclusion::Stopped(reason) => return Self { commands: after_stop(rollout, reason), ..Self::default() },
         };
         // The record was deleted with the workload.
         let Some(workload) = observation.workload.view() else { return Self::default() };
@@ -50,10 +53,24 @@ impl Next {
         let workload = &WorkloadView { template: current_template(rollout, observation), ..workload.clone() };
         let standing = &rollout.standing(outcome, observation);
         let undo = &Undo::of(Some(&rollout.run), standing, workload, observation.pods.values(), observation.now);
-        Self {
-            commands: Ending { rollout, workload, standing, undo, new_pod_values }.commands(outcome),
-            edit: undo.edit(),
+        let mut commands = Ending { rollout, workload, standing, undo, new_pod_values }.commands(outcome);
+        let mut edit = undo.edit();
+
+        let raises = raised(&rollout.run.started.target, [&workload.template]);
+        if rollout.run.started.lacked_room(outcome) && !raises.is_empty() {
+            let pods = observation.pods.values().collect::<Vec<_>>();
+            if pods.iter().flat_map(|pod| pod.containers.values()).any(was_last_oom_killed) {
+                // It suggests a smaller amount.
+                commands.retain(|command| command.verb != Verb::Plan);
+            }
+
+            let change = TemplateChange::of(workload, &standing.beside_raises(&raises, &workload.template), &pods);
+            edit = edit.or_else(|| Some(format!("only if another node has room for the values, {change}")));
+            let position = commands.iter().position(|command| command.verb == Verb::Plan).map_or(0, |plan| plan + 1);
+            commands.splice(position..position, change.commands);
         }
+
+        Self { commands, edit, standing_values: standing.values() }
     }
 }
 
@@ -76,6 +93,7 @@ impl Ending<'_> {
                 let retry = retry.map(|retry| retry.with_purpose(Purpose::Retry));
                 return self.undo_steps(cause).into_iter().chain(status).chain(retry).collect();
             }
+            RunOutcome::ValidatedWithoutPersistence if !rollout.uncured_pods().is_empty() => vec![status, rollback],
             RunOutcome::ValidatedWithoutPersistence if standing.is_undoing => return undo.commands(),
             RunOutcome::ValidatedWithoutPersistence if standing.todo == Todo::Nothing && run.adoption.is_none() => {
                 vec![status, rollback]
@@ -140,7 +158,12 @@ impl Ending<'_> {
 
         if cause.is_static_policy() {
             // In-place resize is impossible, so only new pods can get the values.
-            commands.extend([self.command("export").with_flags(&format_set_flags(&started.target)), history]);
+            commands.extend([
+                self.command("export")
+                    .managed_by(self.workload.managed_by)
+                    .with_flags(&format_set_flags(&started.target)),
+                history,
+            ]);
         } else if self.standing.todo == Todo::Restore {
             commands.push(history);
         } else if cause.denies_revision() {
@@ -172,7 +195,14 @@ fn after_stop(rollout: &Rollout, reason: &StopReason) -> Vec<Suggestion> {
 pub(super) fn further_raise(rollout: &Rollout, observation: &Observation<'_>) -> Option<Suggestion> {
     let mut values = ContainerResources::new();
     for kill in rollout.run.started.oom_kills().filter(|kill| kill.is_at_new_limit) {
-        let doubled = || with_memory_limit(&kill.container, kill.limit.saturating_mul(2), observation.pods.values());
+        let doubled = || {
+            with_limit(
+                &kill.container,
+                ResourceKey::LimitsMemory,
+                kill.limit.saturating_mul(2),
+                observation.pods.values(),
+            )
+        };
         values.entry(kill.container.clone()).or_insert_with(doubled);
     }
     (!values.is_empty()).then(|| command("rollout", &rollout.workload).with_flags(&format_set_flags(&values)))

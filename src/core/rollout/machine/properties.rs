@@ -13,7 +13,7 @@ use crate::core::model::resize_errors::ResizePatchResult;
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
+use crate::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, RunTask, SCHEMA, UnwellPods};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::policy::Policy;
@@ -113,8 +113,9 @@ impl FakeCluster {
             rescue: None,
             overruled: [].into(),
             not_admitted: None,
-            task: crate::core::record::journal::RunTask::Rollout,
+            task: RunTask::Rollout,
             limits_fit_usage: false,
+            unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,
             template_revisions: Vec::new(),

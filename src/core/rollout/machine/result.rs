@@ -8,6 +8,7 @@ use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
+use crate::core::analysis::caveat::GapReason;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::{ContainerResources, contains_values, restrict_to_keys, template_differences};
@@ -29,6 +30,7 @@ use crate::core::record::startup::StartupCheck;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::effect::Effect;
 use crate::core::rollout::event::Event;
+use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::core::rollout::run_result::{OldValues, PodResult, RunResult};
@@ -66,14 +68,20 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     };
     let check_scope = CheckScope::of_run(&rollout.run);
     let owner = observation.workload.owner();
-    let Next { commands: mut next, edit } = Next::of(rollout, conclusion, &new_pod_values, observation);
+    let Next { commands: mut next, edit, standing_values } =
+        Next::of(rollout, conclusion, &new_pod_values, observation);
     next.retain(|command| owner.is_none() || !keeping::bypasses_operator(&command.verb.to_string(), &command.flags));
     if validated && let Some(raise) = further_raise(rollout, observation) {
         // It would lower the limit again.
         next.retain(|command| command.verb != Verb::Rollback);
         next.insert(0, raise);
     }
-    if validated && !lowered(&rollout.run.started.target, &rollout.run.distinct_baselines()).is_empty() {
+    let has_no_prometheus =
+        rollout.run.started.not_checked.iter().any(|gap| matches!(gap.reason, GapReason::NoPrometheus(_)));
+    if validated
+        && !has_no_prometheus
+        && !lowered(&rollout.run.started.target, &rollout.run.distinct_baselines()).is_empty()
+    {
         let server = rollout.run.started.policy.analysis.prometheus.as_url_flag();
         next.push(follow_up().with_flags(&server.unwrap_or_default()).on(&rollout.workload));
     }
@@ -90,6 +98,8 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         check_scope,
         owner,
         remaining_edit: edit,
+        still_unwell: if validated { rollout.uncured_pods() } else { Vec::new() },
+        standing_values,
         next,
         new_pod_values,
         old_values,
@@ -179,6 +189,7 @@ fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Ou
         wants_persistence && *ending == RunOutcome::ValidatedWithoutPersistence || adopts && goal != Goal::Persisted;
     // Skipped pods make only a validated run partial: after a rollback, they are at their baseline like all others.
     let lacks_values = has_pod(&[PodState::Skipped, PodState::NotRestored]);
+    let is_partial = is_partial || (!rollout.uncured_pods().is_empty() && !rollout.is_only_for_unwell_pods());
     match (&rollout.adopting.deferred_stop, &rollout.run.startup) {
         // A stop that was deferred during the adoption explains why the values were not persisted.
         (Some(stop), _) if persist_failed => Outcome::StoppedWhilePersisting(stop.clone()),
@@ -366,7 +377,12 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
             return None;
         }
         let started = &rollout.run.started;
-        let context = eligibility::EligibilityContext::of(workload, &started.policy, rollout.server_minor);
+        let context = eligibility::EligibilityContext::of(
+            workload,
+            &started.policy,
+            unwell::treatment(&rollout.run, view),
+            rollout.server_minor,
+        );
         let message = match eligibility::check_eligibility(view, &started.target, &context) {
             Err(IneligibleReason::OlderTemplate | IneligibleReason::TemplateUnknown) => return None,
             Err(_) if view.is_node_unready => NODE_NOT_READY.to_owned(),

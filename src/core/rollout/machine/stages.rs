@@ -14,6 +14,7 @@ use super::pods::state::{PodProgress, TrackedRunPod};
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod_health::cannot_start;
 use crate::core::record::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
@@ -27,6 +28,9 @@ use crate::core::rollout::observation::{Observation, ObservedWorkload};
 
 /// By default, Kubernetes evicts a pod from a node that has not been ready for this long.
 const UNREADY_NODE_TOLERATION: Duration = Duration::from_mins(5);
+
+/// How long a pod that could not start before the run gets to use the room that a cut has freed.
+const STUCK_POD_GRACE: Duration = Duration::from_secs(20);
 
 impl Rollout {
     /// Makes every stage transition that the observation allows.
@@ -121,8 +125,12 @@ impl Rollout {
         let is_at_target = all_slots_taken && self.counts.ready == self.counts.selected && self.counts.restoring == 0;
         if is_at_target {
             let pods = self.counts.ready;
-            self.record(out, Entry::AtTarget { step, pods, generations: self.generations(observation) });
-            out.events.push(Event::StepAtTarget { step, pods });
+            let has_unwell_pods = !self.uncured_pods().is_empty();
+            self.record(
+                out,
+                Entry::AtTarget { step, pods, has_unwell_pods, generations: self.generations(observation) },
+            );
+            out.events.push(Event::StepAtTarget { step, pods: pods.saturating_sub(self.counts.uncured) });
         }
         Progress::changed_if(is_at_target)
     }
@@ -297,17 +305,14 @@ impl Rollout {
         if slots.missing > 0 && self.counts.selectable > 0 {
             return Progress::changed_if(self.select_pods(last, observation, out).is_some());
         }
-        let timeout = self.run.started.policy.resize_timeout;
-        let starting = |pod: &&TrackedRunPod| {
-            matches!(pod.progress, PodProgress::Ineligible { temporary: true }) && !pod.observed.is_node_unready
-        };
         // A starting pod is awaited only if the last step would include it.
-        let mut starting_pods =
-            self.pods.values().filter(starting).filter(|_| selection::covers_all_pods(&self.run, &self.counts));
-        if self.counts.restoring > 0 || starting_pods.any(|pod| !out.deadlines.has_elapsed(pod.since, timeout)) {
+        let covers_all = selection::covers_all_pods(&self.run, &self.counts);
+        if self.counts.restoring > 0 || (covers_all && self.awaits_starting_pod(observation, out)) {
             return Progress::Waiting;
         }
-        match self.run.started.policy.persist {
+        let has_helped_none =
+            self.counts.uncured > 0 && !self.counts.has_healthy && !self.run.started.policy.allow_unhealthy;
+        match if has_helped_none { Persist::None } else { self.run.started.policy.persist } {
             Persist::None => self.end(RunOutcome::ValidatedWithoutPersistence, out),
             Persist::Adopt => {
                 let allow_unhealthy = self.run.started.policy.allow_unhealthy;
@@ -318,6 +323,20 @@ impl Rollout {
             }
         }
         Progress::Changed
+    }
+
+    fn awaits_starting_pod(&self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+        let timeout = self.run.started.policy.resize_timeout;
+        self.pods.iter().any(|(uid, pod)| {
+            if !matches!(pod.progress, PodProgress::Ineligible { temporary: true }) || pod.observed.is_node_unready {
+                return false;
+            }
+            let was_stuck = observation
+                .pods
+                .get(uid)
+                .is_some_and(|view| cannot_start(view) && view.created_at <= Some(self.run.at));
+            !out.deadlines.has_elapsed(pod.since, if was_stuck { timeout.min(STUCK_POD_GRACE) } else { timeout })
+        })
     }
 
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {

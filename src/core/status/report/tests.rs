@@ -36,14 +36,14 @@ fn pods_selected(baselines: &[(&str, usize)]) -> Entry {
     let indexes = baselines.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
     let pods = indexes.enumerate().map(|(n, baseline)| {
         let (uid, name) = (PodUid::new(&format!("uid-{n}")), format!("web-{n}").into());
-        SelectedPod { uid, name, baseline, restarts: BTreeMap::new(), is_late: false }
+        SelectedPod { uid, name, baseline, restarts: BTreeMap::new(), is_late: false, was_unwell: false }
     });
     let baselines = baselines.iter().map(|(resources, _)| testing::containers(&[("app", resources)])).collect();
     Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: pods.collect() }
 }
 
 fn at_target(pods: usize) -> Entry {
-    Entry::AtTarget { step: 0, pods, generations: Generations::default() }
+    Entry::AtTarget { has_unwell_pods: false, step: 0, pods, generations: Generations::default() }
 }
 
 fn ended(ending: RunOutcome) -> Entry {

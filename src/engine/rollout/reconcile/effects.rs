@@ -1,6 +1,7 @@
 //! Execution of effects: record writes, patches and queries. A request to stop and lease renewal are still handled
 //! while a record write is pending. No effect runs unless its entry was written.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -246,7 +247,11 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
     fn send_startup_request(&mut self, request: trial::Request) {
         let (cluster, lease) = (self.runner.cluster, self.lease.clone());
         let now = self.runner.clock.now();
+        let trial_log = Arc::clone(&self.runner.trial_log);
         let send = async move {
+            if let Some(log) = Box::pin(cluster.trial_log(&request)).await {
+                trial_log.get_or_init(|| log);
+            }
             if lease.is_valid() {
                 cluster.startup_request(&request, now).await
             } else {

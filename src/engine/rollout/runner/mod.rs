@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::health_probe::{OnWebhookOutage, append_reporting_outage};
 use super::reconcile::run_reconcile_loop;
 use super::request::{RunRequest, Runner};
+use crate::core::model::suggestion::{Suggestion, add_helm_upgrade};
 
 use super::{STOP_GRACE, WRITE_GRACE};
 use crate::cluster::PodListing;
@@ -116,6 +117,11 @@ impl<S: Store + Sync> Runner<'_, S> {
         if matches!(result.conclusion, Conclusion::Ended(_)) {
             delete_orphaned_requests();
             self.check_result(&mut result, &request.intent, &journal, was_held, report).await;
+        }
+        if result.next.iter().any(Suggestion::is_for_helm)
+            && let Some(upgrade) = self.cluster.helm_upgrade(&request.workload, &result.standing_values).await
+        {
+            add_helm_upgrade(&mut result.next, &upgrade);
         }
         report(self.clock.now(), &Event::Result(Box::new(result.clone())));
         Ok((result, lease))

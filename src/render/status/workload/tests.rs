@@ -79,8 +79,12 @@ fn an_incomplete_rollback_suggests_rollback_instead_of_adopt() {
         for pod in &mut pods {
             record_fixtures::bring_to_target(pod, record_fixtures::CPU_AND_MEMORY_TARGET);
         }
-        builder.start('4', record_fixtures::CPU_TARGET, 3, None);
+        let higher = &[("app", "requests.cpu=30m")];
+        builder.start('4', higher, 3, None);
         builder.select(0, &pods);
+        if matches!(outcome, RunOutcome::RollbackIncomplete { .. }) {
+            record_fixtures::bring_to_target(&mut pods[0], higher);
+        }
         builder.write(vec![Entry::RollbackStarted { cause: cause(), is_abort: false }]);
         builder.end(outcome, &[]);
         let status =
@@ -88,12 +92,13 @@ fn an_incomplete_rollback_suggests_rollback_instead_of_adopt() {
         status.next_commands().into_iter().map(|command| command.verb.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(next_subcommands_after(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
-    assert_eq!(next_subcommands_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
+    assert_eq!(next_subcommands_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback", "history"]);
 }
 
 #[test]
 fn drift_is_shown_without_a_record() {
     let mut pods = record_fixtures::pods(3);
+    pods[1].resized_by = Some("kubectl-patch".into());
     record_fixtures::bring_to_target(&mut pods[1], record_fixtures::CPU_TARGET);
     let now = record_fixtures::at(100);
     let status = record_fixtures::build_status(Record::default(), pods, LeaseHolder::Vacant, now);

@@ -15,7 +15,6 @@ use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::Standing;
-use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::undo::{RollbackScope, Undo};
 use crate::core::testing;
 
@@ -156,7 +155,7 @@ impl Story {
             ..testing::run_started()
         };
         let PodView { uid, name, .. } = self.pod();
-        let pods = vec![SelectedPod { uid, name, baseline: 0, restarts: [].into(), is_late: false }];
+        let pods = vec![SelectedPod { uid, name, baseline: 0, restarts: [].into(), is_late: false, was_unwell: false }];
         let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![self.on_pod.clone()], pods };
         self.write(vec![Entry::RunStarted(Box::new(started)), selected]);
         self.resize(setting.clone());
@@ -192,7 +191,11 @@ impl Story {
     }
 
     fn restore(&mut self, cause: Cause) {
-        let baseline = self.record.run.as_ref().unwrap().distinct_baselines().remove(0);
+        let run = self.record.run.as_ref().unwrap();
+        let mut baseline = run.distinct_baselines().remove(0);
+        if !run.started.task.is_rollout() {
+            baseline = crate::core::model::resources::restrict_to_keys(&baseline, &run.started.target);
+        }
         baseline.settings().for_each(|setting| self.resize(setting));
         self.end(RunOutcome::RolledBack { cause });
     }

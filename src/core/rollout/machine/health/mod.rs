@@ -8,3 +8,4 @@ pub(crate) mod rescue;
 pub(crate) mod reverts;
 mod shared_failure;
 pub(crate) mod stability;
+pub(crate) mod unwell;

@@ -165,7 +165,8 @@ impl Rollout {
 
     /// A kill at the new limit explains whatever harm the metrics would show.
     pub(crate) fn skips_analysis(&self) -> bool {
-        self.run.started.is_urgent() || self.run.started.is_outgrown()
+        let has_no_healthy_pod = self.counts.selected > 0 && self.uncured_pods().len() == self.counts.selected;
+        self.run.started.is_urgent() || self.run.started.is_outgrown() || has_no_healthy_pod
     }
 
     /// Rolls back, unless the analysis has failed for child processes that were OOM-killed at a raised limit.

@@ -37,12 +37,13 @@ fn validated_run(persist: Persist) -> Rollout {
         baseline: 0,
         restarts: BTreeMap::new(),
         is_late: false,
+        was_unwell: false,
     };
     let baselines = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];
     let entries = vec![
         Entry::RunStarted(Box::new(started)),
         Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![selected] },
-        Entry::AtTarget { step: 0, pods: 1, generations: Generations::default() },
+        Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 1, generations: Generations::default() },
         Entry::Passed { step: 0 },
     ];
     let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };

@@ -7,6 +7,7 @@ use super::state::{PodGoal, PodProgress, TrackedRunPod};
 use crate::core::base::time::ConnectedInstant;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resize::ResizeState;
+use crate::core::model::steps::Share;
 use crate::core::record::journal::{PodDisposition, Run, Stage};
 use crate::core::record::run::pod_state::PodState;
 
@@ -28,6 +29,10 @@ pub(crate) struct PodCounts {
     /// Eligible and not selected, plus the surplus.
     pub selectable: usize,
     pub temporarily_ineligible: usize,
+    /// Selected pods that stay as unwell as they were.
+    pub uncured: usize,
+    /// A pod that is selected or selectable is healthy.
+    pub has_healthy: bool,
     /// Pods of the current step that were deleted other than by a template rollout, plus reverted pods.
     pub lost: usize,
     /// Pods that another client reverted to their baseline, in any step.
@@ -79,7 +84,7 @@ impl PodCounts {
             counts.add_stability(uid, pod);
         }
         if let Some(step) = step {
-            let desired = selection::share(run, step).of(counts.eligible());
+            let desired = counts.slots(selection::share(run, step));
             counts.beyond_step = counts.eligible().saturating_sub(desired);
             counts.surplus = counts.touched().saturating_sub(desired).min(counts.unpatched);
             counts.selected -= counts.surplus;
@@ -99,7 +104,18 @@ impl PodCounts {
         self.touched() + self.selectable
     }
 
+    /// How many pods a step touches. One that stays unwell is no canary for the healthy ones, so it takes no slot.
+    pub(crate) fn slots(&self, share: Share) -> usize {
+        let extra = if self.has_healthy { self.uncured } else { 0 };
+        (share.of(self.eligible()) + extra).min(self.eligible())
+    }
+
     fn add_stability(&mut self, uid: &PodUid, pod: &TrackedRunPod) {
+        if pod.observed.stays_unwell {
+            self.uncured += usize::from(pod.is_selected_and_present());
+        } else if !self.has_healthy && pod.observed.ready {
+            self.has_healthy = pod.progress == PodProgress::Eligible || pod.is_selected_and_present();
+        }
         self.reverted += usize::from(pod.is_reverted());
         self.control_losses = self.control_losses.max(pod.losses.before_resize);
         let max_losses = self.least_stable.as_ref().map_or(0, |(losses, _)| *losses);
@@ -169,7 +185,8 @@ impl PodCounts {
     fn add_wait(&mut self, uid: &PodUid, pod: &TrackedRunPod) {
         // An abort does not wait for pods that it leaves unchanged.
         let is_left_unchanged = pod.goal == PodGoal::Current && pod.is_rollback_complete();
-        let is_given_up = pod.observed.has_outgrown && matches!(pod.progress, PodProgress::AtTarget { .. });
+        let is_given_up = (pod.observed.has_outgrown || pod.observed.stays_unwell)
+            && matches!(pod.progress, PodProgress::AtTarget { .. });
         if is_left_unchanged || is_given_up {
             return;
         }

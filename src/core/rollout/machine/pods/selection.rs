@@ -29,7 +29,7 @@ pub(crate) struct StepSlots {
 impl StepSlots {
     pub(crate) fn of(run: &Run, step: usize, counts: &PodCounts) -> Self {
         let eligible = counts.eligible();
-        let desired = share(run, step).of(eligible);
+        let desired = counts.slots(share(run, step));
         // Lost pods are tolerated if the step covers all pods, because stopping would protect none, and after a
         // scale-down, which explains their removal.
         let tolerates_losses = desired == eligible || eligible + counts.reverted < run.started.eligible;
@@ -84,6 +84,7 @@ pub(crate) fn selection_entry(
     let mut entry = entry_with_baselines(step, desired, selected.map(|view| (view, baseline(run, view))));
     if let Entry::PodsSelected { pods, .. } = &mut entry {
         for pod in pods {
+            pod.was_unwell = !run.started.unwell_pods.are_skipped() && !views[&pod.uid].is_ready();
             // Creation times are in whole seconds.
             pod.is_late = views[&pod.uid].created_at.is_some_and(|at| at.as_second() > run.at.as_second());
         }
@@ -111,6 +112,7 @@ pub(crate) fn entry_with_baselines<'a>(
             baseline: index,
             restarts,
             is_late: false,
+            was_unwell: false,
         });
     }
     Entry::PodsSelected { step, wanted: desired, baselines, pods }

@@ -81,6 +81,10 @@ pub(crate) struct PodFacts {
     pub restarted_early: bool,
     /// It was OOM-killed at the higher limit of a rescue, so the run no longer waits for it to be ready.
     pub has_outgrown: bool,
+    /// It was unwell before its resize, and has not recovered, so its metrics say nothing about the values.
+    pub is_recovering: bool,
+    /// The run no longer waits for that.
+    pub stays_unwell: bool,
     pub spec: SpecMatches,
 }
 
@@ -288,7 +292,9 @@ impl TrackedRunPod {
             }
             PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. } => PodState::Chosen,
             PodProgress::Resizing(state) => to_pod_state(state),
-            PodProgress::AtTarget { .. } if self.observed.has_outgrown => PodState::Unhealthy,
+            PodProgress::AtTarget { .. } if self.observed.has_outgrown || self.observed.stays_unwell => {
+                PodState::Unhealthy
+            }
             PodProgress::AtTarget { awaiting_ready_since: None, .. } => PodState::Ready,
             PodProgress::AtTarget { .. } => PodState::Applied,
             PodProgress::Restored => PodState::Restored,
@@ -309,6 +315,9 @@ impl TrackedRunPod {
                 NODE_NOT_READY.to_owned()
             }
             (PodProgress::AtTarget { .. }, _) if self.observed.has_outgrown => "OOM-killed at the new limit".to_owned(),
+            (PodProgress::AtTarget { .. }, _) if self.observed.stays_unwell => {
+                "as unhealthy as before the raise".to_owned()
+            }
             (PodProgress::Resizing(state), _) => kubelet_message(state).to_owned(),
             (PodProgress::Failed(_, cause) | PodProgress::DoesNotFit { cause, .. }, _) => cause.message(),
             (PodProgress::Gone(reason), _) => (*reason).to_owned(),

@@ -134,12 +134,24 @@ impl Rollout {
         {
             return;
         }
+        let follows_trial = action == Action::DeleteTrial
+            && last.is_none_or(|(last, _)| *last != action)
+            && !self.startup.phase.has_acted;
+        let failed_container = if let Some(StartupCheck::Control(failure)) = &self.run.startup
+            && follows_trial
+        {
+            Some(failure.container.clone())
+        } else {
+            None
+        };
+
         self.startup.in_flight = true;
         self.startup.last_request = Some((action.clone(), observation.connected_now));
         out.startup = Some(Request {
             workload: self.workload.clone(),
             workload_uid: self.run.started.workload_uid.clone(),
             action,
+            failed_container,
         });
     }
 

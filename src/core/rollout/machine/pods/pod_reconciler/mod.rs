@@ -14,6 +14,7 @@ use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::preflight::eligibility;
 use crate::core::preflight::plan;
 use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage};
+use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::machine::health::{readiness, recovery, rescue, reverts};
 use crate::core::rollout::machine::pods::desired::{causes_restart, check_not_foreign, desired_resources};
 use crate::core::rollout::machine::pods::state::{PodFacts, PodGoal, PodProgress, SpecMatches, TrackedRunPod};
@@ -50,7 +51,8 @@ pub(crate) fn reconcile_pod(
     let was_node_unready = pod.observed.is_node_unready;
     if let Some(view) = view {
         pod.needs_restart = causes_restart(reconciler.run, recorded, view);
-        pod.observed = reconciler.observe(Some(recorded), view);
+        let stays_unwell = pod.observed.stays_unwell && !view.is_ready();
+        pod.observed = PodFacts { stays_unwell, ..reconciler.observe(Some(recorded), view) };
         pod.node.clone_from(&view.node);
     }
     let progress = reconciler.observed_progress(recorded, view, &pod);
@@ -70,7 +72,7 @@ pub(crate) fn reconcile_pod(
     }
     let was_ready = matches!(pod.progress, PodProgress::AtTarget { ready_since: Some(_), .. });
     let is_unready = matches!(progress, PodProgress::AtTarget { ready_since: None, .. });
-    if was_ready && is_unready && view.and_then(readiness::unready_container).is_some() {
+    if was_ready && is_unready && !recorded.was_unwell && view.and_then(readiness::unready_container).is_some() {
         pod.losses.at_target = pod.losses.at_target.saturating_add(1);
     }
     pod.progress = progress;
@@ -178,6 +180,8 @@ impl PodReconciler<'_> {
             restart_pending: resize_outstanding && !is_infeasible && has_unapplied_restart(view),
             old_template,
             restarted_early: false,
+            is_recovering: false,
+            stays_unwell: false,
             has_outgrown: self.run.started.oom_kills_of(&view.uid).iter().any(|kill| kill.is_at_new_limit),
             spec,
         }
@@ -194,7 +198,12 @@ impl PodReconciler<'_> {
             }
             ObservedWorkload::Present(workload) => {
                 let started = &self.run.started;
-                let context = eligibility::EligibilityContext::of(workload, &started.policy, self.server_minor);
+                let context = eligibility::EligibilityContext::of(
+                    workload,
+                    &started.policy,
+                    unwell::treatment(self.run, view),
+                    self.server_minor,
+                );
                 // Pods created after the plan get the same checks: an irreversible change needs `--allow-one-way`.
                 let is_irreversible = || {
                     let (current, target) = (view.desired_of(started.target.keys()), &started.target);
@@ -218,7 +227,7 @@ impl PodReconciler<'_> {
         let observed = self.observe(recorded, view);
         // Pods of a superseded run are exempt: that run's resize may have restarted them.
         let is_untouched = recorded.is_none() && observed.spec != SpecMatches::Target;
-        let must_settle = is_untouched && !rescue::awaits_rescue(self.run, view);
+        let must_settle = is_untouched && view.is_ready() && !rescue::awaits_rescue(self.run, view);
         let starting =
             previous.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && must_settle);
         let ready_since = starting
@@ -296,7 +305,8 @@ impl PodReconciler<'_> {
         // An unrelated spec change makes `observedGeneration` lag again, although the values are still applied.
         let generation_lags = state == ResizeState::Pending && matches!(pod.progress, PodProgress::AtTarget { .. });
         // A container that these values cannot keep running has them even while it is stopped.
-        let was_crash_looping = pod.goal == PodGoal::Baseline && recovery::is_recovering(self.run, recorded, view);
+        let is_oom_recovery = recovery::is_recovering(self.run, recorded, view);
+        let was_crash_looping = if is_oom_recovery { pod.goal == PodGoal::Baseline } else { recorded.was_unwell };
         let has_values = (was_crash_looping || pod.observed.has_outgrown) && resize::kubelet_reports(view, &desired);
         if state == ResizeState::Applied || has_values || (generation_lags && resize::runs_with(view, &desired)) {
             self.at_target(recorded, view, &pod.progress)
@@ -330,8 +340,10 @@ impl PodReconciler<'_> {
 
     /// Sets `unavailable` and the pod's next deadline.
     fn with_availability(&self, mut pod: TrackedRunPod, mut deadlines: Deadlines) -> TrackedRunPod {
-        pod.unavailable =
-            pod.needs_restart && !pod.observed.is_node_unready && self.is_unavailable(&pod, &mut deadlines);
+        pod.unavailable = pod.needs_restart
+            && !pod.observed.is_node_unready
+            && !pod.observed.stays_unwell
+            && self.is_unavailable(&pod, &mut deadlines);
         pod.deadline = deadlines.next();
         pod
     }

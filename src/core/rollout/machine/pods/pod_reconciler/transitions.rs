@@ -12,6 +12,7 @@ use crate::core::record::journal::RecordedPod;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::record::run::policy::{OnDeferred, OnInfeasible};
+use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::machine::health::{recovery, rescue};
 use crate::core::rollout::machine::pods::desired::{expected_restarts, kept_values};
 use crate::core::rollout::machine::pods::state::{
@@ -105,7 +106,12 @@ impl PodReconciler<'_> {
             pod.losses.at_target = 0;
         }
 
-        let cause = recovery::cause(self.run, recorded, view, failures.into_iter().next()?, self.server_minor);
+        if recorded.was_unwell && !pod.observed.has_outgrown && unwell::keeps_crashing(recorded, view, &expected) {
+            pod.observed.stays_unwell = true;
+        }
+
+        let failure = failures.into_iter().find(|unhealthy| !unwell::is_as_before(recorded, unhealthy))?;
+        let cause = recovery::cause(self.run, recorded, view, failure, self.server_minor);
         // A node that reboots restarts every container.
         if pod.had_unready_node && matches!(cause, Cause::Unhealthy { oom_killed: false, .. }) {
             return Some(Cause::inconclusive_health(&cause, "its node was not ready"));
@@ -143,17 +149,24 @@ impl PodReconciler<'_> {
         if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = &mut pod.progress
             && let Some(since) = *awaiting_ready_since
         {
-            let is_recovering = recovery::is_recovering(self.run, recorded, view);
+            let is_recovering = recorded.was_unwell || recovery::is_recovering(self.run, recorded, view);
             let min_ready =
                 if is_recovering { policy.min_ready.max(MIN_READY_AFTER_RESTART) } else { policy.min_ready };
             let has_stayed_ready = ready_since.is_some_and(|ready_since| deadlines.has_elapsed(ready_since, min_ready));
-            if has_stayed_ready || pod.observed.has_outgrown {
+            if has_stayed_ready || pod.observed.has_outgrown || pod.observed.stays_unwell {
                 *awaiting_ready_since = None;
             } else if deadlines.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
-                let cause = Cause::NotReady { pod: name, waited: self.now.since(since) };
-                return PodTransition::failed(PodState::Applied, cause);
+                if !recorded.was_unwell {
+                    let cause = Cause::NotReady { pod: name, waited: self.now.since(since) };
+                    return PodTransition::failed(PodState::Applied, cause);
+                }
+                *awaiting_ready_since = None;
+                pod.observed.stays_unwell = true;
             }
         }
+
+        let has_settled = matches!(pod.progress, PodProgress::AtTarget { awaiting_ready_since: None, .. });
+        pod.observed.is_recovering = recorded.was_unwell && (!has_settled || pod.observed.stays_unwell);
         PodTransition::Unchanged
     }
 

@@ -1,0 +1,412 @@
+//! From a workload's findings to the next step.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::trouble::{Trouble, TroubleKind};
+use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass, has_older_template};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Setting, Slot, format_set_flags};
+use crate::core::model::suggestion::template_change::{TemplateChange, stuck_pods_deletion};
+use crate::core::model::suggestion::{Suggestion, Verb, command};
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::capacity::NodeCapacity;
+use crate::core::preflight::operator::operator_managed_error;
+use crate::core::preflight::plan::plan;
+use crate::core::preflight::runtime::{Heap, safe_limit};
+use crate::core::record::evidence::oom::with_limit;
+use crate::core::record::journal::Record;
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::Standing;
+use crate::core::rollout::final_check::rollback::has_value;
+use crate::core::rollout::undo::Undo;
+
+const MIB: u64 = 1 << 20;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Remedy {
+    UndoCut(Suggestion),
+    RaiseLimit(Suggestion),
+    RaisePodLimit(Suggestion),
+    /// No resize can give the pods the higher limit.
+    RaiseInTemplate(TemplateChange),
+    /// The raise has not fitted their node.
+    MovePods(TemplateChange),
+    LowerRequest(TemplateChange),
+    /// The template has been changed, but the controller waits for these pods.
+    DeletePods(Suggestion),
+    /// Nothing has failed, and the usage may be page cache.
+    AddHeadroom(Suggestion),
+    /// No change of the values is known to help.
+    Inspect(Suggestion),
+}
+
+/// What is read only for a finding.
+#[derive(Default)]
+pub(crate) struct RemedyFacts {
+    /// Of a pod that was OOM-killed, by container.
+    pub heaps: Vec<(String, Heap)>,
+    /// Those on which a pod that cannot be scheduled may run.
+    pub nodes: Vec<NodeCapacity>,
+    /// Some of those that run the pods.
+    pub own_nodes: Vec<NodeCapacity>,
+    /// Of the namespace's `LimitRange`s.
+    pub max_limits: Amounts,
+}
+
+/// A workload with its findings.
+pub(super) struct Diagnosis<'a> {
+    pub workload: &'a WorkloadView,
+    pub pods: &'a [&'a PodView],
+    /// The worst first.
+    pub troubles: &'a [Trouble],
+    pub record: &'a Record,
+    pub standing: &'a Standing,
+    pub undo: &'a Undo,
+    pub facts: &'a RemedyFacts,
+    pub server_minor: u32,
+}
+
+impl Remedy {
+    pub(crate) fn commands(&self) -> &[Suggestion] {
+        match self {
+            Self::UndoCut(command)
+            | Self::RaiseLimit(command)
+            | Self::RaisePodLimit(command)
+            | Self::DeletePods(command)
+            | Self::AddHeadroom(command)
+            | Self::Inspect(command) => std::slice::from_ref(command),
+            Self::RaiseInTemplate(change) | Self::MovePods(change) | Self::LowerRequest(change) => &change.commands,
+        }
+    }
+
+    /// Whether it comes before whatever the last run has left to do.
+    pub(crate) const fn is_fix(&self) -> bool {
+        !matches!(self, Self::AddHeadroom(_) | Self::Inspect(_))
+    }
+}
+
+impl<'a> Diagnosis<'a> {
+    /// That of the worst finding which has a fix, or else of the worst one.
+    pub(super) fn remedy(&self) -> Option<Remedy> {
+        self.troubles.iter().filter_map(|trouble| self.remedy_of(trouble)).min_by_key(|remedy| !remedy.is_fix())
+    }
+
+    fn remedy_of(&self, trouble: &Trouble) -> Option<Remedy> {
+        let reference = &self.workload.reference;
+        let Some(pod) = self.affected(trouble).next() else {
+            return Some(Remedy::Inspect(
+                Suggestion::list("events", &reference.namespace).with_flags(" --field-selector reason=FailedCreate"),
+            ));
+        };
+        let describe =
+            Remedy::Inspect(Suggestion::kubectl("describe pod").operand(&pod.name).in_namespace(&reference.namespace));
+
+        match &trouble.kind {
+            TroubleKind::OomKilled { container, .. } if is_bound_by_pod(pod, container) => {
+                self.pod_limit_raise(trouble, pod, container)
+            }
+            TroubleKind::OomKilled { limit: Some(_), .. } | TroubleKind::CpuAtLimit { .. } => {
+                self.deletion(pod).or_else(|| self.raise()).or_else(|| self.limit_range(trouble))
+            }
+            TroubleKind::Unschedulable { reason } => {
+                self.deletion(pod).or_else(|| self.lower_request(pod, reason)).or(Some(describe))
+            }
+            TroubleKind::NotRunning { container, .. } if has_exited_by_itself(pod, container) => {
+                let logs = Suggestion::kubectl("logs").operand(&pod.name).in_namespace(&reference.namespace);
+                Some(Remedy::Inspect(logs.with_flags(&format!(" -c {container}"))))
+            }
+            TroubleKind::OomKilled { .. }
+            | TroubleKind::NotRunning { .. }
+            | TroubleKind::Evicted
+            | TroubleKind::NotReady
+            | TroubleKind::NoPods => Some(describe),
+            TroubleKind::MemoryNearLimit { container, limit } => self.headroom(container, *limit),
+            // One sample is no ground for a request.
+            TroubleKind::NoRequests { .. } => None,
+        }
+    }
+
+    fn affected(&self, trouble: &Trouble) -> impl Iterator<Item = &'a PodView> {
+        self.pods.iter().copied().filter(|pod| trouble.pods.binary_search(&pod.name).is_ok())
+    }
+
+    fn template_change(&self, values: &ContainerResources) -> TemplateChange {
+        TemplateChange::of(self.workload, &self.standing.beside_raises(values, &self.workload.template), self.pods)
+    }
+
+    fn is_outdated(&self, pod: &PodView) -> bool {
+        pod.is_live() && has_older_template(pod, self.workload.template_hash.as_deref())
+    }
+
+    fn deletion(&self, pod: &PodView) -> Option<Remedy> {
+        let is_stuck = pod.phase == PodPhase::Pending && self.is_outdated(pod);
+        stuck_pods_deletion(self.workload, &[pod]).filter(|_| is_stuck).map(Remedy::DeletePods)
+    }
+
+    /// One command for all the limits that containers have reached.
+    fn raise(&self) -> Option<Remedy> {
+        let mut values = ContainerResources::new();
+        for Setting { slot, amount } in self.troubles.iter().filter_map(|trouble| self.wanted_limit(trouble)) {
+            let amount = amount.max(values.amount(&slot).unwrap_or_default());
+            let raise = with_limit(&slot.container, slot.key, amount, self.pods.iter().copied());
+            let container = values.entry(slot.container).or_default();
+            *container = container.overlaid(&raise);
+        }
+
+        let cuts = self.troubles.iter().filter_map(|trouble| trouble.cut.as_ref()).collect::<Vec<_>>();
+        let command = self.undo.of_cuts(&cuts, &values)?;
+        let change = self.template_change(&values);
+        // A healed pod would let the update replace those that never had the cut.
+        let is_cut_spreading = cuts.iter().any(|cut| self.workload.template.gives(&cut.setting()))
+            && self
+                .pods
+                .iter()
+                .any(|pod| self.is_outdated(pod) && cuts.iter().all(|cut| !has_value(pod, &cut.setting())));
+
+        if command.verb == Verb::Rollback && (!is_cut_spreading || values.is_empty()) {
+            return Some(Remedy::UndoCut(command));
+        }
+        let lacks_room = self.lacks_room(&values);
+        if !lacks_room && !is_cut_spreading && self.can_resize(&values) {
+            return Some(Remedy::RaiseLimit(command));
+        }
+
+        // Only a pod shows the template's init containers.
+        let mut current = self.pods.iter().filter(|pod| pod.phase == PodPhase::Pending && !self.is_outdated(pod));
+        if self.workload.template.gives_all(&values)
+            || current.any(|pod| values.settings().all(|value| has_value(pod, &value)))
+        {
+            return None;
+        }
+        Some(if lacks_room { Remedy::MovePods(change) } else { Remedy::RaiseInTemplate(change) })
+    }
+
+    /// The limit before the cut, or else twice the limit and at least what a heap needs. `None` if a run is raising it.
+    fn wanted_limit(&self, trouble: &Trouble) -> Option<Setting> {
+        let reached = reached_limit(&trouble.kind)?;
+        let in_active_run = self.record.active().and_then(|run| run.started.target.amount(&reached.slot));
+        if in_active_run > Some(reached.amount) {
+            return None;
+        }
+
+        let for_heap = if reached.slot.key.is_cpu() { 0 } else { self.limit_for_heap(&reached.slot.container) };
+        // A resize cannot take an added limit away.
+        let before_cut = trouble.cut.as_ref().and_then(|cut| cut.old);
+        let amount =
+            before_cut.unwrap_or(reached.amount.saturating_mul(2).max(for_heap)).min(self.ceiling(reached.slot.key));
+        (amount > reached.amount).then_some(Setting { amount, ..reached })
+    }
+
+    /// The highest limit that a container may have.
+    fn ceiling(&self, key: ResourceKey) -> u64 {
+        let of_pods = self.pods.iter().filter(|pod| pod.is_live()).filter_map(|pod| pod.pod_level.get(key));
+        of_pods.chain(self.facts.max_limits.get(key)).min().unwrap_or(u64::MAX)
+    }
+
+    fn limit_for_heap(&self, container: &str) -> u64 {
+        let sizes =
+            self.facts.heaps.iter().filter(|(name, _)| name == container).filter_map(|(_, heap)| heap.max.bytes());
+        sizes.max().map_or(0, |size| safe_limit(size).div_ceil(MIB).saturating_mul(MIB))
+    }
+
+    fn can_resize(&self, values: &ContainerResources) -> bool {
+        let plan = plan(self.workload, self.pods.iter().copied(), values, &Policy::default(), self.server_minor);
+        operator_managed_error(self.workload).is_none() && plan.eligible().next().is_some()
+    }
+
+    fn lacks_room(&self, values: &ContainerResources) -> bool {
+        let is_full = self.facts.own_nodes.iter().any(|node| {
+            ResourceKey::REQUESTS
+                .into_iter()
+                .any(|key| free_room(node, key).is_some_and(|room| self.growth(node, key, values) > room))
+        });
+        is_full || self.has_lacked_room(values)
+    }
+
+    /// How much more the pods of a node would request.
+    fn growth(&self, node: &NodeCapacity, key: ResourceKey, values: &ContainerResources) -> u64 {
+        let pods = self.pods.iter().filter(|pod| pod.is_live() && pod.node.as_ref() == Some(&node.name));
+        let containers = pods.flat_map(|pod| &pod.containers).filter(|(_, view)| view.role != ContainerRole::Init);
+        let raises =
+            containers.filter_map(|(name, view)| values.get(&**name)?.get(key)?.checked_sub(view.desired.get(key)?));
+        raises.fold(0, u64::saturating_add)
+    }
+
+    /// Whether the last run has found no room for requests that are at most these.
+    fn has_lacked_room(&self, values: &ContainerResources) -> bool {
+        let Some(run) = &self.record.run else { return false };
+        let mut requests = run.started.target.settings().filter(|tried| !tried.slot.key.is_limit());
+        run.outcome().and_then(RunOutcome::cause).is_some_and(Cause::is_insufficient_capacity)
+            && requests.any(|tried| {
+                values.amount(&tried.slot) >= Some(tried.amount)
+                    && !self.pods.iter().any(|pod| pod.node.is_some() && has_value(pod, &tried))
+            })
+    }
+
+    /// For a limit that is at the namespace's maximum.
+    fn limit_range(&self, trouble: &Trouble) -> Option<Remedy> {
+        let Setting { slot, amount } = reached_limit(&trouble.kind)?;
+        let describe = Suggestion::kubectl("describe limitranges").in_namespace(&self.workload.reference.namespace);
+        (self.facts.max_limits.get(slot.key)? <= amount).then_some(Remedy::Inspect(describe))
+    }
+
+    fn headroom(&self, container: &str, limit: u64) -> Option<Remedy> {
+        let wanted = (limit / 2).saturating_mul(3).div_ceil(MIB).saturating_mul(MIB);
+        let values = [(
+            container.to_owned(),
+            with_limit(container, ResourceKey::LimitsMemory, wanted, self.pods.iter().copied()),
+        )]
+        .into();
+        let works = wanted <= self.ceiling(ResourceKey::LimitsMemory)
+            && self.record.active().is_none()
+            && self.can_resize(&values)
+            && !self.lacks_room(&values);
+        works.then(|| {
+            Remedy::AddHeadroom(command("rollout", &self.workload.reference).with_flags(&format_set_flags(&values)))
+        })
+    }
+
+    /// kapr does not change pod-level resources.
+    fn pod_limit_raise(&self, trouble: &Trouble, pod: &PodView, container: &str) -> Option<Remedy> {
+        let pods = self.affected(trouble).filter(|pod| pod.is_live()).collect::<Vec<_>>();
+        let limit = pods.iter().filter_map(|pod| pod.pod_level.get(ResourceKey::LimitsMemory)).max()?;
+        let for_heaps = pod.containers.iter().map(|(name, _)| self.limit_for_heap(name)).fold(0, u64::saturating_add);
+        let memory = json!({"memory": ResourceKey::LimitsMemory.exact(limit.saturating_mul(2).max(for_heaps))});
+        let resources = if pod.qos == QosClass::Guaranteed {
+            json!({"limits": memory, "requests": memory})
+        } else {
+            json!({"limits": memory})
+        };
+
+        let mut spec = json!({"resources": resources});
+        if let Some(view) = pod.containers.get(container).filter(|view| view.desired.limits.memory.is_some()) {
+            let list = if view.role == ContainerRole::Regular { "containers" } else { "initContainers" };
+            spec[list] = json!([{"name": container, "resources": {"limits": memory}}]);
+        }
+
+        let patch = pods.iter().fold(Suggestion::kubectl("patch pod"), |patch, pod| patch.operand(&pod.name));
+        let flags = format!(" --subresource resize -p '{}'", json!({"spec": spec}));
+        Some(Remedy::RaisePodLimit(patch.in_namespace(&self.workload.reference.namespace).with_flags(&flags)))
+    }
+
+    /// Never for a resource of which the running pods have too little.
+    fn lower_request(&self, pod: &PodView, reason: &str) -> Option<Remedy> {
+        let mut values = ContainerResources::new();
+        for key in ResourceKey::REQUESTS {
+            if !reason.contains(if key.is_cpu() { "Insufficient cpu" } else { "Insufficient memory" }) {
+                continue;
+            }
+            let mut reached = self.troubles.iter().filter_map(|trouble| reached_limit(&trouble.kind));
+            if reached.any(|limit| limit.slot.key.is_cpu() == key.is_cpu()) || self.is_outdated(pod) {
+                return None;
+            }
+            let request = self.fitting_request(pod, key)?;
+            if self.workload.template.given(&request.slot).is_some_and(|amount| amount <= request.amount) {
+                return None;
+            }
+            values.set(request);
+        }
+
+        if pod.qos == QosClass::Guaranteed {
+            values.values_mut().for_each(|container| container.limits = container.requests);
+        }
+
+        (!values.is_empty() && pod.pod_level.is_empty()).then(|| Remedy::LowerRequest(self.template_change(&values)))
+    }
+
+    /// For the container with the largest request: what a running pod has, or else a share of the most free room.
+    fn fitting_request(&self, pod: &PodView, key: ResourceKey) -> Option<Setting> {
+        let (name, largest) = pod.containers.iter().max_by_key(|(_, view)| view.desired.get(key))?;
+        let request = largest.desired.get(key)?;
+        let slot = Slot { container: name.to_string(), key };
+        let running = self
+            .pods
+            .iter()
+            .filter(|other| other.is_live() && other.is_ready())
+            .filter_map(|other| other.containers.get(name))
+            .collect::<Vec<_>>();
+        if let Some(amount) =
+            running.iter().filter_map(|view| view.desired.get(key)).filter(|amount| *amount < request).max()
+        {
+            return Some(Setting { slot, amount });
+        }
+
+        // One share is for the surge pod of a later update.
+        let shares = self.workload.replicas.saturating_sub(running.len() as u64).max(1) + 1;
+        let room = self.facts.nodes.iter().filter_map(|node| free_room(node, key)).max()?;
+        let others = pod.containers.iter().filter(|(other, view)| *other != name && view.role != ContainerRole::Init);
+        let share = (room / shares).checked_sub(others.filter_map(|(_, view)| view.desired.get(key)).sum())?;
+        let amount = share - share % if key.is_cpu() { 10 } else { 16 * MIB };
+        let used = running.iter().filter_map(|view| view.usage.get(key)).max().unwrap_or_default();
+        (amount > used && amount < request).then_some(Setting { slot, amount })
+    }
+}
+
+/// Otherwise the events have the cause, such as a liveness probe. Exit codes from 128 are those of signals.
+fn has_exited_by_itself(pod: &PodView, container: &str) -> bool {
+    pod.containers
+        .get(container)
+        .and_then(ContainerView::last_termination)
+        .is_some_and(|exit| (1..128).contains(&exit.exit_code))
+}
+
+fn free_room(node: &NodeCapacity, key: ResourceKey) -> Option<u64> {
+    let requested = node.pods.iter().filter_map(|pod| pod.requests.get(key)).fold(0, u64::saturating_add);
+    node.allocatable.get(key).filter(|_| node.has_all_pods)?.checked_sub(requested)
+}
+
+fn reached_limit(kind: &TroubleKind) -> Option<Setting> {
+    if let TroubleKind::OomKilled { container, limit } = kind {
+        return Some(Setting {
+            slot: Slot { container: container.clone(), key: ResourceKey::LimitsMemory },
+            amount: (*limit)?,
+        });
+    }
+    let TroubleKind::CpuAtLimit { container, limit } = kind else { return None };
+    Some(Setting { slot: Slot { container: container.clone(), key: ResourceKey::LimitsCpu }, amount: *limit })
+}
+
+/// Whether the container's own memory limit, if it has one, is not below that of its pod.
+fn is_bound_by_pod(pod: &PodView, container: &str) -> bool {
+    let own = pod.containers.get(container).and_then(|view| view.desired.limits.memory);
+    pod.pod_level.limits.memory.is_some_and(|limit| own.is_none_or(|own| own >= limit))
+}
+
+impl super::Status {
+    /// Chooses the remedy, again once more facts are known.
+    pub(crate) fn choose_remedy(&mut self, workload: &WorkloadView, facts: &RemedyFacts, server_minor: u32) {
+        let Some(undo) = self.undo.as_ref().filter(|_| !self.troubles.is_empty()) else { return };
+        let pods = &self.pods.iter().filter_map(|pod| pod.view.as_ref()).collect::<Vec<_>>();
+        self.remedy = Diagnosis {
+            workload,
+            pods,
+            troubles: &self.troubles,
+            record: &self.record,
+            standing: &self.standing,
+            undo,
+            facts,
+            server_minor,
+        }
+        .remedy();
+    }
+
+    pub(crate) fn fix(&self) -> Option<&Remedy> {
+        self.remedy.as_ref().filter(|remedy| remedy.is_fix())
+    }
+
+    /// A few of them. Only such a pod needs room for a higher limit.
+    pub(crate) fn nodes_of_guaranteed_pods(&self) -> Vec<Arc<str>> {
+        const MAX_NODES: usize = 10;
+        let pods = self.pods.iter().filter_map(|pod| pod.view.as_ref()).filter(|pod| pod.qos == QosClass::Guaranteed);
+        pods.filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>().into_iter().take(MAX_NODES).collect()
+    }
+
+    /// The first pod with such a finding.
+    pub(crate) fn pod_with(&self, is_meant: fn(&TroubleKind) -> bool) -> Option<&str> {
+        Some(self.troubles.iter().find(|trouble| is_meant(&trouble.kind))?.pods.first()?)
+    }
+}
