@@ -50,6 +50,8 @@ mod recommend;
 #[cfg(test)]
 mod record;
 #[cfg(test)]
+mod remedies;
+#[cfg(test)]
 mod scenario;
 #[cfg(test)]
 mod sequence;
