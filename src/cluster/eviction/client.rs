@@ -75,8 +75,18 @@ impl KubeLifecycle {
         evict_response(&self.send_eviction(namespace, target, mode).await)
     }
 
-    async fn patch_pod(&self, namespace: &str, name: &str, metadata: &Value) -> LifecycleWriteResult {
-        let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
+    pub(crate) async fn patch_pod(
+        &self,
+        namespace: &str,
+        name: &str,
+        metadata: &Value,
+        mode: WriteMode,
+    ) -> LifecycleWriteResult {
+        let params = PatchParams {
+            dry_run: mode == WriteMode::DryRun,
+            field_manager: Some(self.field_manager.clone()),
+            ..PatchParams::default()
+        };
         let patch = Patch::Merge(json!({"metadata": metadata}));
         match partial_pod::api(&self.write, namespace).patch(name, &params, &patch).await {
             Ok(_) => LifecycleWriteResult::PodPatched,
@@ -162,7 +172,7 @@ impl Lifecycle for KubeLifecycle {
                 let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
                 request_result(&requests.patch_status(&request.name, &as_controller(request), &patch).await)
             }
-            Write::PatchPod { name, metadata } => self.patch_pod(namespace, name, metadata).await,
+            Write::PatchPod { name, metadata } => self.patch_pod(namespace, name, metadata, WriteMode::Real).await,
             Write::Evict(target) => {
                 let response = self.send_eviction(namespace, target, WriteMode::Real).await;
                 match response.as_ref().map_err(error_result) {

@@ -193,6 +193,7 @@ const EVICT: &[PermissionRule] = &[
 
 const SURGE: &[PermissionRule] = &[
     required("pods", &["patch"], "detach a pod from its ReplicaSet, and put it back"),
+    optional("pods", &["delete"], "detach a pod under OwnerReferencesPermissionEnforcement, as on OpenShift"),
     required("deployments.apps", &["get"], "check that two copies may run"),
     required("persistentvolumeclaims", &["get"], "check that a pod mounts no exclusive volume"),
     required("services", LIST, "check that a detached pod keeps its traffic"),

@@ -139,6 +139,8 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], namespace: &str)
     let action = format!("{name} in namespace {namespace}");
     let check = if !missing_required.is_empty() {
         Check::warn(id, format!("you may not {action}: no permission to {}", describe(&missing_required)), hint)
+    } else if let (RbacFeature::Surge, [only]) = (feature, missing) {
+        Check::warn(id, format!("you may {action}, but not {}: no permission to {only}", only.why), hint)
     } else if !missing.is_empty() {
         Check::warn(id, format!("you may {action}, but with limitations: no permission to {}", describe(missing)), hint)
     } else {

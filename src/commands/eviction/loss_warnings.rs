@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::cluster::resources::jobs;
+use crate::cluster::resources::quotas::quotas;
 use crate::commands::session::Session;
 use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::TargetPod;
@@ -31,7 +32,7 @@ pub(super) async fn warnings(
     if !last_ready.is_empty() {
         out.push(format!(
             "Evicting a single replica, or all ready ones at once, causes downtime: {}.",
-            format_pod_names(last_ready)
+            text::list(last_ready.iter().map(|pod| &*pod.target.name), last_ready.len())
         ));
     }
     let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
@@ -61,6 +62,22 @@ pub(super) async fn causing_downtime<'a>(
     }
     let all = lifecycle.targets(namespace, &TargetPodFilter::default()).await.unwrap_or_default();
     last_ready_pods(pods, &all, max_unavailable)
+}
+
+/// For pods that are to surge, and that are evicted if their replacement cannot be created.
+pub(super) async fn downtime_by_quota(
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    namespace: &str,
+    moved: &[TargetPod],
+    max_unavailable: usize,
+) -> Option<String> {
+    if quotas(&session.connection.read, namespace).await.is_some_and(|quotas| quotas.is_empty()) {
+        return None;
+    }
+    let pods = causing_downtime(lifecycle, namespace, moved, max_unavailable).await;
+    let names = text::list(pods.iter().map(|pod| &*pod.target.name), pods.len());
+    (!pods.is_empty()).then(|| format!("If a quota has no room for an extra pod, these have downtime: {names}."))
 }
 
 /// For API mode.

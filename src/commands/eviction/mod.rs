@@ -29,6 +29,7 @@ use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::request_name;
+use crate::core::eviction::surge::route::SurgePolicy;
 use crate::core::model::suggestion::Suggestion;
 use crate::engine::eviction::{EvictionRunner, EvictionSpec, NamespaceEviction, evict_all};
 use crate::error::CommandResult;
@@ -55,18 +56,18 @@ pub struct EvictArgs {
     /// Label selector of the pods to evict
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = super::args::selector::parse_selector)]
     pub selector: Option<String>,
-    /// Evict the pods of this cordoned node
+    /// Evict the pods of these cordoned nodes
     ///
-    /// Selects them in all namespaces, or in the one that -n names. Leaves out static pods and those of daemon sets.
+    /// Takes a list, and may be repeated. Selects the pods in all namespaces, or in the one that -n names. Leaves out static pods and those of daemon sets.
     /// A pod without a controller stays, unless you also name it as pod/NAME.
-    #[arg(long, value_name = "NAME", conflicts_with = "off_target")]
-    pub node: Option<String>,
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "off_target")]
+    pub node: Vec<String>,
     /// Start the replacement of a Deployment's pod first
     ///
     /// Detaches the pod from its replica set, and evicts it once the replacement is available. A failure, --timeout or
-    /// Ctrl-C puts it back.
-    #[arg(long)]
-    pub surge: bool,
+    /// Ctrl-C puts it back. A pod that cannot surge stays with required, which is the default, and is evicted with preferred.
+    #[arg(long, value_name = "WHEN", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "required", hide_possible_values = true)]
+    pub surge: Option<surge::SurgeFlag>,
     /// Only pods not at the last run's values
     ///
     /// Evicts the workload's pods that differ from the recommendation of the active run, or of the last successful one.
@@ -100,7 +101,7 @@ pub struct EvictArgs {
     pub yes: bool,
     /// Preview without evicting: client or server
     ///
-    /// Shows each pod's responders and disruption budgets. server also sends a dry-run eviction to the API server.
+    /// Shows each pod's responders and disruption budgets. server also sends a dry-run eviction, or with --surge the write that detaches the pod, to the API server.
     #[arg(
         long,
         value_name = "MODE",
@@ -166,7 +167,8 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, plans: &[NamespacePl
                 .map(|target| &*target.name),
         );
     }
-    let moved: usize = plans.iter().map(|plan| plan.selected.moved.len()).sum();
+    let moved: usize =
+        plans.iter().map(|plan| plan.selected.pods.iter().filter(|pod| plan.selected.is_moved(pod)).count()).sum();
 
     let title = format!(
         "Evict {} of {} in namespace {} of context {}, {}{} at a time.",
@@ -175,11 +177,16 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, plans: &[NamespacePl
         list(plans.iter().map(|plan| plan.namespace.as_str()), MAX_PROMPT_NAMES),
         session.connection.context.as_deref().unwrap_or("none"),
         args.max_unavailable,
-        if args.node.is_some() { " of each workload" } else { "" },
+        if args.node.is_empty() { "" } else { " of each workload" },
     );
     let refused: usize = plans.iter().map(|plan| plan.selected.refused.len()).sum();
     let stay = (refused > 0).then(|| plural(refused, "other pod"));
-    let surge = (moved > 0).then(|| format!("the replacement starts first for {}", plural(moved, "pod")));
+    let fallback = if args.surge_policy() == Some(SurgePolicy::Preferred) {
+        "; if it cannot be created, the pod is evicted anyway"
+    } else {
+        ""
+    };
+    let surge = (moved > 0).then(|| format!("the replacement starts first for {}{fallback}", plural(moved, "pod")));
     Prompt::new(title).field("pods", list(names, MAX_PROMPT_NAMES)).fields("surge", surge).fields("stay", stay)
 }
 
@@ -205,8 +212,8 @@ async fn execute(
         let spec = EvictionSpec {
             targets: selected.targets,
             expected: selected.expected,
-            node: args.node.clone(),
-            moved: selected.moved,
+            nodes: args.nodes(),
+            surge: selected.surge,
             refused: selected.refused,
             mode: resolved.mode,
             fallback: resolved.fallback,
@@ -239,7 +246,7 @@ async fn execute(
 /// What a command that stops without any cleanup may leave, with self-contained kubectl commands.
 fn second_signal_message(args: &EvictArgs, session: &Session, plans: &[NamespacePlan]) -> String {
     let mut parts = vec!["stopped at once".to_owned()];
-    if args.surge {
+    if args.surge_policy().is_some() {
         parts.push("pods may be detached, and the same command finishes their move".to_owned());
     }
 

@@ -1,6 +1,6 @@
-//! `evict --node`: the pods of a cordoned node, by namespace.
+//! `evict --node`: the pods of cordoned nodes, by namespace.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::{SelectedPods, parse_arguments, replacement_warnings_by_owner};
 use super::{DryRun, EvictArgs};
@@ -15,10 +15,15 @@ use crate::error::{CommandError, CommandResult};
 
 const BARE_POD: &str = "it has no controller, so nothing would replace it; name it as pod/NAME to evict it";
 
+impl EvictArgs {
+    pub(super) fn nodes(&self) -> Vec<String> {
+        self.node.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect()
+    }
+}
+
 /// Has at least one namespace, so that an empty node gets a result too.
 pub(super) async fn select_pods(
     args: &EvictArgs,
-    node: &str,
     session: &Session,
     lifecycle: &KubeLifecycle,
 ) -> CommandResult<BTreeMap<String, SelectedPods>> {
@@ -30,17 +35,22 @@ pub(super) async fn select_pods(
     if let Some(selector) = &args.selector {
         selector::validate(lifecycle, default_namespace, selector).await?;
     }
-    require_cordon(args, node, session).await?;
-
     let labels = args.selector.as_deref().unwrap_or_default();
-    let mut on_node =
-        nodes::pods_on(&session.connection.read, node, session.connection_flags.namespace(), labels).await?;
+    let node_names = args.nodes();
+    let description = format!("{} {}", if node_names.len() == 1 { "node" } else { "nodes" }, node_names.join(", "));
+    let mut on_node = Vec::new();
+    for node in &node_names {
+        require_cordon(args, node, session).await?;
+        on_node.extend(
+            nodes::pods_on(&session.connection.read, node, session.connection_flags.namespace(), labels).await?,
+        );
+    }
     on_node.retain(|one| !selection::stays_on_node(&one.pod));
     for name in &names {
         match on_node.iter().filter(|one| *one.pod.target.name == **name).count() {
             0 => {
                 return Err(CommandError::refused(format!(
-                    "pod {name} is not among the pods to evict from node {node}"
+                    "pod {name} is not among the pods to evict from {description}"
                 )));
             }
             1 => {}
@@ -64,7 +74,7 @@ pub(super) async fn select_pods(
         let refused = bare.map(|pod| (pod.target.uid.clone(), BARE_POD.to_owned())).collect();
         selections.insert(
             namespace,
-            SelectedPods { refused, ..SelectedPods::new(targets, pods, format!("node {node}"), warnings) },
+            SelectedPods { refused, ..SelectedPods::new(targets, pods, description.clone(), warnings) },
         );
     }
     Ok(selections)

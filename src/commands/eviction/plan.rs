@@ -13,6 +13,7 @@ use crate::cluster::resources::pdbs::PdbList;
 use crate::commands::session::Session;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::surge::route::{Route, SurgePolicy, stay_message};
 use crate::core::model::pod::POD_TEMPLATE_HASH;
 use crate::core::preflight::PermissionPurpose;
 use crate::error::{CommandError, CommandResult};
@@ -29,12 +30,14 @@ pub(super) async fn plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
 ) -> CommandResult<Vec<NamespacePlan>> {
-    if args.surge && args.selector.as_ref().is_some_and(|selector| selector.contains(POD_TEMPLATE_HASH)) {
+    if args.surge_policy().is_some()
+        && args.selector.as_ref().is_some_and(|selector| selector.contains(POD_TEMPLATE_HASH))
+    {
         let message = format!("--surge removes the label {POD_TEMPLATE_HASH}, so a rerun would select other pods");
         return Err(CommandError::usage(message).hint("name the pods, or select them by other labels"));
     }
-    if let Some(node) = &args.node {
-        return plan_node(args, node, session, lifecycle).await;
+    if !args.node.is_empty() {
+        return plan_nodes(args, session, lifecycle).await;
     }
 
     let namespace = session.connection.namespace.clone();
@@ -47,15 +50,14 @@ pub(super) async fn plan(
 }
 
 /// A namespace that cannot be planned keeps its pods, and stops no other.
-async fn plan_node(
+async fn plan_nodes(
     args: &EvictArgs,
-    node: &str,
     session: &Session,
     lifecycle: &KubeLifecycle,
 ) -> CommandResult<Vec<NamespacePlan>> {
     let (mut plans, mut failed) = (Vec::new(), Vec::new());
     let mut first_error = None;
-    for (namespace, selected) in node::select_pods(args, node, session, lifecycle).await? {
+    for (namespace, selected) in node::select_pods(args, session, lifecycle).await? {
         let mut plan = NamespacePlan { namespace, resolved: ResolvedMode::fixed(Mode::Api), selected };
         let planning = async {
             plan.resolved = resolve_mode(args.mode, session, lifecycle, &plan.namespace).await?;
@@ -92,15 +94,20 @@ pub(super) fn warnings(plans: &[NamespacePlan]) -> Vec<String> {
 impl NamespacePlan {
     async fn add_moves(&mut self, args: &EvictArgs, session: &Session) -> CommandResult<()> {
         let pods = self.selected.pods.iter().filter(|pod| pod.deployment().is_some()).collect::<Vec<_>>();
-        if !args.surge || pods.is_empty() {
+        if args.surge_policy().is_none() || pods.is_empty() {
             return Ok(());
         }
-        let permissions = permissions_for(RbacFeature::Surge);
+        let mut permissions = permissions_for(RbacFeature::Surge);
+        permissions.retain(|permission| permission.required);
         session.preflight().require_permissions(&self.namespace, &permissions, PermissionPurpose::Run).await?;
 
-        let assessment = surge::assess(session, &self.namespace, &pods).await?;
-        self.selected.moved = assessment.moved;
-        self.selected.refused.extend(assessment.refused);
+        let surge = surge::plan(args, session, &self.namespace, &pods).await?;
+        for (uid, route) in &surge.routes {
+            if let Route::Stay(reason) = route {
+                self.selected.refused.insert(uid.clone(), stay_message(reason));
+            }
+        }
+        self.selected.surge = Some(surge);
         Ok(())
     }
 
@@ -112,6 +119,12 @@ impl NamespacePlan {
 
         let mut needing_surge = loss_warnings::causing_downtime(lifecycle, namespace, &unmoved, max_unavailable).await;
         let mut warnings = refusals(selected);
+        warnings.extend(without_surge(selected));
+        if args.surge_policy() == Some(SurgePolicy::Preferred) {
+            let moved = evicted.iter().filter(|pod| selected.is_moved(pod)).cloned().collect::<Vec<_>>();
+            warnings
+                .extend(loss_warnings::downtime_by_quota(session, lifecycle, namespace, &moved, max_unavailable).await);
+        }
         warnings.extend(loss_warnings::warnings(session, namespace, &evicted, &needing_surge).await);
         if resolved.mode == Mode::Api {
             warnings.extend(loss_warnings::skipped_responders(&evicted));
@@ -123,8 +136,8 @@ impl NamespacePlan {
         }
 
         let of_other_kinds = unmoved.iter().filter(|pod| pod.deployment().is_none()).collect::<Vec<_>>();
-        if !args.surge {
-            warnings.extend(surge::suggestion(session, namespace, needing_surge).await);
+        if args.surge_policy().is_none() {
+            warnings.extend(surge::suggestion(args, session, namespace, needing_surge).await);
         } else if !of_other_kinds.is_empty() {
             let names = format_pod_names(&of_other_kinds);
             warnings.push(format!("--surge moves only a Deployment's pods. These are evicted without it: {names}."));
@@ -141,6 +154,19 @@ fn refusals(selected: &SelectedPods) -> Vec<String> {
         }
     }
     by_reason.into_iter().map(|(reason, pods)| format!("{} will stay: {reason}.", format_pod_names(&pods))).collect()
+}
+
+fn without_surge(selected: &SelectedPods) -> Vec<String> {
+    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+    for pod in &selected.pods {
+        if let Some(Route::Evict(reason)) = selected.route(pod) {
+            by_reason.entry(reason).or_default().push(pod);
+        }
+    }
+    by_reason
+        .into_iter()
+        .map(|(reason, pods)| format!("{} will be evicted without a surge: {reason}.", format_pod_names(&pods)))
+        .collect()
 }
 
 async fn resolve_mode(

@@ -14,11 +14,12 @@ use crate::core::eviction::objects::{ControllerRef, TargetPod};
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
-use crate::core::eviction::surge::detachment::DeploymentId;
+use crate::core::eviction::surge::route::Route;
 use crate::core::model::pod::{PodUid, Target};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::lease::LeaseHolder;
+use crate::engine::eviction::SurgePlan;
 use crate::error::{CommandError, CommandResult};
 use crate::store::{RecordOwner, Store as _};
 
@@ -34,8 +35,7 @@ pub(super) struct SelectedPods {
     pub warnings: Vec<String>,
     /// With `--off-target`, what each workload's replacements must have.
     pub expected: Vec<ExpectedValues>,
-    /// The targets whose replacement starts first.
-    pub moved: BTreeMap<PodUid, DeploymentId>,
+    pub surge: Option<SurgePlan>,
     /// The targets that are left alone, with the reason.
     pub refused: BTreeMap<PodUid, String>,
 }
@@ -48,15 +48,7 @@ impl SelectedPods {
         warnings: Vec<String>,
     ) -> Self {
         pods.retain(|pod| targets.contains(&pod.target));
-        Self {
-            targets,
-            pods,
-            description,
-            warnings,
-            expected: Vec::new(),
-            moved: BTreeMap::new(),
-            refused: BTreeMap::new(),
-        }
+        Self { targets, pods, description, warnings, expected: Vec::new(), surge: None, refused: BTreeMap::new() }
     }
 
     pub(super) fn is_refused(&self, pod: &TargetPod) -> bool {
@@ -64,7 +56,11 @@ impl SelectedPods {
     }
 
     pub(super) fn is_moved(&self, pod: &TargetPod) -> bool {
-        self.moved.contains_key(&pod.target.uid) || pod.detachment.is_some()
+        matches!(self.route(pod), Some(Route::Surge(_))) || pod.detachment.is_some()
+    }
+
+    pub(super) fn route(&self, pod: &TargetPod) -> Option<&Route> {
+        self.surge.as_ref()?.routes.get(&pod.target.uid)
     }
 
     /// Adds another selection. A pod that both have is evicted once.

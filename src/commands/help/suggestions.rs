@@ -50,7 +50,7 @@ pub(crate) fn resolve_rollout_alias(words: &[OsString], parsed: Result<&Cli, &cl
     Some([&words[..at], &words[at + 1..]].concat())
 }
 
-/// Rewrites `--verify-startup MODE`, `-v N` and `-vN` to `FLAG=VALUE`. These values are optional, so without the `=`
+/// Rewrites `--verify-startup MODE`, `--surge WHEN`, `-v N` and `-vN` to `FLAG=VALUE`. These values are optional, so without the `=`
 /// clap would read them as a workload.
 pub(crate) fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -61,6 +61,7 @@ pub(crate) fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<O
         let text = word.to_str().filter(|_| !is_after_separator).unwrap_or_default();
         let is_value = match joined.last().and_then(|flag| flag.to_str()) {
             Some("--verify-startup") => text == "pod" || text == "replace",
+            Some("--surge") => text == "required" || text == "preferred",
             Some("-v" | "--v") => is_number(text),
             _ => false,
         };

@@ -106,6 +106,11 @@ impl WorkloadPods {
         })
     }
 
+    fn next_change(&self, now: Timestamp) -> Option<Timestamp> {
+        self.state?.view().filter(|view| !view.min_ready.is_zero())?;
+        self.available_times().filter(|at| *at > now).min()
+    }
+
     fn available(&self, now: Timestamp) -> usize {
         self.available_times().filter(|at| *at <= now).count()
     }
@@ -145,6 +150,10 @@ impl WorkloadPods {
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
     workloads: BTreeMap<ControllerRef, WorkloadPods>,
+    /// The workload of each tracked pod.
+    index: BTreeMap<PodUid, ControllerRef>,
+    /// See [`Self::take_changed`].
+    changed: BTreeSet<ControllerRef>,
     now: Timestamp,
 }
 
@@ -160,13 +169,29 @@ fn replaces_early(controller: &ControllerRef) -> bool {
 
 impl Availability {
     /// Sets the time at which `minReadySeconds` is judged.
-    pub(crate) const fn advance(&mut self, now: Timestamp) {
+    pub(crate) fn advance(&mut self, now: Timestamp) {
+        for (controller, workload) in &self.workloads {
+            if workload.next_change(self.now).is_some_and(|at| at <= now) {
+                self.changed.insert(controller.clone());
+            }
+        }
         self.now = now;
+    }
+
+    /// Notes that something of the pod's workload has changed.
+    pub(crate) fn touch(&mut self, uid: &PodUid) {
+        self.changed.extend(self.index.get(uid).cloned());
+    }
+
+    /// The pods of the workloads that have changed since the last call.
+    pub(crate) fn take_changed(&mut self) -> Vec<PodUid> {
+        let changed = std::mem::take(&mut self.changed);
+        changed.iter().flat_map(|controller| self.workloads[controller].pods.keys()).cloned().collect()
     }
 
     /// When the next ready pod becomes available.
     pub(crate) fn next_change(&self) -> Option<Timestamp> {
-        self.workloads.values().flat_map(WorkloadPods::available_times).filter(|at| *at > self.now).min()
+        self.workloads.values().filter_map(|workload| workload.next_change(self.now)).min()
     }
 
     /// Replaces the state with a full pod list. Only workloads that own a selected pod are tracked.
@@ -183,6 +208,7 @@ impl Availability {
         }
         let listed = pods.iter().map(|pod| &pod.target.uid).collect::<BTreeSet<_>>();
         self.workloads.values_mut().for_each(|workload| workload.pods.retain(|uid, _| listed.contains(uid)));
+        self.index.retain(|uid, _| listed.contains(uid));
         for pod in pods {
             self.insert(pod);
         }
@@ -197,8 +223,7 @@ impl Availability {
 
     /// A pod stays with its workload if it is orphaned, so that the rest of them are not evicted like bare pods.
     fn insert(&mut self, pod: &TargetPod) -> Option<&mut WorkloadPods> {
-        let holder = self.workloads.iter().find(|(_, workload)| workload.pods.contains_key(&pod.target.uid));
-        let controller = holder.map(|(controller, _)| controller).or(pod.controller.as_ref())?.clone();
+        let controller = self.index.get(&pod.target.uid).or(pod.controller.as_ref())?.clone();
         let workload = self.workloads.get_mut(&controller)?;
         let tracked = TrackedPod {
             name: pod.target.name.clone(),
@@ -213,11 +238,14 @@ impl Availability {
         };
         workload.pods.insert(pod.target.uid.clone(), tracked);
         workload.owners.extend(pod.direct_controller.clone().filter(|_| pod.terminated.is_none()));
+        self.index.insert(pod.target.uid.clone(), controller.clone());
+        self.changed.insert(controller);
         Some(workload)
     }
 
     pub(crate) fn remove(&mut self, uid: &PodUid) {
-        for workload in self.workloads.values_mut() {
+        self.touch(uid);
+        if let Some(workload) = self.index.remove(uid).and_then(|controller| self.workloads.get_mut(&controller)) {
             workload.pods.remove(uid);
         }
     }
@@ -284,7 +312,7 @@ impl Availability {
     }
 
     pub(crate) fn workload_of(&self, uid: &PodUid) -> Option<&ControllerRef> {
-        self.workloads.iter().find(|(_, workload)| workload.pods.contains_key(uid)).map(|(controller, _)| controller)
+        self.index.get(uid)
     }
 
     /// Like [`Self::missing`], for one workload.
@@ -307,12 +335,14 @@ impl Availability {
         let detached = workload.pods.iter().filter(serves).count();
         let available = workload.available(self.now);
 
-        let obstacle = match workload.replicas().find(|pod| pod.is_active && !pod.is_ready) {
+        let others = workload.pods.iter().filter(|(uid, pod)| *uid != moved && !pod.is_released).map(|(_, pod)| pod);
+        let unready = others.filter(|pod| pod.is_active && !pod.is_ready);
+        let obstacle = match unready.max_by_key(|pod| (pod.unschedulable.is_some(), pod.created_at)) {
             Some(TrackedPod { name, unschedulable: Some(message), .. }) => format!("cannot schedule {name}: {message}"),
             Some(pod) => format!("{} is not ready", pod.name),
             None if available < workload.ready() => "minReadySeconds has not passed".to_owned(),
             None if workload.state.is_none() => "reading its Deployment".to_owned(),
-            None => "no new pod yet; a refusal would be in its ReplicaSet's events".to_owned(),
+            None => "no new pod yet".to_owned(),
         };
         let deployment = workload.state.and_then(OwnerState::view);
 
@@ -322,11 +352,20 @@ impl Availability {
             .collect::<Vec<_>>();
         newest.sort_by_key(|pod| std::cmp::Reverse(pod.created_at));
         newest.truncate(detached + 1);
-        Replicas { deployment, newest, ready: workload.ready() + detached, available: available + detached, obstacle }
+        let is_unschedulable = workload.replicas().any(|pod| pod.is_active && pod.unschedulable.is_some());
+        Replicas {
+            deployment,
+            newest,
+            live: workload.live() + detached,
+            is_unschedulable,
+            ready: workload.ready() + detached,
+            available: available + detached,
+            obstacle,
+        }
     }
 
     fn pod(&self, uid: &PodUid) -> Option<&TrackedPod> {
-        self.workloads.values().find_map(|workload| workload.pods.get(uid))
+        self.workloads.get(self.index.get(uid)?)?.pods.get(uid)
     }
 
     /// Whether a workload's pod has outlasted its grace period. It then counts only as a missing replica, if it is one.
@@ -350,7 +389,16 @@ impl Availability {
 
     /// The unavailable counts while these pods are being evicted.
     pub(crate) fn unavailable<'a>(&self, evicting: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
-        let mut unavailable = UnavailablePods { missing: self.missing(), ..UnavailablePods::default() };
+        self.unavailable_with(self.missing(), evicting)
+    }
+
+    /// The same for some of the workloads, which lack `missing` replicas.
+    pub(crate) fn unavailable_with<'a>(
+        &self,
+        missing: usize,
+        evicting: impl Iterator<Item = &'a PodUid>,
+    ) -> UnavailablePods {
+        let mut unavailable = UnavailablePods { missing, ..UnavailablePods::default() };
         evicting.for_each(|uid| unavailable.add(self.reduces_availability(uid)));
         unavailable
     }

@@ -45,7 +45,7 @@ pub struct Started {
     /// Pod names in eviction order.
     pub pods: Vec<Box<str>>,
     pub max_unavailable: usize,
-    /// That of `--node`.
+    /// Those of `--node`, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
 }

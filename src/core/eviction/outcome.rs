@@ -10,6 +10,7 @@ use super::objects::ResponderView;
 use super::pod_state::PodState;
 use crate::core::base::exit::Exit;
 use crate::core::model::pod::PodUid;
+use crate::core::model::suggestion::Suggestion;
 
 /// The outcome for one pod.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -94,6 +95,12 @@ pub struct EvictResult {
     /// What is wrong with the workloads at the end, such as a replacement that cannot be scheduled.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Those of `--node`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+    /// The commands for the pods that a required surge has left.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub next: Vec<Suggestion>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -150,6 +157,7 @@ impl EvictResult {
         self.namespace = format!("{},{}", self.namespace, other.namespace);
         self.pods.extend(other.pods);
         self.warnings.extend(other.warnings);
+        self.next.extend(other.next);
 
         let (outcome, exit) = conclude(&self.pods, self.stopped.as_ref());
         Self { outcome, exit_code: exit.code(), ..self }

@@ -4,6 +4,7 @@
 mod namespaces;
 mod pod_slot;
 mod reconcile;
+pub(crate) mod router;
 mod tasks;
 mod watches;
 
@@ -11,6 +12,7 @@ pub(crate) use self::namespaces::{NamespaceEviction, evict_all};
 pub use self::tasks::EvictionTasks;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -22,7 +24,7 @@ use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::outcome::EvictStopReason;
-use crate::core::eviction::surge::detachment::DeploymentId;
+use crate::core::eviction::surge::route::Route;
 use crate::core::model::pod::{PodUid, Target};
 
 /// Receives the events of one `evict` call.
@@ -46,6 +48,12 @@ pub struct EvictionRunner<'a, L> {
     pub context: Option<String>,
 }
 
+/// What `--surge` has planned for the pods of Deployments.
+pub struct SurgePlan {
+    pub(crate) routes: BTreeMap<PodUid, Route>,
+    pub(crate) router: Arc<router::Router>,
+}
+
 /// The pods to evict, and how.
 pub struct EvictionSpec {
     /// In eviction order.
@@ -57,10 +65,9 @@ pub struct EvictionSpec {
     pub fallback: Result<(), String>,
     /// `None` if the caller limits unavailability itself.
     pub max_unavailable: Option<usize>,
-    /// The node that is being emptied. `max_unavailable` then applies to each workload.
-    pub node: Option<String>,
-    /// The targets whose replacement starts first.
-    pub moved: BTreeMap<PodUid, DeploymentId>,
+    /// The nodes that are being emptied. If there are any, `max_unavailable` applies to each workload.
+    pub nodes: Vec<String>,
+    pub surge: Option<SurgePlan>,
     /// The targets that are left alone, with the reason.
     pub refused: BTreeMap<PodUid, String>,
     /// When to withdraw the evictions that have not finished.

@@ -87,10 +87,7 @@ impl PodSlot {
 
     /// Whether the eviction has finished and no write remains to be sent or retried.
     pub(super) fn is_finished(&self) -> bool {
-        self.eviction.is_finished()
-            && !self.is_moving()
-            && !self.is_writing
-            && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
+        self.eviction.is_finished() && !self.is_moving() && !self.is_writing && (!self.dirty || self.keeps_failing())
     }
 
     /// Whether the eviction finished with the pod gone or terminated.
@@ -109,6 +106,10 @@ impl PodSlot {
             None if self.dirty => Some(Timestamp::MIN),
             None => self.requeue_at,
         }
+    }
+
+    pub(super) const fn keeps_failing(&self) -> bool {
+        self.failures > MAX_CLEANUP_RETRIES
     }
 
     pub(super) fn reset_backoff(&mut self) {

@@ -62,6 +62,9 @@ impl Summary {
             Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, headline(result));
         let mut lines = vec![first, Line::new()];
         lines.extend(self.context.as_deref().map(|context| field("context", text::sanitize(context).into_owned())));
+        if !result.nodes.is_empty() {
+            lines.push(field("nodes", result.nodes.join(", ")));
+        }
         lines.push(field("namespace", text::sanitize(&result.namespace).into_owned()));
         let took = self.started_at.map_or(String::new(), |started_at| format!(", in {}", text::age_at(started_at, at)));
         lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
@@ -106,7 +109,7 @@ impl Summary {
         };
     }
 
-    /// Suggested commands for pods that were not evicted because a responder was unresponsive.
+    /// Suggested commands for pods that were not evicted because a responder was unresponsive, or a surge was required.
     fn next_commands(&self, result: &EvictResult) -> Vec<Line> {
         let not_evicted = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
         let respond = |pod: &PodResult| {
@@ -118,6 +121,7 @@ impl Summary {
         if !next.is_empty() {
             next.push("or evict without responders: --mode api".to_owned());
         }
+        next.extend(result.next.iter().map(|command| self.flags.show(command.clone())));
         let label = |index| if index == 0 { "next" } else { "" };
         next.iter().enumerate().map(|(index, text)| field(label(index), text::sanitize(text).into_owned())).collect()
     }

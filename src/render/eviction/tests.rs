@@ -88,6 +88,8 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
         ("web-1", PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() }),
     ];
     let result = EvictResult {
+        nodes: Vec::new(),
+        next: Vec::new(),
         outcome: Outcome::PartlyEvicted,
         exit_code: 130,
         namespace: "shop".to_owned(),
@@ -207,6 +209,8 @@ fn an_unresponsive_responder_is_reported() {
     );
     let outcome = PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() };
     let result = EvictResult {
+        nodes: Vec::new(),
+        next: Vec::new(),
         outcome: Outcome::NotEvicted,
         exit_code: 8,
         namespace: "shop".to_owned(),

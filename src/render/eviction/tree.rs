@@ -72,7 +72,9 @@ impl Tree {
         }
         let mut lines = vec![line];
         if pod.state == PodState::Replacing {
-            lines.push(Line::new().with(TextStyle::Faint, format!("{trunk}  {}", wording::detail(pod))));
+            lines.extend(
+                obstacle_lines(pod).iter().map(|part| Line::new().with(TextStyle::Faint, format!("{trunk}  {part}"))),
+            );
         }
         if shows_responders(pod) {
             let next_index = pod.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
@@ -106,7 +108,19 @@ fn shows_responders(pod: &PodEvent) -> bool {
 
 /// The number of lines for a pod.
 fn line_count(pod: &PodEvent) -> usize {
-    1 + if shows_responders(pod) { pod.responders.len() } else { usize::from(pod.state == PodState::Replacing) }
+    if pod.state == PodState::Replacing {
+        return 1 + obstacle_lines(pod).len();
+    }
+    1 + if shows_responders(pod) { pod.responders.len() } else { 0 }
+}
+
+/// What a replacement waits for. Each of the scheduler's reasons has a line.
+fn obstacle_lines(pod: &PodEvent) -> Vec<String> {
+    const MAX_LINES: usize = 5;
+    let detail = wording::detail(pod);
+    let sentence = detail.split(". ").next().unwrap_or_default();
+    let parts = sentence.split_inclusive("available: ").flat_map(|part| part.split_inclusive(", "));
+    parts.take(MAX_LINES).map(|part| part.trim_end().to_owned()).collect()
 }
 
 /// Indexes of the most important pods that fit. They keep their original order so that rows do not jump.

@@ -21,7 +21,7 @@ pub struct Detachment {
     pub template_hash: String,
     /// The owner reference to its ReplicaSet.
     pub controller: Value,
-    /// How many of the Deployment's pods were ready.
+    /// How many of the Deployment's pods were ready, counting this one in any case.
     pub ready: usize,
     pub since: Timestamp,
 }
@@ -33,6 +33,23 @@ pub struct DeploymentId {
 }
 
 impl Detachment {
+    /// `None` unless a ReplicaSet controls the pod. `ready` counts the Deployment's pods.
+    pub(crate) fn of(
+        pod: &TargetPod,
+        deployment: DeploymentId,
+        revision: Option<u64>,
+        ready: usize,
+        now: Timestamp,
+    ) -> Option<Self> {
+        Some(Self {
+            deployment,
+            revision,
+            template_hash: pod.labels.get(POD_TEMPLATE_HASH)?.clone(),
+            controller: pod.owners.iter().find(|owner| owner["controller"] == true)?.clone(),
+            ready: ready + usize::from(!pod.ready),
+            since: now,
+        })
+    }
     pub(crate) fn replica_set(&self) -> &str {
         self.controller["name"].as_str().unwrap_or_default()
     }
@@ -45,15 +62,22 @@ impl Detachment {
 
     /// The Deployment becomes an owner that does not control the pod. Its ReplicaSet would not do, because a release may
     /// delete that.
-    pub(super) fn detach(&self, pod: &TargetPod) -> Write {
+    pub(crate) fn detach(&self, pod: &TargetPod) -> Write {
         let DeploymentId { name, uid } = &self.deployment;
         let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name, "uid": uid});
         self.write(pod, owner, &json!({POD_TEMPLATE_HASH: null, DETACHED: "true"}), Some(&json!(self).to_string()))
     }
 
     /// The ReplicaSet then deletes its surplus pod: see [`mark_as_surplus`].
-    pub(super) fn put_back(&self, pod: &TargetPod) -> Write {
-        self.write(pod, self.controller.clone(), &json!({POD_TEMPLATE_HASH: self.template_hash, DETACHED: null}), None)
+    ///
+    /// `OwnerReferencesPermissionEnforcement` lets few users set `blockOwnerDeletion`. Without that field, it asks for no
+    /// more than it did for detaching the pod.
+    pub(super) fn put_back(&self, pod: &TargetPod, may_block_owner: bool) -> Write {
+        let mut owner = self.controller.clone();
+        if let Some(fields) = owner.as_object_mut().filter(|_| !may_block_owner) {
+            fields.remove("blockOwnerDeletion");
+        }
+        self.write(pod, owner, &json!({POD_TEMPLATE_HASH: self.template_hash, DETACHED: null}), None)
     }
 
     fn write(&self, pod: &TargetPod, owner: Value, labels: &Value, annotation: Option<&str>) -> Write {

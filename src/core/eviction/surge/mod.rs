@@ -2,21 +2,24 @@
 //!
 //! | the pod is | its eviction is | next |
 //! |---|---|---|
-//! | in its ReplicaSet | queued | detach it, so that the ReplicaSet creates another |
-//! | detached | queued | evict it once enough other pods are available; give up at the progress deadline |
+//! | in its ReplicaSet | queued | ask for its route again, and detach it, so that the ReplicaSet creates another |
+//! | detached | queued | evict it once enough other pods are available; give up at the progress deadline, or if none can be created |
 //! | detached | under way | give up if they no longer are |
 //! | detached | given up | put it back; if its ReplicaSet would not keep it, evict it if it has been replaced |
 //!
 //! Each step follows from the pod, so any process can continue a move.
 
+pub(crate) mod creation;
 pub mod detachment;
-pub(crate) mod refusal;
+pub(crate) mod route;
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
+use self::creation::{CreationWatch, ExtraPods};
 use self::detachment::{DeploymentId, Detachment, mark_as_surplus};
+use self::route::{Route, SurgePolicy, stay_message};
 use super::availability::Availability;
 use super::objects::TargetPod;
 use super::owner::{OwnerState, OwnerView};
@@ -39,6 +42,10 @@ pub(crate) struct Replicas {
     pub available: usize,
     /// What keeps a replacement from being available.
     pub obstacle: String,
+    /// Like `ready`, with those that are not.
+    pub live: usize,
+    /// One of its pods finds no node.
+    pub is_unschedulable: bool,
     /// Its newest pods, one for each that is detached.
     pub newest: Vec<NewPod>,
 }
@@ -69,7 +76,8 @@ impl Owners {
         let (Some(deployment), Some(set)) = (self.deployment, self.replica_set) else { return false };
         let has_same_template = [detachment.revision, set.revision].contains(&deployment.revision);
         let is_recreated = set.created_at > pod.created_at && set.created_at.is_some_and(|at| detachment.precedes(at));
-        has_same_template && set.replicas > Some(0) && !is_recreated
+        // A Deployment that is scaled to zero wants just that.
+        (has_same_template && set.replicas > Some(0) && !is_recreated) || deployment.replicas == Some(0)
     }
 }
 
@@ -77,6 +85,14 @@ impl Owners {
 pub(crate) enum MoveStep {
     Wait,
     Write(Box<Write>),
+    /// For [`PodMove::on_deadline`].
+    Overdue,
+    /// For [`PodMove::on_route`].
+    ReadRoute,
+    /// For [`PodMove::on_creation_failure`].
+    ReadCreationFailure {
+        replica_set: Box<str>,
+    },
     /// For [`PodMove::on_owners`].
     ReadOwners {
         replica_set: Box<str>,
@@ -89,6 +105,13 @@ pub(crate) struct PodMove {
     pub deployment: DeploymentId,
     phase: Phase,
     was_detached: bool,
+    plan: MovePlan,
+    creation: CreationWatch,
+    /// [`Replicas::live`] before this process detached the pod.
+    pods_before: Option<usize>,
+    has_replacement: bool,
+    /// See [`Detachment::put_back`].
+    may_block_owner: bool,
     /// The last write, until the pod's watch has caught up with it.
     unseen: Option<UnseenWrite>,
     undo: Undo,
@@ -104,6 +127,18 @@ enum Phase {
     Queued,
     Started(Timestamp),
     Ended,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum MovePlan {
+    /// Much may have changed since the prompt.
+    Unconfirmed,
+    Surge,
+    /// Once the pod is in its ReplicaSet, it is evicted as any other.
+    PlainEviction,
+    Stay,
+    /// It stays because no node has taken its replacement.
+    NoNode,
 }
 
 /// The progress of a move that was given up.
@@ -150,11 +185,16 @@ pub(crate) fn is_stalled(pod: &TargetPod, pods: &[TargetPod], deployment: OwnerS
 }
 
 impl PodMove {
-    pub(crate) const fn new(deployment: DeploymentId) -> Self {
+    pub(crate) fn new(deployment: DeploymentId) -> Self {
         Self {
             deployment,
             phase: Phase::Queued,
             was_detached: false,
+            plan: MovePlan::Unconfirmed,
+            creation: CreationWatch::default(),
+            pods_before: None,
+            has_replacement: false,
+            may_block_owner: true,
             unseen: None,
             undo: Undo::OwnersUnread,
             marked: Vec::new(),
@@ -173,6 +213,72 @@ impl PodMove {
         matches!(self.phase, Phase::Started(_))
     }
 
+    pub(crate) fn is_queued(&self) -> bool {
+        self.phase == Phase::Queued
+    }
+
+    /// Whether the pod stays only because a surge was required.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.plan == MovePlan::Stay
+    }
+
+    pub(crate) fn has_found_no_node(&self) -> bool {
+        self.plan == MovePlan::NoNode
+    }
+
+    /// Gives up, unless it returns another route. An eviction would not help a replacement that fails to start.
+    pub(crate) fn on_deadline(
+        &mut self,
+        policy: SurgePolicy,
+        replicas: &Replicas,
+        eviction: &mut PodEviction,
+        now: Timestamp,
+    ) -> Option<Route> {
+        let seconds = replicas.progress_deadline().as_secs();
+        let reason = format!("no replacement within the progress deadline of {seconds}s: {}", replicas.obstacle);
+        if replicas.is_unschedulable {
+            if policy == SurgePolicy::Preferred && replicas.ready > 0 {
+                return Some(Route::Evict(format!("it has {reason}")));
+            }
+            self.plan = MovePlan::NoNode;
+        }
+        eviction.withdraw(&reason, now);
+        None
+    }
+
+    pub(crate) const fn requeue_at(&self) -> Option<Timestamp> {
+        self.creation.next_check
+    }
+
+    pub(crate) fn extra_pod(&self, eviction: &PodEviction) -> ExtraPods {
+        if !self.has_replacement {
+            ExtraPods::Never
+        } else if eviction.is_finished() {
+            ExtraPods::Earlier
+        } else {
+            ExtraPods::Now
+        }
+    }
+
+    pub(crate) fn on_route(&mut self, route: &Route, eviction: &mut PodEviction, now: Timestamp) {
+        self.plan = match route {
+            Route::Surge(_) => MovePlan::Surge,
+            Route::AlreadyDown(_) | Route::Evict(_) => MovePlan::PlainEviction,
+            Route::Stay(reason) => {
+                eviction.withdraw(&stay_message(reason), now);
+                MovePlan::Stay
+            }
+        };
+    }
+
+    /// The reason to end the surge, unless the failure may pass.
+    pub(crate) fn on_creation_failure(&mut self, failure: &str, others: ExtraPods, now: Timestamp) -> Option<String> {
+        let Phase::Started(since) = self.phase else { return None };
+        self.creation
+            .is_final(failure, others, since, now)
+            .then(|| format!("its replacement cannot be created: {failure}"))
+    }
+
     /// The last write has succeeded, or its precondition has failed. Either way, the pod has a newer version.
     pub(crate) fn on_answer(&mut self) {
         self.marked.extend(self.marking.take());
@@ -181,9 +287,14 @@ impl PodMove {
         }
     }
 
-    /// The last write was rejected, and may be tried again.
-    pub(crate) fn on_rejection(&mut self) {
-        self.unseen = None;
+    /// The last write was rejected. Returns whether the next try differs from it.
+    pub(crate) fn on_rejection(&mut self) -> bool {
+        let was_put_back = self.unseen.take().is_some() && self.was_detached;
+        was_put_back && std::mem::take(&mut self.may_block_owner)
+    }
+
+    pub(crate) const fn was_detached(&self) -> bool {
+        self.was_detached
     }
 
     /// Ends the move wherever it is.
@@ -204,6 +315,7 @@ impl PodMove {
         requesters: Requesters,
         now: Timestamp,
     ) -> MoveStep {
+        let next_check = self.creation.next_check.take();
         let Phase::Started(since) = self.phase else { return MoveStep::Wait };
         let is_queued = eviction.desired == DesiredEviction::Queued;
         let Some(pod) = pod.filter(|pod| pod.is_active() && !eviction.was_accepted()) else {
@@ -221,18 +333,27 @@ impl PodMove {
             return self.detach(eviction, pod, replicas, now);
         };
         self.was_detached = true;
+        let desired = replicas.deployment.and_then(|view| view.replicas).unwrap_or(usize::MAX);
+        self.has_replacement = replicas.live >= self.pods_before.unwrap_or(detachment.ready).min(desired);
+        // Its budget may never allow an eviction, but its ReplicaSet deletes it.
+        if replicas.deployment.is_some_and(|view| view.replicas == Some(0)) {
+            self.plan = MovePlan::PlainEviction;
+            return self.write(detachment.put_back(pod, self.may_block_owner), pod);
+        }
+
         let is_replaced = replicas.have_replaced(detachment);
-        let deadline = replicas.progress_deadline();
         match eviction.desired {
             DesiredEviction::Queued if is_replaced => return MoveStep::Evict,
-            DesiredEviction::Queued if elapsed(since, now) >= deadline => {
-                let (seconds, obstacle) = (deadline.as_secs(), &replicas.obstacle);
-                eviction
-                    .withdraw(&format!("no replacement within the progress deadline of {seconds}s: {obstacle}"), now);
+            DesiredEviction::Queued if self.plan == MovePlan::PlainEviction => {
+                return self.undo(pod, detachment, replicas);
             }
+            DesiredEviction::Queued if elapsed(since, now) >= replicas.progress_deadline() => return MoveStep::Overdue,
             // An earlier process has left a request, on which the cluster may act at any time.
             DesiredEviction::Queued if requesters.kapr && replicas.deployment.is_some() => {
                 eviction.withdraw(&format!("its replacement has not stayed ready: {}", replicas.obstacle), now);
+            }
+            DesiredEviction::Queued if !self.has_replacement => {
+                return self.watch_creation(next_check, detachment, now);
             }
             DesiredEviction::Evict if !is_replaced => {
                 eviction.withdraw(&format!("too few other pods have stayed ready: {}", replicas.obstacle), now);
@@ -247,17 +368,31 @@ impl PodMove {
         MoveStep::Wait
     }
 
+    fn watch_creation(&mut self, next_check: Option<Timestamp>, detachment: &Detachment, now: Timestamp) -> MoveStep {
+        self.creation.next_check = next_check;
+        if self.creation.is_due(now) {
+            MoveStep::ReadCreationFailure { replica_set: detachment.replica_set().into() }
+        } else {
+            MoveStep::Wait
+        }
+    }
+
     fn detach(&mut self, eviction: &mut PodEviction, pod: &TargetPod, replicas: &Replicas, now: Timestamp) -> MoveStep {
+        if self.plan == MovePlan::PlainEviction {
+            self.phase = Phase::Ended;
+            return MoveStep::Wait;
+        }
         if eviction.desired == DesiredEviction::Queued
             && !self.was_detached
             && let Some(OwnerView { revision, .. }) = replicas.deployment
-            && let Some(template_hash) = pod.labels.get(POD_TEMPLATE_HASH).cloned()
-            && let Some(controller) = pod.owners.iter().find(|owner| owner["controller"] == true).cloned()
+            && let Some(detachment) = Detachment::of(pod, self.deployment.clone(), revision, replicas.ready, now)
         {
-            let deployment = self.deployment.clone();
-            let detachment =
-                Detachment { deployment, revision, template_hash, controller, ready: replicas.ready, since: now };
-            return self.write(detachment.detach(pod), pod);
+            self.pods_before = Some(replicas.live);
+            return if self.plan == MovePlan::Surge {
+                self.write(detachment.detach(pod), pod)
+            } else {
+                MoveStep::ReadRoute
+            };
         }
 
         let reason = if self.was_detached {
@@ -274,11 +409,12 @@ impl PodMove {
         match &self.undo {
             Undo::OwnersUnread => MoveStep::ReadOwners { replica_set: detachment.replica_set().into() },
             Undo::OwnersRead(owners) if owners.would_keep(pod, detachment) => {
-                let mut replacements = replicas.newest.iter().filter(|new| detachment.precedes(new.created_at));
+                let mut replacements =
+                    replicas.newest.iter().filter(|new| self.has_replacement && detachment.precedes(new.created_at));
                 self.marking = replacements.find(|new| !self.marked.contains(&new.name)).map(|new| new.name.clone());
                 match &self.marking {
                     Some(name) => MoveStep::Write(Box::new(mark_as_surplus(name))),
-                    None => self.write(detachment.put_back(pod), pod),
+                    None => self.write(detachment.put_back(pod, self.may_block_owner), pod),
                 }
             }
             Undo::OwnersRead(_) if replicas.have_replaced(detachment) => {

@@ -26,7 +26,9 @@ enum Scope {
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// Starts as many evictions as `--max-unavailable` allows. Returns whether any started.
     pub(super) fn start_evictions(&mut self) -> bool {
-        if self.stopped.is_some() || !self.knows_desired_replicas() {
+        let has_queued =
+            self.pods.values().any(|slot| !slot.is_moving() && slot.eviction.desired == DesiredEviction::Queued);
+        if !has_queued || self.stopped.is_some() || !self.knows_desired_replicas() {
             return false;
         }
         let counts_as_evicting = |uid: &PodUid, slot: &PodSlot| {
@@ -35,7 +37,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             self.is_progressing(slot) || has_stale_readiness
         };
         let evicting = self.pods.iter().filter(|(uid, slot)| counts_as_evicting(uid, slot)).map(|(uid, _)| uid);
-        let evicting = evicting.cloned().collect::<Vec<_>>();
+        let mut evicting_by_scope = BTreeMap::<_, Vec<_>>::new();
+        for uid in evicting {
+            evicting_by_scope.entry(self.scope_of(uid)).or_default().push(uid.clone());
+        }
         let mut by_scope = BTreeMap::new();
         let (mut has_started, now) = (false, self.runner.clock.now());
         let is_queued = |uid: &&PodUid| {
@@ -46,15 +51,19 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         // Resume the evictions of an earlier process first.
         queued.sort_by_key(|(has_request, _)| !has_request);
         for (has_request, uid) in queued {
-            let unavailable =
-                by_scope.entry(self.scope_of(&uid)).or_insert_with(|| self.unavailable_beside(&uid, evicting.iter()));
+            let unavailable = by_scope.entry(self.scope_of(&uid)).or_insert_with_key(|scope| {
+                self.unavailable_beside(&uid, evicting_by_scope.get(scope).into_iter().flatten())
+            });
             let Some(slot) = self.pods.get_mut(&uid) else { continue };
             let observation = self.cache.observe(&slot.eviction.target, now);
             // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
             // evicting.
             let is_exempt = observation.is_terminated() || (has_request && self.spec.mode == Mode::Request);
-            // An unready pod serves nothing, so it need not wait for its replacement.
-            let pod_move = if self.availability.is_ready(&uid) { slot.pod_move.as_mut() } else { None };
+            // Pods that are already down, as on a node that is not ready, do not wait for each other.
+            let is_down = !self.availability.reduces_availability(&uid);
+            let is_exempt = is_exempt || (is_down && (slot.pod_move.is_some() || !self.spec.nodes.is_empty()));
+
+            let pod_move = slot.pod_move.as_mut().filter(|pod_move| pod_move.is_queued());
             let reduces_availability = pod_move.is_none() && self.availability.reduces_availability(&uid);
             let is_allowed = self.spec.max_unavailable.is_none_or(|max| unavailable.allows(reduces_availability, max));
             if !is_exempt && !is_allowed {
@@ -84,7 +93,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn scope_of(&self, uid: &PodUid) -> Scope {
-        if self.spec.node.is_none() {
+        if self.spec.nodes.is_empty() {
             return Scope::All;
         }
         if let Some(workload) = self.availability.workload_of(uid) {
@@ -98,13 +107,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// What counts against the bound of this pod.
     fn unavailable_beside<'a>(&self, uid: &PodUid, evicting: impl Iterator<Item = &'a PodUid>) -> UnavailablePods {
         let scope = self.scope_of(uid);
-        let mut unavailable = self.availability.unavailable(evicting.filter(|other| self.scope_of(other) == scope));
-        unavailable.missing = match &scope {
-            Scope::All => unavailable.missing,
+        let evicting = evicting.filter(|other| self.scope_of(other) == scope);
+        let missing = match &scope {
+            Scope::All => return self.availability.unavailable(evicting),
             Scope::Workload(workload) => self.availability.missing_of(workload),
             Scope::OtherOwner(_) => 0,
         };
-        unavailable
+        self.availability.unavailable_with(missing, evicting)
     }
 
     /// Whether our request for this pod already exists.

@@ -12,14 +12,29 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let stopped = self.stopped.take().map(|(stop, _)| stop);
         let (outcome, exit) = conclude(&pods, stopped.as_ref());
         let namespace = self.runner.namespace.clone();
-        let is_short = outcome != Outcome::Evicted && self.knows_desired_replicas() && self.availability.missing() > 0;
+        let is_unplanned = outcome != Outcome::Evicted || !self.fallbacks.is_empty();
+        let is_short = is_unplanned && self.knows_desired_replicas() && self.availability.missing() > 0;
         let shortage =
             is_short.then(|| format!("pods of the selected workloads: {}", self.availability.describe_readiness()));
         let arrivals = self.arrivals.iter().filter(|pod| self.availability.workload_of(&pod.uid).is_some());
         let arrivals = arrivals.map(|pod| format!("{} is on the node too, and stays there", pod.name));
-        let warnings = shortage.into_iter().chain(self.availability.unschedulable()).chain(arrivals).collect();
-        let result =
-            EvictResult { outcome, exit_code: exit.code(), namespace, mode: self.spec.mode, stopped, pods, warnings };
+        let warnings = shortage
+            .into_iter()
+            .chain(self.availability.unschedulable())
+            .chain(arrivals)
+            .chain(self.fallbacks.values().cloned())
+            .collect();
+        let result = EvictResult {
+            outcome,
+            exit_code: exit.code(),
+            namespace,
+            mode: self.spec.mode,
+            stopped,
+            pods,
+            warnings,
+            nodes: self.spec.nodes.clone(),
+            next: Vec::from_iter(self.eviction_of_left_pods()),
+        };
         self.emit(&Event::Result(Box::new(result.clone())));
         result
     }

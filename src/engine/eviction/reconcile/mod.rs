@@ -9,6 +9,7 @@ mod surge;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use jiff::Timestamp;
@@ -34,12 +35,16 @@ use crate::core::eviction::outcome::{EvictResult, EvictStopReason, PodEvictionOu
 use crate::core::eviction::requester::{DesiredEviction, PodEviction};
 use crate::core::eviction::status::pod_event;
 use crate::core::eviction::surge::PodMove;
+use crate::core::eviction::surge::route::Route;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::{PodUid, Target};
 use crate::engine::sleep_until_deadline;
 
 /// Timeout for withdrawing all evictions after the command begins to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The most inputs that one reconcile follows.
+const MAX_BATCH: usize = 500;
 
 struct EvictionLoop<'a, L> {
     runner: &'a EvictionRunner<'a, L>,
@@ -57,14 +62,16 @@ struct EvictionLoop<'a, L> {
     is_disconnected: bool,
     /// Other pods of the selected workloads on the node that is being emptied.
     arrivals: BTreeSet<Target>,
+    /// For each pod that was to surge and is evicted without, the warning that says why.
+    fallbacks: BTreeMap<PodUid, String>,
     /// Why and when the command began to stop early.
     stopped: Option<(EvictStopReason, Timestamp)>,
 }
 
 impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
-    pub(super) fn started(&self, EvictionSpec { targets, mode, max_unavailable, node, .. }: &EvictionSpec) -> Started {
+    pub(super) fn started(&self, EvictionSpec { targets, mode, max_unavailable, nodes, .. }: &EvictionSpec) -> Started {
         Started {
-            node: node.clone(),
+            node: (!nodes.is_empty()).then(|| nodes.join(",")),
             context: self.context.clone(),
             namespace: self.namespace.clone(),
             operator: self.operator.clone(),
@@ -88,7 +95,11 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
         let mut watches = Watches::open(self.lifecycle, &self.namespace, &spec);
         let slot = |target: &Target| {
             let mut slot = PodSlot::new(self.new_eviction(target, *mode));
-            slot.pod_move = spec.moved.get(&target.uid).cloned().map(PodMove::new);
+            if let Some(Route::Surge(deployment) | Route::AlreadyDown(deployment)) =
+                spec.surge.as_ref().and_then(|surge| surge.routes.get(&target.uid))
+            {
+                slot.pod_move = Some(PodMove::new(deployment.clone()));
+            }
             if let Some(message) = spec.refused.get(&target.uid).cloned() {
                 slot.eviction.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
             }
@@ -108,6 +119,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             replica_poll: ReplicaPoll::default(),
             is_disconnected: false,
             arrivals: BTreeSet::new(),
+            fallbacks: BTreeMap::new(),
             stopped: None,
         };
         state.run(&mut watches).await;
@@ -128,22 +140,32 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 return;
             }
             let wake = self.requeue_after(now).map(|wait| Instant::now() + wait);
-            tokio::select! {
-                biased;
-                Some(stop) = self.spec.stops.recv(), if self.stopped.is_none() => self.stop(stop),
-                () = sleep_until_deadline(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
-                Some(response) = self.in_flight.next() => self.on_response(response),
-                Some(change) = watches.pods.next() => self.on_pod_event(change),
-                Some(change) = watches.requests.next() => {
-                    let (replace, update) = (EvictionCache::replace_requests, EvictionCache::update_request);
-                    self.on_object_event(change, replace, update, |request| &request.target.uid);
+            self.take_input(watches, wake).await;
+            for _ in 0..MAX_BATCH {
+                if self.take_input(watches, None).now_or_never().is_none() {
+                    break;
                 }
-                Some(change) = watches.evictions.next() => {
-                    let (replace, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
-                    self.on_object_event(change, replace, update, |eviction| &eviction.target.uid);
-                }
-                () = sleep_until_deadline(wake) => {}
             }
+        }
+    }
+
+    /// Cancel safe.
+    async fn take_input(&mut self, watches: &mut Watches, wake: Option<Instant>) {
+        tokio::select! {
+            biased;
+            Some(stop) = self.spec.stops.recv(), if self.stopped.is_none() => self.stop(stop),
+            () = sleep_until_deadline(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
+            Some(response) = self.in_flight.next() => self.on_response(response),
+            Some(change) = watches.pods.next() => self.on_pod_event(change),
+            Some(change) = watches.requests.next() => {
+                let (replace, update) = (EvictionCache::replace_requests, EvictionCache::update_request);
+                self.on_object_event(change, replace, update, |request| &request.target.uid);
+            }
+            Some(change) = watches.evictions.next() => {
+                let (replace, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
+                self.on_object_event(change, replace, update, |eviction| &eviction.target.uid);
+            }
+            () = sleep_until_deadline(wake) => {}
         }
     }
 
@@ -203,8 +225,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.check_controllers(now);
         self.release_holds();
         self.cancel_later_moves(now);
-        // A move depends on the other pods of its workload.
-        self.pods.values_mut().for_each(|slot| slot.dirty |= slot.is_moving());
+        self.wake_affected_moves();
         self.start_evictions();
         self.reconcile_due(now);
         // A pod that finished without a write lets the next eviction start, and no event would trigger that.
@@ -220,7 +241,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn reconcile_due(&mut self, now: Timestamp) {
-        let due = self.eviction_order().filter(|uid| self.pods.get(uid).is_some_and(|slot| slot.is_due(now))).cloned();
+        let due = self.pods.iter().filter(|(_, slot)| slot.is_due(now)).map(|(uid, _)| uid).collect::<BTreeSet<_>>();
+        let due = self.eviction_order().filter(|uid| due.contains(uid)).take(due.len()).cloned();
         for uid in due.collect::<Vec<_>>() {
             self.reconcile_pod(&uid, now);
         }
@@ -240,7 +262,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let observation = self.cache.observe(&slot.eviction.target, now);
             let step = slot.eviction.reconcile(&observation);
             let must_undo_move = slot.is_moving() && slot.eviction.is_finished() && !was_finished;
-            (slot.dirty, slot.requeue_at) = (must_undo_move, step.next.requeue_at);
+            let move_due = slot.pod_move.as_ref().and_then(PodMove::requeue_at);
+            (slot.dirty, slot.requeue_at) = (must_undo_move, step.next.requeue_at.into_iter().chain(move_due).min());
             let is_stalled =
                 self.spec.mode == Mode::Request && slot.eviction.is_in_flight() && controller::is_stalled(&observation);
             slot.track_stall(is_stalled, &observation);
@@ -275,11 +298,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     fn on_write_response(&mut self, uid: &PodUid, write: &Write, written: LifecycleWriteResult) {
         let now = self.runner.clock.now();
+        if matches!(write, Write::PatchPod { .. }) {
+            self.on_pod_patch(uid, &written, now);
+        }
         let Some(slot) = self.pods.get_mut(uid) else { return };
         (slot.is_writing, slot.is_deleting, slot.dirty) = (false, false, true);
-        if matches!(write, Write::PatchPod { .. }) {
-            slot.on_pod_patch(&written, now);
-        }
         let is_same_version =
             |version: &str| write.object().is_some_and(|object| object.version.as_deref() == Some(version));
         match written {
@@ -366,7 +389,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             self.stop(reason);
         }
         let Some(slot) = self.pods.get_mut(&pod.target.uid) else {
-            if pod.is_active() && pod.node.is_some() && pod.node.as_deref() == self.spec.node.as_deref() {
+            if pod.is_active() && self.spec.nodes.iter().any(|node| pod.node.as_deref() == Some(node)) {
                 self.arrivals.insert(pod.target);
             }
             return;

@@ -17,8 +17,10 @@ use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::surge::Owners;
+use crate::core::eviction::surge::route::Route;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
+use crate::engine::EngineError;
 use crate::engine::eviction::pod_slot::PodSlot;
 use crate::engine::eviction::watches::Watches;
 
@@ -41,6 +43,8 @@ pub(super) enum ApiResponse {
     Written(PodUid, Box<(Write, LifecycleWriteResult)>),
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
     MoveOwners(PodUid, Result<Box<Owners>, ClusterError>),
+    Route(PodUid, Result<Route, EngineError>),
+    CreationFailure(PodUid, Option<String>),
     DesiredReplicas(Result<Vec<OwnerReading>, ClusterError>),
 }
 
@@ -78,6 +82,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 }
             }
             ApiResponse::MoveOwners(uid, read) => self.on_move_owners(&uid, read, now),
+            ApiResponse::Route(uid, route) => self.on_route(&uid, route, now),
+            ApiResponse::CreationFailure(uid, failure) => self.on_creation_failure(&uid, failure.as_deref(), now),
             ApiResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
         }
     }
@@ -164,22 +170,28 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 }
             }
         }
+        // This is also when a move notices its progress deadline.
+        self.pods.values_mut().for_each(|slot| slot.dirty |= slot.is_moving());
         self.replica_poll.due = Some(after(now, POLL_INTERVAL));
     }
 
     /// Stops if only pods that may never be replaced keep the evictions waiting. Continuing instead would take down a
     /// workload whose controller is broken.
     fn limit_wait_for_creation(&mut self, now: Timestamp) {
+        if self.pods.values().any(|slot| self.is_progressing(slot)) {
+            self.replica_poll.give_up_at = None;
+            return;
+        }
+
         let (count, owners) = self.availability.unreplaced();
-        let is_evicting = self.pods.values().any(|slot| self.is_progressing(slot));
-        if is_evicting || self.spec.max_unavailable.is_none_or(|max| count < max) {
+        if self.spec.max_unavailable.is_none_or(|max| count < max) {
             self.replica_poll.give_up_at = None;
         } else if *self.replica_poll.give_up_at.get_or_insert(after(now, CREATION_TIMEOUT)) <= now {
             let (owners, seconds) = (owners.join(", "), CREATION_TIMEOUT.as_secs());
             let message = format!(
                 "{owners} created no replacement within {seconds}s; check its events, or if none is expected, raise --max-unavailable"
             );
-            if self.spec.node.is_none() {
+            if self.spec.nodes.is_empty() {
                 return self.stop(EvictStopReason::Refused { message });
             }
             self.replica_poll.give_up_at = None;

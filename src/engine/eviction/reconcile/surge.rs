@@ -1,5 +1,7 @@
 //! Performs the steps that `core::eviction::surge` decides.
 
+use std::sync::Arc;
+
 use jiff::Timestamp;
 
 use super::EvictionLoop;
@@ -7,17 +9,33 @@ use super::polling::ApiResponse;
 use crate::cluster::ClusterError;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
+use crate::core::base::level::Level;
 use crate::core::eviction::event::PodEvent;
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{OwnerRef, RequestView};
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
-use crate::core::eviction::surge::{MoveStep, Owners, Replicas, Requesters};
+use crate::core::eviction::surge::creation::ExtraPods;
+use crate::core::eviction::surge::route::{Route, SurgePolicy, rejected_detachment};
+use crate::core::eviction::surge::{MoveStep, Owners, PodMove, Replicas, Requesters};
 use crate::core::model::pod::PodUid;
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadKind;
+use crate::engine::EngineError;
 use crate::engine::eviction::pod_slot::PodSlot;
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
+    /// A move depends on the other pods of its workload, and on their evictions.
+    pub(super) fn wake_affected_moves(&mut self) {
+        for (uid, _) in self.pods.iter().filter(|(_, slot)| slot.dirty && !slot.is_writing) {
+            self.availability.touch(uid);
+        }
+        for uid in self.availability.take_changed() {
+            self.pods.entry(uid).and_modify(|slot| slot.dirty |= slot.is_moving());
+        }
+    }
+
     /// `None` unless the pod is being moved.
     pub(super) fn replicas_of(&self, uid: &PodUid) -> Option<Replicas> {
         let stays = |other: &PodUid| {
@@ -35,6 +53,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Returns whether it has sent a request for the pod.
     pub(super) fn advance_move(&mut self, uid: &PodUid, replicas: &Replicas, now: Timestamp) -> bool {
+        let policy = self.surge_policy();
         let Some(slot) = self.pods.get_mut(uid) else { return false };
         let Some(pod_move) = &mut slot.pod_move else { return false };
         let observation = self.cache.observe(&slot.eviction.target, now);
@@ -45,6 +64,18 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
         match pod_move.next(&mut slot.eviction, observation.pod, replicas, requesters, now) {
             MoveStep::Wait => false,
+            MoveStep::Overdue => {
+                let route = pod_move.on_deadline(policy, replicas, &mut slot.eviction, now);
+                route.is_some_and(|route| {
+                    self.follow(uid, &route, now);
+                    self.advance_move(uid, replicas, now)
+                })
+            }
+            MoveStep::ReadRoute => self.read_route(uid, now),
+            MoveStep::ReadCreationFailure { replica_set } => {
+                self.read_creation_failure(uid, replica_set);
+                false
+            }
             MoveStep::Evict => {
                 if slot.eviction.is_finished() {
                     slot.eviction = self.runner.new_eviction(&slot.eviction.target, self.spec.mode);
@@ -78,6 +109,116 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
     }
 
+    fn read_route(&mut self, uid: &PodUid, now: Timestamp) -> bool {
+        let (Some(surge), Some(slot)) = (&self.spec.surge, self.pods.get_mut(uid)) else { return false };
+        let Some(pod) = self.cache.observe(&slot.eviction.target, now).pod.cloned() else { return false };
+        let (router, uid) = (Arc::clone(&surge.router), uid.clone());
+
+        slot.is_writing = true;
+        let read = async move { router.route(&*router.reader().await?, &pod, None).await };
+        self.in_flight.push(Box::pin(async move { ApiResponse::Route(uid, read.await) }));
+        true
+    }
+
+    pub(super) fn on_route(&mut self, uid: &PodUid, read: Result<Route, EngineError>, now: Timestamp) {
+        let Some(slot) = self.pods.get_mut(uid) else { return };
+        slot.is_writing = false;
+        if read.is_err() && !slot.keeps_failing() {
+            return slot.back_off(now);
+        }
+
+        slot.reset_backoff();
+        // The prompt has promised a surge, so a failed read is no reason for downtime.
+        let route = read.unwrap_or_else(|error| Route::Stay(format!("it cannot be checked: {error}")));
+        let is_last_ready =
+            self.availability.is_ready(uid) && self.replicas_of(uid).is_some_and(|replicas| replicas.ready <= 1);
+        self.follow(uid, &route.after_prompt(is_last_ready), now);
+    }
+
+    fn follow(&mut self, uid: &PodUid, route: &Route, now: Timestamp) {
+        let Some(PodSlot { pod_move: Some(pod_move), eviction, dirty, .. }) = self.pods.get_mut(uid) else { return };
+        *dirty = true;
+        if eviction.desired != DesiredEviction::Queued {
+            return;
+        }
+
+        pod_move.on_route(route, eviction, now);
+        if let Route::Evict(reason) = route {
+            let message = format!("{} has to do without a surge, because {reason}", eviction.target.name);
+            self.fallbacks.insert(uid.clone(), message.clone());
+            self.notice(Level::Warning, message);
+        }
+    }
+
+    fn end_surge(&mut self, uid: &PodUid, reason: String, now: Timestamp) {
+        self.follow(uid, &self.surge_policy().without_surge(reason), now);
+    }
+
+    fn surge_policy(&self) -> SurgePolicy {
+        self.spec.surge.as_ref().map_or(SurgePolicy::Required, |surge| surge.router.policy)
+    }
+
+    fn read_creation_failure(&mut self, uid: &PodUid, replica_set: Box<str>) {
+        let Some(surge) = &self.spec.surge else { return };
+        let (router, uid) = (Arc::clone(&surge.router), uid.clone());
+        self.in_flight.push(Box::pin(async move {
+            ApiResponse::CreationFailure(uid, router.creation_failure(&replica_set).await)
+        }));
+    }
+
+    pub(super) fn on_creation_failure(&mut self, uid: &PodUid, failure: Option<&str>, now: Timestamp) {
+        let Some(failure) = failure else { return };
+        let others = self.pods.iter().filter(|(other, _)| *other != uid);
+        let others = others.filter_map(|(_, slot)| Some(slot.pod_move.as_ref()?.extra_pod(&slot.eviction))).max();
+
+        let Some(pod_move) = self.pods.get_mut(uid).and_then(|slot| slot.pod_move.as_mut()) else { return };
+        if let Some(reason) = pod_move.on_creation_failure(failure, others.unwrap_or(ExtraPods::Never), now) {
+            self.end_surge(uid, reason, now);
+        }
+    }
+
+    pub(super) fn on_pod_patch(&mut self, uid: &PodUid, written: &LifecycleWriteResult, now: Timestamp) {
+        let Some(PodSlot { pod_move: Some(pod_move), eviction, .. }) = self.pods.get_mut(uid) else { return };
+        match written {
+            LifecycleWriteResult::Unknown { .. } => {}
+            LifecycleWriteResult::Refused { message, class } => {
+                // The loop gives a 403 time to pass.
+                if pod_move.on_rejection() || *class == ApiErrorClass::Unauthorized {
+                    return;
+                }
+                if !pod_move.was_detached() {
+                    return self.end_surge(uid, rejected_detachment(message), now);
+                }
+                pod_move.abandon(message);
+                eviction.withdraw(message, now);
+            }
+            _ => pod_move.on_answer(),
+        }
+    }
+
+    /// The command for the pods that stay because they, or others of their Deployment, could not surge.
+    pub(super) fn eviction_of_left_pods(&self) -> Option<Suggestion> {
+        let routes = &self.spec.surge.as_ref()?.routes;
+        let moves = self.pods.values().filter_map(|slot| slot.pod_move.as_ref());
+        // Another surge would wait for a node again.
+        let surge = if moves.clone().any(PodMove::has_found_no_node) { "" } else { " --surge=preferred" };
+        let refused = moves
+            .filter(|pod_move| pod_move.is_refused() || pod_move.has_found_no_node())
+            .map(|pod_move| &pod_move.deployment)
+            .collect::<Vec<_>>();
+
+        let mut evict = Suggestion::kapr("evict").in_namespace(&self.runner.namespace);
+        for (uid, slot) in self.eviction_order().filter_map(|uid| self.pods.get_key_value(uid)) {
+            let was_refused_later =
+                slot.pod_move.as_ref().is_some_and(|pod_move| refused.contains(&&pod_move.deployment));
+            if !slot.is_evicted() && (was_refused_later || matches!(routes.get(uid), Some(Route::Stay(_)))) {
+                evict = evict.operand(format!("pod/{}", slot.eviction.target.name));
+            }
+        }
+        let mode = if self.spec.mode == Mode::Api { " --mode api" } else { "" };
+        evict.has_operands().then(|| evict.with_flags(surge).with_flags(mode))
+    }
+
     pub(super) fn on_move_owners(&mut self, uid: &PodUid, read: Result<Box<Owners>, ClusterError>, now: Timestamp) {
         let Some(slot) = self.pods.get_mut(uid) else { return };
         slot.is_writing = false;
@@ -94,6 +235,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     pub(super) fn cancel_later_moves(&mut self, now: Timestamp) {
         let given_up = self.pods.values().filter(|slot| slot.is_moving() && slot.eviction.is_finished());
         let failed = given_up.filter_map(|slot| Some(slot.pod_move.as_ref()?.deployment.clone())).collect::<Vec<_>>();
+        if failed.is_empty() {
+            return;
+        }
+
         for slot in self.pods.values_mut() {
             let is_queued = !slot.is_moving() && slot.eviction.desired == DesiredEviction::Queued;
             if is_queued && slot.pod_move.as_ref().is_some_and(|later| failed.contains(&later.deployment)) {
@@ -119,25 +264,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 }
 
 impl PodSlot {
-    pub(super) fn on_pod_patch(&mut self, written: &LifecycleWriteResult, now: Timestamp) {
-        let Some(pod_move) = &mut self.pod_move else { return };
-        match written {
-            LifecycleWriteResult::Unknown { .. } => {}
-            LifecycleWriteResult::Refused { message, class } => {
-                pod_move.on_rejection();
-                // The loop gives a 403 time to pass.
-                if *class != ApiErrorClass::Unauthorized {
-                    pod_move.abandon(message);
-                    self.eviction.withdraw(message, now);
-                }
-            }
-            _ => pod_move.on_answer(),
-        }
-    }
-
     /// Shows a queued pod as waiting for its replacement.
     pub(super) fn with_move(&self, event: PodEvent, replicas: Option<&Replicas>) -> PodEvent {
-        let (PodState::Queued, Some(replicas)) = (event.state, replicas) else { return event };
+        let (PodState::Queued, Some(replicas)) = (event.state, replicas.filter(|_| self.is_moving())) else {
+            return event;
+        };
         let last = self.last_event.as_ref().filter(|last| last.state == PodState::Replacing);
         let since = last.map_or(event.since, |last| last.since);
         PodEvent { state: PodState::Replacing, since, message: replicas.obstacle.clone(), ..event }

@@ -1,0 +1,170 @@
+//! How a Deployment's pod moves under `--surge`. The dry run, the prompt and the run all ask [`SurgeFacts::route`].
+
+use serde_json::Value;
+
+use crate::core::eviction::budget::BudgetView;
+use crate::core::eviction::budget::budget_block;
+use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::surge::detachment::DeploymentId;
+use crate::core::model::pod::POD_TEMPLATE_HASH;
+
+const HOSTNAME: &str = "kubernetes.io/hostname";
+
+/// What becomes of a pod that cannot surge.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SurgePolicy {
+    /// It stays.
+    Required,
+    /// It is evicted.
+    Preferred,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Route {
+    Surge(DeploymentId),
+    /// It serves nothing now, and no budget keeps it, so it need not wait for its replacement.
+    AlreadyDown(DeploymentId),
+    /// With the reason against a surge.
+    Evict(String),
+    Stay(String),
+}
+
+/// A required scheduling rule by which a detached pod bears on its replacement.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct PlacementRule {
+    pub kind: RuleKind,
+    pub topology_key: String,
+    /// It counts the pods of another Deployment too.
+    pub is_shared: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RuleKind {
+    Spread,
+    AntiAffinity,
+}
+
+impl Route {
+    /// For a pod that was to surge. It does not get downtime of which the prompt has said nothing.
+    pub(crate) fn after_prompt(self, is_last_ready: bool) -> Self {
+        match self {
+            Self::Evict(reason) if is_last_ready => Self::Stay(reason),
+            Self::Surge(_) | Self::AlreadyDown(_) | Self::Evict(_) | Self::Stay(_) => self,
+        }
+    }
+}
+
+impl SurgePolicy {
+    pub(crate) const fn without_surge(self, reason: String) -> Route {
+        match self {
+            Self::Required => Route::Stay(reason),
+            Self::Preferred => Route::Evict(reason),
+        }
+    }
+}
+
+pub(crate) fn stay_message(reason: &str) -> String {
+    format!("--surge cannot move it, because {reason}")
+}
+
+/// What decides about one pod.
+#[derive(Default)]
+pub(crate) struct SurgeFacts {
+    /// `spec.strategy` of its Deployment.
+    pub strategy: Value,
+    /// Its `PersistentVolumeClaim`s.
+    pub claims: Vec<Value>,
+    /// An object, as `Kind name`, whose selector tells the pod from a detached one.
+    pub selected_by_hash: Option<String>,
+    /// A controller, as `Kind name`, whose selector matches a detached pod.
+    pub adopter: Option<String>,
+    pub budgets: Vec<BudgetView>,
+    pub active_run: Option<u32>,
+    pub replicas: u64,
+    pub rules: Vec<PlacementRule>,
+    /// Its node takes no new pod.
+    pub is_node_emptied: bool,
+    /// The answer to a dry run of the write that detaches it, if that was sent and rejected.
+    pub rejection: Option<String>,
+}
+
+impl SurgeFacts {
+    pub(crate) fn route(&self, pod: &TargetPod, deployment: DeploymentId, policy: SurgePolicy) -> Route {
+        if let Some(reason) = self.refusal() {
+            return policy.without_surge(reason);
+        }
+        if !pod.ready && budget_block(pod, &self.budgets).is_none() {
+            return Route::AlreadyDown(deployment);
+        }
+
+        let misplacement = self.rules.iter().find_map(|rule| self.misplacement(rule));
+        let rejection = self.rejection.as_deref().map(rejected_detachment);
+        misplacement.or(rejection).map_or(Route::Surge(deployment), |reason| policy.without_surge(reason))
+    }
+
+    fn misplacement(&self, rule: &PlacementRule) -> Option<String> {
+        if self.replicas <= 1 && !rule.is_shared {
+            return None;
+        }
+
+        let key = &rule.topology_key;
+        match rule.kind {
+            RuleKind::Spread if key == HOSTNAME && self.is_node_emptied => None,
+            RuleKind::Spread if rule.is_shared => {
+                Some(format!("the spread over {key} that it shares with another Deployment would still count it"))
+            }
+            RuleKind::Spread => Some(format!(
+                "its spread over {key} would still count it, and misplace its replacement; `matchLabelKeys: [{POD_TEMPLATE_HASH}]` in the constraint avoids that"
+            )),
+            RuleKind::AntiAffinity if key == HOSTNAME => None,
+            // `matchLabelKeys` does not help here: the detached pod's own term still repels its replacement.
+            RuleKind::AntiAffinity => Some(format!(
+                "its anti-affinity would keep its replacement out of its {key}; a spread constraint with `matchLabelKeys: [{POD_TEMPLATE_HASH}]` would not"
+            )),
+        }
+    }
+
+    fn refusal(&self) -> Option<String> {
+        let max_surge = &self.strategy["rollingUpdate"]["maxSurge"];
+        if self.strategy["type"] == "Recreate" {
+            return Some("its strategy is Recreate, so two copies must not run".to_owned());
+        }
+        if *max_surge == 0 || *max_surge == "0%" {
+            return Some("its maxSurge is 0, so no extra pod may run".to_owned());
+        }
+        if let Some(object) = &self.selected_by_hash {
+            return Some(format!("{object} selects it by {POD_TEMPLATE_HASH}, which it would lose"));
+        }
+        if let Some(controller) = &self.adopter {
+            return Some(format!("{controller} selects it too, and would adopt it"));
+        }
+        if let Some(run) = self.active_run {
+            return Some(format!("run {run} is in progress on its workload"));
+        }
+        self.claims.iter().find_map(exclusive_claim).or_else(|| self.blocking_budget())
+    }
+
+    fn blocking_budget(&self) -> Option<String> {
+        let [budget, others @ ..] = &self.budgets[..] else { return None };
+        let BudgetView { name, needed, expected, .. } = budget;
+        if !others.is_empty() {
+            Some("it has several PodDisruptionBudgets, so it cannot be evicted".to_owned())
+        } else if budget.blocks_at_any_size {
+            Some(format!("PodDisruptionBudget {name} allows no eviction at any size"))
+        } else if needed > expected && *expected > 0 {
+            Some(format!("PodDisruptionBudget {name} needs {needed} pods of {expected}, so one more is not enough"))
+        } else {
+            None
+        }
+    }
+}
+
+pub(crate) fn rejected_detachment(message: &str) -> String {
+    format!("it cannot be detached: {message}")
+}
+
+fn exclusive_claim(claim: &Value) -> Option<String> {
+    let mut modes = claim["spec"]["accessModes"].as_array()?.iter().filter_map(Value::as_str);
+    let mode = modes.find(|mode| matches!(*mode, "ReadWriteOnce" | "ReadWriteOncePod"))?;
+    Some(format!("its claim {} is {mode}", claim["metadata"]["name"].as_str().unwrap_or_default()))
+}
