@@ -179,6 +179,10 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
     let try_parse = |words: &[OsString]| {
         let mut command = command();
         let matches = command.try_get_matches_from_mut(words)?;
+        if let Some(flag) = args::repeated::conflicting_flag(words) {
+            let message = format!("{flag} was given different values: run the command once for each");
+            return Err(command.error(clap::error::ErrorKind::ArgumentConflict, message));
+        }
         let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
         if let Command::Adopt(args) = &mut cli.command {
             // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.

@@ -10,6 +10,7 @@ pub(crate) mod policy;
 pub(crate) mod prices;
 pub(crate) mod prometheus;
 pub(crate) mod recommendation;
+pub(crate) mod repeated;
 pub(crate) mod resources;
 pub(crate) mod rollout;
 pub(crate) mod selector;
