@@ -14,6 +14,7 @@
 #   1.37    Kubernetes 1.37.2: the contract suite, Argo CD, and evictions with and without the controllers
 #   1.34    Kubernetes 1.34.4: the contract suite, Flux, and behavior that depends on the version
 #   alone   1.38 with Prometheus: tests that fill the node or stop components
+#   drain   1.38 with four simulated nodes: `evict --surge=preferred` beside `kubectl drain`
 #   metrics 1.38 with Prometheus: the analysis tests; without --quick, then 1.34 for the contract of its metrics
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -26,13 +27,13 @@ while [ $# -gt 0 ]; do
   case $1 in
     --) shift; break ;;
     --quick) quick=true; shift ;;
-    1.37 | 1.34 | 1.38 | alone | metrics) parts+=("$1"); shift ;;
-    *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone, metrics)" >&2; exit 2 ;;
+    1.37 | 1.34 | 1.38 | alone | drain | metrics) parts+=("$1"); shift ;;
+    *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone, drain, metrics)" >&2; exit 2 ;;
   esac
 done
 more=("$@")
 if [ ${#parts[@]} = 0 ]; then
-  if $quick; then parts=(1.38 metrics); else parts=(1.38 1.37 1.34 alone metrics); fi
+  if $quick; then parts=(1.38 metrics); else parts=(1.38 1.37 1.34 alone drain metrics); fi
 fi
 
 if [ ! -x "$kube/cluster" ] || [ "$(id -u)" != 0 ]; then
@@ -128,6 +129,11 @@ part() {
       prometheus "$name" || return 1
       tests 2 "$overlapping - test(/V1_3[47]/)" || failed=1
       tests 1 "$exclusive - $overlapping - test(/V1_3[47]/)" || failed=1
+      ;;
+    drain)
+      "$kube/cluster" up --dir "$folder/$name" --version 1.38.0-rc.0 --fleet 4 >/dev/null || return 1
+      eval "$("$kube/cluster" env --dir "$folder/$name")"
+      python3 -B tests/drain.py "${CARGO_TARGET_DIR:-target}/debug/kubectl-kapr" || failed=1
       ;;
     metrics)
       up "$name" 1.38.0-rc.0 --prometheus || return 1

@@ -85,6 +85,7 @@ pub struct Violation {
 }
 
 impl Invariant {
+    #[expect(clippy::too_many_lines, reason = "a table with a row for each invariant")]
     pub const fn description(self) -> &'static str {
         match self {
             Self::Share => "no more pods are resized than the step allows",

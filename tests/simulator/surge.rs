@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kapr::sandbox::{Fault, Phase, Sandbox, SandboxConfig, Version};
+use kapr::sandbox::{DenyRule, Fault, Phase, Sandbox, SandboxConfig, Version};
 use rstest::rstest;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -346,4 +346,126 @@ async fn the_workloads_of_a_cordoned_node_move_side_by_side() {
 
     shop.run(&format!("{evict} pod/web"), 0).await;
     assert!(shop.run(evict, 0).await.contains("no pod to evict"));
+}
+
+const ZONE: &str = "topology.kubernetes.io/zone";
+const HOSTNAME: &str = "kubernetes.io/hostname";
+
+fn spread(replicas: usize, when: &str, label_keys: &[&str]) -> Value {
+    let mut web = deployment(replicas);
+    let rule = json!({"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": when, "labelSelector": web["spec"]["selector"], "matchLabelKeys": label_keys});
+    web["spec"]["template"]["spec"]["topologySpreadConstraints"] = json!([rule]);
+    web
+}
+
+fn repelling(key: &str) -> Value {
+    let mut web = deployment(2);
+    let term = json!({"topologyKey": key, "labelSelector": web["spec"]["selector"]});
+    web["spec"]["template"]["spec"]["affinity"] =
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+    web
+}
+
+#[rstest]
+#[case::hard_spread(spread(2, "DoNotSchedule", &[]), false)]
+#[case::single_replica(spread(1, "DoNotSchedule", &[]), true)]
+#[case::soft_spread(spread(2, "ScheduleAnyway", &[]), true)]
+#[case::by_hash(spread(2, "DoNotSchedule", &["pod-template-hash"]), true)]
+#[case::anti_affinity_by_zone(repelling(ZONE), false)]
+#[case::anti_affinity_by_hostname(repelling(HOSTNAME), true)]
+#[tokio::test(start_paused = true)]
+async fn a_pod_does_not_surge_if_it_would_misplace_its_replacement(#[case] web: Value, #[case] surges: bool) {
+    let shop = Shop::new(Version::V1_38, &[web]).await;
+    let output = shop.run("evict deployment/web --surge --dry-run server", 0).await;
+    assert_eq!((output.contains("replaced first"), output.contains("matchLabelKeys")), (surges, !surges), "{output}");
+    assert_eq!(shop.counts.lock().unwrap().most_detached, 0);
+}
+
+#[rstest]
+#[case::strategy(with_strategy(json!({"type": "Recreate"})), "Recreate")]
+#[case::quota(object("v1", "ResourceQuota", &json!({"hard": {"requests.cpu": "200m"}})), "exceeded quota")]
+#[tokio::test(start_paused = true)]
+async fn the_suggested_command_evicts_the_pods_that_cannot_surge(#[case] obstacle: Value, #[case] reason: &str) {
+    let mut web = deployment(2);
+    web["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
+    let shop = Shop::new(Version::V1_38, &[web, obstacle]).await;
+
+    let start = Instant::now();
+    let output = shop.run(EVICT, 7).await;
+    assert!(output.contains(reason) && start.elapsed() < Duration::from_secs(5), "{output}");
+    shop.assert_invariants(1).await;
+
+    let (_, next) = output.rsplit_once("kubectl kapr ").unwrap();
+    assert!(shop.run(&format!("{next} --yes"), 0).await.contains("without a surge"));
+    assert!(shop.pods().iter().all(|pod| !shop.original_pods.contains(pod)));
+    assert_eq!(shop.counts.lock().unwrap().fewest_ready, -1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_route_is_checked_again_before_each_pod() {
+    let shop = Shop::new(Version::V1_38, &[deployment(2)]).await;
+    let change = async {
+        sleep(Duration::from_secs(5)).await;
+        shop.patch(WEB, json!({"strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}})).await;
+    };
+    let (output, ()) = tokio::join!(shop.run(EVICT, 8), change);
+    assert!(output.contains("maxSurge"), "{output}");
+    assert_eq!(shop.assert_invariants(1).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unready_pods_that_a_budget_keeps_surge_together() {
+    let shop = Shop::new(Version::V1_38, &[deployment(3), budget("minAvailable", &json!(2))]).await;
+    for pod in &shop.original_pods {
+        shop.sandbox.set_pod_ready(NAMESPACE, pod, false);
+    }
+    sleep(Duration::from_secs(5)).await;
+
+    shop.run(&format!("{EVICT} --timeout 45s"), 0).await;
+    assert_eq!(shop.counts.lock().unwrap().most_detached, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scale_down_to_zero_leaves_no_pod() {
+    let shop = Shop::new(Version::V1_38, &[deployment(1), budget("minAvailable", &json!(1))]).await;
+    let scale = async {
+        sleep(Duration::from_secs(3)).await;
+        shop.patch(WEB, json!({"replicas": 0})).await;
+    };
+    tokio::join!(shop.run(EVICT, 0), scale);
+    assert!(shop.pods().is_empty());
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn every_named_node_counts(#[values("node-1 --node node-2", "node-2,node-1,node-2")] nodes: &str) {
+    let shop = Shop::new(Version::V1_38, &[deployment(4)]).await;
+    let output = shop.run(&format!("evict --node {nodes} --surge --dry-run client"), 0).await;
+    assert_eq!(
+        (output.matches("replaced first").count(), output.matches("is schedulable").count()),
+        (4, 2),
+        "{output}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_surge_needs_no_permission_to_delete_pods() {
+    let shop = Shop::new(Version::V1_38, &[deployment(1)]).await;
+    shop.sandbox.deny(vec![DenyRule::new("delete", "", "pods", "")]);
+    shop.run(EVICT, 0).await;
+    assert_eq!(shop.assert_invariants(1).await, 0);
+}
+
+#[rstest]
+#[case::last_ready_pod(1, 7)]
+#[case::one_of_two(2, 0)]
+#[tokio::test(start_paused = true)]
+async fn without_a_node_a_preferred_surge_causes_no_downtime(#[case] replicas: usize, #[case] code: u8) {
+    let shop = Shop::new(Version::V1_38, &[deployment(replicas)]).await;
+    for node in ["node-1", "node-2"] {
+        shop.patch(&format!("/api/v1/nodes/{node}"), json!({"unschedulable": true})).await;
+    }
+    let evict = format!("evict pod/{} -n shop", shop.original_pods[0]);
+    let output = shop.run(&format!("{evict} --surge=preferred --yes"), code).await;
+    assert_eq!(output.trim_end().ends_with(&evict), code != 0, "{output}");
 }
