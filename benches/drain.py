@@ -6,12 +6,13 @@ A simulated pod is ready at once, so a scheduling gate stands for its startup.
 import json
 import os
 import subprocess
+import sys
 import threading
 import time
 import urllib.request
 from typing import Any
 
-DEPLOYMENTS = 50
+DEPLOYMENTS = int(sys.argv[1]) if sys.argv[1:] else 50
 STARTUP_SECONDS = 10
 ROUNDS = 3
 TIMEOUT_SECONDS = 600
@@ -89,6 +90,11 @@ class PodWatch:
         return downtime
 
 
+def children_cpu() -> float:
+    times = os.times()
+    return times.children_user + times.children_system
+
+
 def compare(watch: PodWatch) -> None:
     full, empty = kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split()
     kubectl("cordon", empty)
@@ -105,10 +111,12 @@ def compare(watch: PodWatch) -> None:
         kubectl("uncordon", empty)
         kubectl("cordon", full)
         start = time.monotonic()
+        cpu_before = children_cpu()
         subprocess.run([*command, full], check=True, capture_output=True, timeout=TIMEOUT_SECONDS)
         duration = time.monotonic() - start
         downtime = watch.wait_until_all_on(empty)
-        print(f"{label}: took {duration:.1f} s; {downtime:.1f} s without a ready pod, over all Deployments", flush=True)
+        cost = f"{duration:.1f} s and {children_cpu() - cpu_before:.2f} s of CPU"
+        print(f"{label}: took {cost}; {downtime:.1f} s without a ready pod, over all Deployments", flush=True)
         full, empty = empty, full
 
 
