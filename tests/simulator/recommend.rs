@@ -96,7 +96,7 @@ async fn each_row_can_be_named_and_short_lived_owners_have_none() {
     let cluster =
         Cluster::with(runners.into_iter().chain([pod("db-pgsql-1", "db-pgsql"), deployment("web", None, 1, REQUESTS)]))
             .await;
-    let (text, _) = cluster.run("recommend").await;
+    let (text, _) = cluster.run("recommend -o wide").await;
     assert!(text.contains("agent/db-pgsql") && !text.contains("runner") && text.contains("CPU 8 "), "{text}");
     let (text, _) = cluster.run("recommend agent/db-pgsql deployment/web").await;
     assert!(text.contains("agent/db-pgsql 2→230m*") && text.contains("deployment/web 2→230m "), "{text}");
@@ -134,14 +134,14 @@ async fn a_workload_at_zero_replicas_gets_values_for_its_template() {
 #[tokio::test(start_paused = true)]
 async fn the_output_says_what_lower_limits_would_free() {
     let guaranteed = r#"{"limits": {"cpu": "1", "memory": "1Gi"}}"#;
-    let (text, _) = Cluster::with([deployment("web", None, 2, guaranteed)]).await.run("recommend").await;
+    let (text, _) = Cluster::with([deployment("web", None, 2, guaranteed)]).await.run("recommend -o wide").await;
     assert!(text.contains("limits.cpu stays 1") && text.contains("--lower-limits would free 1500m CPU"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn overcommitted_memory_comes_with_its_share_of_time() {
     let cluster = Cluster::with([deployment("web", None, 2, r#"{"limits": {"memory": "1Gi"}}"#)]).await;
-    assert!(cluster.run("recommend").await.0.contains("--overcommit-memory would free"));
+    assert!(cluster.run("recommend -o wide").await.0.contains("--overcommit-memory would free"));
     let (text, _) = cluster.run("recommend --overcommit-memory").await;
     for expected in ["limits.memory stays 1Gi", "for 0% of the time", "--overcommit-memory -o yaml"] {
         assert!(text.contains(expected), "{text}");
