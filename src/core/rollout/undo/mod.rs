@@ -2,7 +2,7 @@
 //!
 //! A request was cut from 300m to 150m, and Argo CD deploys the template:
 //!
-//! | after | template | pods | [`Rollback`] | remaining steps |
+//! | after | template | pods | `Rollback` | remaining steps |
 //! |---|---|---|---|---|
 //! | the merge | 150m | 150m | `LastRun`, or `NewRun` without a canary | |
 //! | `rollback`, with one pod on a full node | 150m | 300m, 150m | `LastRun` | `commit`, `adopt`, `evict` |
