@@ -6,6 +6,7 @@ encoded once and shared by many series. The format is described in tsdb/docs/for
 import collections
 import functools
 import json
+import operator
 import struct
 
 # The largest block that Prometheus compacts to with its default retention.
@@ -32,6 +33,7 @@ def with_crc(data):
     return data + struct.pack(">I", crc ^ 0xFFFFFFFF)
 
 
+@functools.lru_cache(maxsize=1 << 14)
 def uvarint(number):
     encoded = bytearray()
     while number > 0x7F:
@@ -55,29 +57,35 @@ def table(entries):
     return struct.pack(">I", len(body)) + with_crc(body)
 
 
+def encode_changes(words: tuple[int, ...]) -> bytes:
+    """The bits of all samples but the first. Each begins with a 0 for an unchanged interval, except for the second sample."""
+    stream, length = 0, -1
+    # The window of bits in which values differ, and a mask of the others.
+    width, trailing, outside = 0, 0, -1
+    for delta in map(operator.xor, words, words[1:]):
+        if delta == 0:
+            code, size = 0, 2
+        elif not delta & outside:
+            code, size = 0b010 << width | delta >> trailing, 3 + width
+        else:
+            leading, trailing = min(64 - delta.bit_length(), 31), (delta & -delta).bit_length() - 1
+            width = 64 - leading - trailing
+            outside = ~(((1 << width) - 1) << trailing)
+            header = 0b011 << 11 | leading << 6 | width % 64
+            code, size = header << width | delta >> trailing, 14 + width
+        stream = stream << size | code
+        length += size
+
+    padding = -length % 8
+    return (stream << padding).to_bytes((length + padding) // 8, "big")
+
+
 def encode_chunk(first_ms, interval_ms, values):
     """Encodes samples with Gorilla compression. A chunk must not cross a multiple of BLOCK_MS."""
     words = struct.unpack(f">{len(values)}Q", struct.pack(f">{len(values)}d", *values))
-    bits, leading, trailing = [], 64, 64
-    for previous, word in zip(words, words[1:]):
-        if bits:
-            bits.append("0")  # The interval is unchanged.
-        delta = previous ^ word
-        if delta == 0:
-            bits.append("0")
-            continue
-        new_leading, new_trailing = min(64 - delta.bit_length(), 31), (delta & -delta).bit_length() - 1
-        if new_leading >= leading and new_trailing >= trailing:
-            bits.append("10")
-        else:
-            leading, trailing = new_leading, new_trailing
-            bits.append(f"11{leading:05b}{(64 - leading - trailing) % 64:06b}")
-        bits.append(format(delta >> trailing, f"0{64 - leading - trailing}b"))
-    stream = "".join(bits)
-    stream += "0" * (-len(stream) % 8)
     data = struct.pack(">H", len(values)) + varint(first_ms) + struct.pack(">Q", words[0])
-    if stream:
-        data += uvarint(interval_ms) + int(stream, 2).to_bytes(len(stream) // 8, "big")
+    if len(words) > 1:
+        data += uvarint(interval_ms) + encode_changes(words)
     last_ms = first_ms + interval_ms * (len(values) - 1)
     return Chunk(first_ms, last_ms, len(values), uvarint(len(data)) + with_crc(XOR_ENCODING + data))
 
@@ -90,14 +98,15 @@ def encode_constant(first_ms: int, interval_ms: int, value: float, count: int) -
 def encode_series(last_ms, interval_ms, values):
     """The chunks of samples that end at `last_ms`."""
     chunks, first_ms = [], last_ms - interval_ms * (len(values) - 1)
-    while values:
+    start = 0
+    while start < len(values):
         count = min(120, -(-(BLOCK_MS - first_ms % BLOCK_MS) // interval_ms))
-        samples = values[:count]
+        samples = values[start:start + count]
         if samples.count(samples[0]) == len(samples):
             chunks.append(encode_constant(first_ms, interval_ms, samples[0], len(samples)))
         else:
             chunks.append(encode_chunk(first_ms, interval_ms, samples))
-        first_ms, values = first_ms + count * interval_ms, values[count:]
+        first_ms, start = first_ms + count * interval_ms, start + count
     return chunks
 
 
