@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Optional
 
 import tsdb
-from synthetic import MIB
+from profiles import MIB
 
 MONTHS = "2013-7", "2013-8", "2013-9"
 START_SECONDS = 1372629900

@@ -8,7 +8,7 @@ import aftermath
 from aftermath import ASKS, CHANGE, DAY, END, FIRST_WEEK, FROZEN, HOUR, WEEK, Scenario
 from demand import HPA_TARGET, Curve
 from judge import Values
-from synthetic import MIB
+from profiles import MIB
 
 KEYS = "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"
 SHAPES = "daily", "short-daily", "weekday", "weekly"

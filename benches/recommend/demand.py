@@ -7,7 +7,7 @@ import random
 from collections.abc import Iterator
 from typing import Optional
 
-from synthetic import MIB
+from profiles import MIB
 
 HOUR, DAY, WEEK = 60, 1440, 10080
 ASK, END = 2 * WEEK, 3 * WEEK

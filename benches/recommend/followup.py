@@ -124,11 +124,11 @@ def kapr(namespace: str, *arguments: str) -> list[str]:
     return [harness.required_env("KAPR_BENCH_BINARY"), *arguments, "-n", namespace]
 
 
-def roll_out(namespace: str, scenarios: list[Scenario]) -> dict[str, int]:
+def roll_out(namespace: str, resources_by_name: dict[str, dict[str, dict[str, str]]]) -> dict[str, int]:
     """Returns the time at which each workload's run ended."""
     documents = ({"apiVersion": "kapr.dev/v1alpha1", "kind": "Recommendation",
-                  "spec": {"workload": {"kind": "Deployment", "name": scenario.name},
-                           "containers": [{"name": "app", **resources(lowered(scenario))}]}} for scenario in scenarios)
+                  "spec": {"workload": {"kind": "Deployment", "name": name},
+                           "containers": [{"name": "app", **sections}]}} for name, sections in resources_by_name.items())
     run = subprocess.run(kapr(namespace, *ROLLOUT), input="\n---\n".join(map(json.dumps, documents)), text=True,
                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=3600, check=False)
     if run.returncode:
@@ -233,7 +233,7 @@ def main() -> None:
     # A cluster that is used again has the records of the last time.
     namespace = f"followup-{int(time.time())}"
     harness.create(namespace, [item for scenario in scenarios for item in manifests(namespace, scenario)])
-    run_times = roll_out(namespace, scenarios)
+    run_times = roll_out(namespace, {scenario.name: resources(lowered(scenario)) for scenario in scenarios})
     histories = encode(namespace, scenarios, run_times, arguments.days)
     # Stop Prometheus and remove its files when terminated.
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))

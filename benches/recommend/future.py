@@ -20,10 +20,19 @@ import harness
 class Relay(http.server.ThreadingHTTPServer):
     request_queue_size = 128
 
-    def __init__(self, upstream: str, offset: float) -> None:
+    def __init__(self, upstream: str, seconds: int, is_frozen: bool) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.upstream = upstream
-        self.offset = offset
+        self.start = seconds
+        self.offset = seconds - time.time()
+        self.is_frozen = is_frozen
+
+    def now(self) -> float:
+        return self.start if self.is_frozen else time.time() + self.offset
+
+    def faketime(self) -> str:
+        """The same clock, as an argument of `faketime -f` in UTC."""
+        return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(self.start)) if self.is_frozen else f"{round(self.offset):+}"
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -36,7 +45,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             upstream.request(self.command, self.path, body or None, dict(self.headers))
             response = upstream.getresponse()
             self.send_response_only(response.status)
-            self.send_header("Date", email.utils.formatdate(time.time() + self.server.offset, usegmt=True))
+            self.send_header("Date", email.utils.formatdate(self.server.now(), usegmt=True))
             for name, value in response.getheaders():
                 if name.lower() not in ("date", "transfer-encoding", "connection"):
                     self.send_header(name, value)
@@ -61,9 +70,9 @@ def kubectl_proxy() -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def at(seconds: int) -> Iterator[list[str]]:
-    """Yields the start of a command for which both the local clock and the cluster's begin at this time."""
-    with kubectl_proxy() as upstream, Relay(upstream, seconds - time.time()) as relay, tempfile.NamedTemporaryFile("w") as kubeconfig:
+def at(seconds: int, is_frozen: bool = False) -> Iterator[list[str]]:
+    """Yields the start of a command for which both the local clock and the cluster's begin at this time, or stay at it."""
+    with kubectl_proxy() as upstream, Relay(upstream, seconds, is_frozen) as relay, tempfile.NamedTemporaryFile("w") as kubeconfig:
         json.dump({"apiVersion": "v1", "kind": "Config", "current-context": "future",
                    "clusters": [{"name": "future", "cluster": {"server": f"http://127.0.0.1:{relay.server_port}"}}],
                    "users": [{"name": "future", "user": {}}],
@@ -71,6 +80,6 @@ def at(seconds: int) -> Iterator[list[str]]:
         kubeconfig.flush()
         threading.Thread(target=relay.serve_forever, daemon=True).start()
         try:
-            yield ["env", f"KUBECONFIG={kubeconfig.name}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "faketime", "-f", f"{round(relay.offset):+}"]
+            yield ["env", f"KUBECONFIG={kubeconfig.name}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "TZ=UTC", "faketime", "-f", relay.faketime()]
         finally:
             relay.shutdown()

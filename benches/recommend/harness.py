@@ -47,6 +47,15 @@ def cron_job(namespace: str, name: str, resources: dict) -> dict:
             "spec": {"schedule": "0 */6 * * *", "suspend": True, "jobTemplate": {"spec": {"template": pod}}}}
 
 
+def cpu_autoscaler(namespace: str, name: str, min_replicas: int, utilization: float) -> dict:
+    """The HPA of a Deployment. Without a metrics server, it does not scale."""
+    target = {"type": "Utilization", "averageUtilization": round(utilization * 100)}
+    return {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": name, "namespace": namespace},
+            "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name},
+                     "minReplicas": min_replicas, "maxReplicas": 200,
+                     "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": target}}]}}
+
+
 def deployment_fields(namespace: str, field: str) -> list[str]:
     return kubectl("get", "deployments", "-n", namespace, f"-o=jsonpath={{.items[*].{field}}}").split()
 
@@ -78,24 +87,22 @@ def running_pods(namespace: str) -> dict[str, list[str]]:
 
 
 class Prometheus:
-    def __init__(self, process, url):
-        self.process, self.url = process, url
+    def __init__(self, url):
+        self.url = url
 
     def get(self, path):
         with urllib.request.urlopen(self.url + path, timeout=60) as response:
             return response.read().decode()
 
     def usage(self):
-        """Totals since the start. Resident memory includes the mapped blocks, which the kernel can reclaim."""
+        """Totals since the start. The heap excludes the mapped blocks, which the kernel can reclaim."""
         metrics = self.get("/metrics")
 
         def total(pattern):
             return sum(float(value) for value in re.findall(rf"^{pattern} (\S+)$", metrics, re.MULTILINE))
 
-        status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
         return {"queries": total(r'prometheus_http_requests_total\{.*handler="/api/v1/.*\}'),
                 "server_cpu": total("process_cpu_seconds_total"),
-                "server_mb": int(re.search(r"VmHWM:\s+(\d+)", status)[1]) * 1024 / 1e6,
                 "server_heap_mb": total("go_memstats_heap_sys_bytes") / 1e6}
 
 
@@ -108,16 +115,16 @@ def prometheus_binary() -> str:
 
 
 @contextlib.contextmanager
-def prometheus(blocks):
+def prometheus(blocks, config=os.devnull):
     """A new server with default query limits. It scrapes nothing and does not compact."""
     binary = prometheus_binary()
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
-    command = [binary, "--config.file=/dev/null", f"--storage.tsdb.path={blocks}", f"--web.listen-address={address}",
+    command = [binary, f"--config.file={config}", f"--storage.tsdb.path={blocks}", f"--web.listen-address={address}",
                "--storage.tsdb.retention.time=60d", "--storage.tsdb.max-block-duration=2h", "--log.level=error"]
     with subprocess.Popen(command) as process:
         try:
-            server = Prometheus(process, f"http://{address}")
+            server = Prometheus(f"http://{address}")
             while process.poll() is None:
                 with contextlib.suppress(OSError):
                     server.get("/-/ready")
@@ -150,21 +157,21 @@ def values(resources: dict[str, dict[str, str]]) -> dict[str, float]:
     return {f"{kind}.{name}": quantity(value) for kind, section in resources.items() for name, value in section.items()}
 
 
-def run_kapr(url: str, namespace: str, *flags: str, binary: Optional[str] = None) -> tuple[dict, dict[str, float]]:
-    """Returns the values by workload, with the memory "peak", and the usage."""
-    output, usage = measure([binary or required_env("KAPR_BENCH_BINARY"), "recommend", "-n", namespace,
-                             f"--prometheus-url={url}", "-o=json", *flags])
+def kapr_values(output: str) -> dict[str, dict[str, float]]:
+    """The values of `recommend -o json` by workload, with the memory "peak"."""
     return {workload["workload"]["name"]: {**values(container["recommended"]), "peak": container["usage"]["memoryPeak"]}
-            for workload in json.loads(output)["workloads"] for container in workload["containers"]}, usage
+            for workload in json.loads(output)["workloads"] for container in workload["containers"]}
 
 
-def run_krr(url, namespace, *flags):
-    """Like `run_kapr`. Without --quiet, KRR contacts its vendor and GitHub."""
-    output, usage = measure([required_env("KAPR_BENCH_KRR"), "simple", "--quiet", "-n", namespace, "-p", url,
-                             "-f", "json", *flags])
+def krr_command(namespace: str) -> list[str]:
+    """Without --quiet, KRR contacts its vendor and GitHub."""
+    return [required_env("KAPR_BENCH_KRR"), "simple", "--quiet", "-n", namespace, "-f", "json"]
+
+
+def krr_values(output: str) -> dict[str, dict[str, float]]:
     found = {}
     for scan in json.loads(output)["scans"]:
         cells = {f"{kind}.{resource}": cell["value"] for kind in ("requests", "limits")
                  for resource, cell in scan["recommended"][kind].items()}
         found[scan["object"]["name"]] = {key: value for key, value in cells.items() if value not in (None, "?")}
-    return found, usage
+    return found

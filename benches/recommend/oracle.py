@@ -41,11 +41,7 @@ def manifests(workload: Workload) -> Iterator[dict]:
         return
     yield harness.deployment(NAMESPACE, workload.name, resources, workload.replicas_when_asked())
     if workload.kind == "hpa":
-        target = {"type": "Utilization", "averageUtilization": round(demand.HPA_TARGET * 100)}
-        yield {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata,
-               "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": workload.name},
-                        "minReplicas": workload.replicas, "maxReplicas": 200,
-                        "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": target}}]}}
+        yield harness.cpu_autoscaler(NAMESPACE, workload.name, workload.replicas, demand.HPA_TARGET)
 
 
 def pod_series(workload: Workload, pod: Pod, name: str, zero: int) -> Iterator[Series]:
@@ -164,7 +160,8 @@ def main() -> None:
             answers = {"as provisioned": {}, **{mode: results[0][0] for mode, results in runs.items()}}
             if "KAPR_BENCH_KRR" in os.environ:
                 # Its queries end at the server's present, which is up to two hours earlier.
-                answers["KRR"] = harness.run_krr(server.url, NAMESPACE)[0]
+                output, _ = harness.measure([*harness.krr_command(NAMESPACE), f"--prometheus-url={server.url}"])
+                answers["KRR"] = harness.krr_values(output)
                 print(f"KRR has values for {sum(map(bool, answers['KRR'].values()))} workloads")
     print("| | CPU requests freed | pod time above | memory requests freed | pod time above | above the memory limit "
           "| HPAs that add pods |\n|---" + "|--:" * 6 + "|")

@@ -7,6 +7,7 @@ import tempfile
 import time
 
 import harness
+import profiles
 import synthetic
 import tsdb
 
@@ -23,7 +24,7 @@ def api_requests() -> int:
 
 def release_cuts(names: list[str]) -> None:
     """Returns when the old pods are gone."""
-    harness.create(NAMESPACE, [harness.deployment(NAMESPACE, name, LOWERED, synthetic.REPLICAS) for name in names])
+    harness.create(NAMESPACE, [harness.deployment(NAMESPACE, name, LOWERED, profiles.REPLICAS) for name in names])
     harness.kubectl("rollout", "status", "deployment", "-n", NAMESPACE, "--timeout=10m", *names)
 
 
@@ -48,7 +49,7 @@ def main() -> None:
     arguments = parser.parse_args()
 
     names = [synthetic.workload_name(number) for number in range(arguments.workloads)]
-    harness.create_deployments(NAMESPACE, dict.fromkeys(names, synthetic.RESOURCES), synthetic.REPLICAS)
+    harness.create_deployments(NAMESPACE, dict.fromkeys(names, synthetic.RESOURCES), profiles.REPLICAS)
     print("| checked workloads | time | API requests | queries | peak memory |")
     with tempfile.TemporaryDirectory() as directory:
         print_row(pathlib.Path(directory, "empty"))

@@ -19,7 +19,7 @@ from typing import Optional
 
 import harness
 import tsdb
-from synthetic import MIB
+from profiles import MIB
 
 NAMESPACE = "stores"
 STEP, HOUR, DAY = 60, 3600, 86400

@@ -1,36 +1,39 @@
 """Synthetic cAdvisor and kube-state-metrics history for Deployments of two pods, and for CronJobs.
 
-Each Deployment was rolled out once. Each Deployment and CronJob has one memory peak that lasts for a single scrape."""
+Each Deployment has 1, 4 or 14 releases. Each Deployment and CronJob has one memory peak that lasts for a single scrape."""
 
 import functools
 import itertools
-import math
+import multiprocessing
 import random
 from collections.abc import Iterator
 
+import profiles
 import tsdb
+from profiles import FUTURE_HOURS, HISTORY_HOURS, MIB, PAGE_CACHE, SAMPLES_PER_HOUR, SCRAPE_SECONDS
 
-SCRAPE_SECONDS = 30
-SAMPLES_PER_HOUR = 3600 // SCRAPE_SECONDS
-HISTORY_HOURS = 14 * 24
-# Samples continue into the future, so that they last for all rounds.
-FUTURE_HOURS = 3
-REPLICAS = 2
 DEPLOYMENTS_PER_CRON_JOB = 10
 RUNS_PER_CRON_JOB = 60
 # The default successfulJobsHistoryLimit. kube-state-metrics exports a finished pod until its Job is deleted.
 KEPT_JOBS = 3
-# Pods share this many usage profiles. Prometheus still stores and decodes a copy for each.
-PROFILES = 16
-MIB = 1 << 20
-PAGE_CACHE = 16 * MIB
+# Deployments share this many usage profiles. Prometheus still stores and decodes a copy for each.
+PROFILES = 30
 RESOURCES = {"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "2Gi"}}
+GUARANTEED = {"requests": RESOURCES["requests"], "limits": RESOURCES["requests"]}
 
 Series = tuple[dict[str, str], list[tsdb.Chunk]]
 
 
 def workload_name(number):
     return f"service-{number:03}"
+
+
+def has_hpa(number: int) -> bool:
+    return number % 4 == 0
+
+
+def resources(number: int) -> dict[str, dict[str, str]]:
+    return GUARANTEED if number % 7 == 1 else RESOURCES
 
 
 def cron_job_names(workloads: int) -> list[str]:
@@ -82,7 +85,7 @@ class History:
         self.running_pods = running_pods
         self.namespace, self.workloads, self.peaks = namespace, workloads, {}
         self.first_hour = int(now) // 3600 - HISTORY_HOURS
-        self.hours = HISTORY_HOURS + FUTURE_HOURS + 1
+        self.hours = profiles.HOURS
 
     def chunk(self, hour, values):
         # Scrapes are not aligned with the steps of a query.
@@ -96,29 +99,15 @@ class History:
     def constant(self, value):
         return self.chunks([value] * (self.hours * SAMPLES_PER_HOUR))
 
-    @functools.cache
-    def profile(self, number):
-        """Chunks by metric, and the memory samples: a daily cycle with noise."""
-        rng = random.Random(number)
-        cores, memory = rng.uniform(0.02, 0.4), rng.uniform(120, 500) * MIB
-        load = [(1 + 0.5 * math.sin(sample / SAMPLES_PER_HOUR / 24 * math.tau)) * rng.uniform(0.7, 1.3)
-                for sample in range(self.hours * SAMPLES_PER_HOUR)]
-        working_set = [memory * (0.9 + 0.1 * level) // 4096 * 4096 for level in load]
-        increases = {
-            "container_cpu_usage_seconds_total": (round(cores * level * SCRAPE_SECONDS, 6) for level in load),
-            "container_cpu_cfs_periods_total": (min(300, int(200 * level)) for level in load),
-            "container_cpu_cfs_throttled_periods_total": (int(level > 1.7) for level in load),
-        }
-        metrics = {name: self.chunks(list(itertools.accumulate(steps))) for name, steps in increases.items()}
-        metrics["container_memory_rss"] = self.chunks([size - PAGE_CACHE for size in working_set])
-        metrics["container_memory_cache"] = self.constant(PAGE_CACHE)
-        return {**metrics, "container_memory_working_set_bytes": self.chunks(working_set)}, working_set
-
     def series(self):
         # KRR reads the length of the history from this series.
         yield {"__name__": "prometheus_tsdb_head_series", "job": "prometheus"}, self.constant(1)
+
+        with multiprocessing.Pool() as pool:
+            drawn = pool.starmap(profiles.draw, [(number, self.first_hour * 3600) for number in range(min(PROFILES, self.workloads))], 1)
         for number in range(self.workloads):
-            yield from self.workload_series(number)
+            yield from self.deployment_series(workload_name(number), drawn[number % PROFILES])
+
         for name in cron_job_names(self.workloads):
             yield from self.cron_job_series(name)
 
@@ -146,28 +135,22 @@ class History:
             running = self.chunk(start, [1] * samples + [0] * (SAMPLES_PER_HOUR - samples))
             yield {"__name__": "kube_pod_status_phase", "pod": pod, "phase": "Running", **common}, [running, *zeros[1:]]
 
-    def workload_series(self, number):
-        rng, workload = random.Random(number), workload_name(number)
-        rollout_hour = rng.randrange(48, HISTORY_HOURS - 48)
-        peak_hour = rng.randrange(FUTURE_HOURS + 2, HISTORY_HOURS)
-        for start, end in (0, rollout_hour), (rollout_hour, self.hours):
-            replicaset = generated_name(workload, 10, rng)
-            pods = [generated_name(replicaset, 5, rng) for _ in range(REPLICAS)]
-            if start:
-                pods = self.running_pods[workload]
-                replicaset = pods[0].rsplit("-", 1)[0]
-            yield from owner_series(self.namespace, workload, replicaset, pods, self.constant(1)[start:end])
-            for replica, pod in enumerate(pods):
-                metrics, working_set = self.profile(number % PROFILES)
-                if replica == 0 and start <= peak_hour < end:
-                    chunks = list(metrics["container_memory_working_set_bytes"])
-                    values = working_set[peak_hour * SAMPLES_PER_HOUR:(peak_hour + 1) * SAMPLES_PER_HOUR]
-                    self.peaks[workload] = int(max(values) * rng.uniform(1.5, 2))
-                    values[rng.randrange(SAMPLES_PER_HOUR)] = self.peaks[workload]
-                    chunks[peak_hour] = self.chunk(peak_hour, values)
-                    metrics = {**metrics, "container_memory_working_set_bytes": chunks}
-                labels = cadvisor_labels(self.namespace, pod, rng)
-                for name, chunks in metrics.items():
-                    yield {"__name__": name, **labels}, chunks[start:end]
-                yield {"__name__": "kube_pod_container_status_restarts_total", "job": "kube-state-metrics",
-                       "namespace": self.namespace, "pod": pod, "container": "app"}, self.constant(0)[start:end]
+    def deployment_series(self, name: str, profile: profiles.Profile) -> Iterator[Series]:
+        rng = random.Random(name)
+        self.peaks[name] = profile.memory_peak
+
+        for release in profile.releases[:-1]:
+            replicaset = generated_name(name, 10, rng)
+            yield from self.release_series(name, release, [generated_name(replicaset, 5, rng) for _ in release.pods], rng)
+        yield from self.release_series(name, profile.releases[-1], self.running_pods[name], rng)
+
+    def release_series(self, workload: str, release: profiles.Release, pods: list[str], rng: random.Random) -> Iterator[Series]:
+        replicaset = pods[0].rsplit("-", 1)[0]
+        yield from owner_series(self.namespace, workload, replicaset, pods, release.ones)
+
+        for pod, metrics in zip(pods, release.pods):
+            labels = cadvisor_labels(self.namespace, pod, rng)
+            for metric, chunks in metrics.items():
+                yield {"__name__": metric, **labels}, chunks
+            yield {"__name__": "kube_pod_container_status_restarts_total", "job": "kube-state-metrics",
+                   "namespace": self.namespace, "pod": pod, "container": "app"}, release.zeros
