@@ -72,9 +72,16 @@ class Workload:
         if self.kind == "release":
             self.phase = rng.randrange(ASK - self.length - 12 * HOUR)
             times += [self.phase, self.phase + self.length]
+        if self.kind == "hpa":
+            times += self.ends_of_highest_bursts()
         if self.kind == "zero":
             self.phase = (ASK + rng.randrange(2 * HOUR, DAY - self.length - HOUR)) % DAY
         return sorted({time for time in times if 0 < time < END and not ASK - 15 < time < ASK + HOUR})
+
+    def ends_of_highest_bursts(self) -> list[int]:
+        """One for each day. At a quieter time, even the old and the new pods together would stay below the peak."""
+        bursts = [level * is_burst for level, is_burst in zip(self.load(), self.events(0))]
+        return [max(range(start, start + DAY), key=lambda minute: bursts[minute]) + 1 for start in range(0, END, DAY)]
 
     def provision(self, rng: random.Random) -> dict[str, float]:
         """Mostly generous requests, and limits that no minute exceeds."""

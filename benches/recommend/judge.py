@@ -1,4 +1,4 @@
-"""The five properties of a recommendation, judged by a workload's true demand. They use none of kapr's statistics."""
+"""The six properties of a recommendation, judged by a workload's true demand. They use none of kapr's statistics."""
 
 import array
 import bisect
@@ -6,11 +6,13 @@ import collections
 import math
 from collections.abc import Iterable, Iterator
 
-from demand import ASK, DAY, END, HOUR, HPA_TARGET, WEEK, Pod, Workload
+from demand import ASK, DAY, END, HOUR, HPA_TARGET, NOISE, WEEK, Pod, Workload
 
 RESOURCES = "cpu", "memory"
 REQUEST_MARGIN = 1.15
 TOLERANCE = 1.1
+# The key, beside the final values, of the peak that kapr has measured for all pods together.
+TOTAL_PEAK = "totalPeak.cpu"
 
 Values = dict[str, float]
 
@@ -35,6 +37,7 @@ class Truth:
             for minute, cores in enumerate(pod.usage["cpu"], pod.start):
                 totals[minute] += cores
         self.cpu_totals = array.array("f", totals.values())
+        self.cpu_total_peak = max((cores for minute, cores in totals.items() if minute <= ASK), default=0)
 
     def minutes_above(self, key: str, values: Values) -> int:
         """Pod minutes of the third week."""
@@ -105,3 +108,16 @@ def unsupported_raises(truth: Truth, values: Values, unrounded: Values) -> Itera
         # Usage is measured in whole millicores.
         if is_raised and unrounded[key] > supported * REQUEST_MARGIN * 1.02 + 0.002:
             yield f"{key} is raised to {unrounded[key]:.4g}, but the last week supports {supported:.4g}"
+
+
+def inflated_total(truth: Truth, values: Values) -> Iterator[str]:
+    """6. The total CPU peak under an HPA is not above what the pods ever used together, although releases replace them."""
+    if truth.workload.kind != "hpa":
+        return
+
+    # A starting pod counts as the average of the others, from which it differs by its noise.
+    allowed = truth.cpu_total_peak * (1 + NOISE["cpu"])
+    if TOTAL_PEAK not in values:
+        yield "the total CPU peak is not measured"
+    elif values[TOTAL_PEAK] > allowed:
+        yield f"the total CPU peak is {values[TOTAL_PEAK]:.4g}, but the pods used at most {truth.cpu_total_peak:.4g}"

@@ -49,9 +49,11 @@ def pod_series(workload: Workload, pod: Pod, name: str, zero: int) -> Iterator[S
     cores, memory = (pod.during(resource, 0, ASK + HOUR) for resource in judge.RESOURCES)
     last_ms, scrapes = (zero + (pod.start + len(cores)) * 60) * 1000, {"hpa": 2, "cronjob": 4}.get(workload.kind, 1)
     steps = (round(value * 60 / scrapes * 1024) / 1024 for value in cores for _ in range(scrapes))
+    # Where pods are summed, a new pod's first sample must come after the last one of the pod that it replaces.
+    counter = list(itertools.accumulate(steps, initial=None if workload.kind == "hpa" else 0.0))
     labels = {"namespace": NAMESPACE, "pod": name, "container": "app", "job": "kubelet", "image": "example.com/app:1"}
     yield ({"__name__": "container_cpu_usage_seconds_total", **labels},
-           tsdb.encode_series(last_ms, 60_000 // scrapes, [0.0, *itertools.accumulate(steps)]))
+           tsdb.encode_series(last_ms, 60_000 // scrapes, counter))
     yield ({"__name__": "container_memory_working_set_bytes", **labels},
            tsdb.encode_series(last_ms - 30_000, 60_000, [size // 65536 * 65536 for size in memory]))
 
@@ -106,6 +108,8 @@ def ask(url: str, seconds: int, truths: dict[str, Truth], *flags: str) -> tuple[
             not_resizable = (container["notResizable"] or {}).get("values", {})
             final[name] = {**final[name], **harness.values(container["recommended"]), **harness.values(not_resizable)}
             unrounded[name] = {**final[name], **harness.values(container.get("unrounded", {}))}
+            if millicores := (container["usage"] or {}).get("cpuTotalPeak"):
+                final[name][judge.TOTAL_PEAK] = millicores / 1000
         if workload["skipped"]:
             del final[name], unrounded[name]
     return final, unrounded
@@ -118,7 +122,8 @@ def violations(pairs: list[tuple[Workload, Workload]], truths: dict[str, Truth],
         for name in final.keys() & later.keys():
             truth = truths[name]
             found = {1: judge.exceeded_limits(truth, final[name]), 2: judge.changes_with_time(truth, unrounded[name], later[name]),
-                     4: judge.added_pods(truth, final[name]), 5: judge.unsupported_raises(truth, final[name], unrounded[name])}
+                     4: judge.added_pods(truth, final[name]), 5: judge.unsupported_raises(truth, final[name], unrounded[name]),
+                     6: judge.inflated_total(truth, final[name])}
             yield from (f"property {number}, {mode}: {name}: {text}" for number, texts in found.items() for text in texts)
     unrounded = runs["kapr"][0][1]
     for few, many in ((few, many) for few, many in pairs if few.name in unrounded and many.name in unrounded):
