@@ -8,21 +8,13 @@ use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::releases;
-use crate::core::analysis::usage::WorkloadUsage;
 use crate::core::record::journal::Record;
 use crate::core::record::standing::timeline::has_recent_cut;
-use crate::core::status::followup::{ChangedWorkload, FollowUp, Purpose};
+use crate::core::status::followup::{ChangedWorkload, Purpose};
 use crate::engine::final_check::read_cached;
+use crate::engine::followup::Followed;
 use crate::error::{CommandError, CommandResult};
 use crate::store::RecordOwner;
-
-/// What was read for one workload. Both are `None` if it is gone, or has neither a run nor a cut.
-#[derive(Default)]
-pub(super) struct Followed {
-    /// Also `None` if no lowered value stands.
-    pub follow_up: Option<FollowUp>,
-    pub usage: Option<WorkloadUsage>,
-}
 
 /// Refuses flags that would have no effect.
 pub(super) fn validate(verify: bool, prometheus: &PrometheusFlags) -> CommandResult<()> {
@@ -71,12 +63,8 @@ pub(super) async fn read(
     let workloads = reads.buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
     let workloads = workloads.into_iter().collect::<CommandResult<Vec<Option<ChangedWorkload>>>>()?;
     let mut notices = Vec::new();
-    let query = Box::pin(preflight.follow_up_usage(&source, &workloads, purpose, &mut notices, &progress::update));
-    let histories = progress::during(session.mode(), "querying usage history", Some(0), query).await?;
+    let query = Box::pin(preflight.follow_ups(&source, &workloads, purpose, &mut notices, &progress::update));
+    let followed = progress::during(session.mode(), "querying usage history", Some(0), query).await?;
     inform(&notices);
-    let followed = workloads.into_iter().zip(histories).map(|pair| match pair {
-        (Some(workload), Some(usage)) => Followed { follow_up: workload.follow_up(&usage), usage: Some(usage) },
-        _ => Followed::default(),
-    });
-    Ok(followed.collect())
+    Ok(followed)
 }

@@ -6,7 +6,7 @@ mod all_values;
 mod analysis;
 pub mod eviction;
 pub(crate) mod final_check;
-mod followup;
+pub(crate) mod followup;
 mod journal;
 mod lease;
 mod persist;

@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use jiff::Timestamp;
 use tokio::sync::Semaphore;
 
 use super::preflight::PreflightRunner;
 use crate::core::analysis::selector::SelectorScope;
-use crate::core::analysis::series::QueryResult;
+use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::analysis::usage::{Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
+use crate::core::analysis::usage::{Figure, Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
-use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus};
+use crate::metrics::{MetricsError, MetricsErrorKind, Prometheus};
 
 /// The limit on concurrent history queries, each of which may scan weeks of data.
 const CONCURRENCY: usize = 4;
@@ -34,6 +33,9 @@ pub const fn query_permits() -> Semaphore {
 /// Receives the number of finished queries and the total, which grows with split and follow-up queries.
 pub(crate) type QueryProgress<'a> = &'a (dyn Fn(usize, usize) + Sync);
 
+/// Receives the index of each target with its usage, as soon as that is complete. What it does not keep takes no memory.
+pub(crate) type UsageConsumer<'a> = &'a mut (dyn FnMut(usize, WorkloadUsage) + Send);
+
 impl PreflightRunner<'_> {
     /// The usage history of each spec's containers. All specs must have the same Prometheus settings.
     pub(crate) async fn usage_histories(
@@ -46,50 +48,62 @@ impl PreflightRunner<'_> {
         let Some(source) = specs.first().map(|spec| &spec.policy.analysis.prometheus) else { return Ok(Vec::new()) };
         let mut targets = Vec::new();
         for chunk in specs.chunks(CONCURRENT_READS) {
-            targets.extend(join_all(chunk.iter().map(|spec| self.history_target(&spec.recommendation.workload))).await);
+            targets.extend(
+                join_all(chunk.iter().map(|spec| self.history_target(&spec.recommendation.workload, span))).await,
+            );
         }
         if self.is_read_only {
             for (target, spec) in targets.iter_mut().zip(specs) {
-                target.add_risk_queries(spec.recommendation.containers());
+                target.add_risk_figures(spec.recommendation.containers());
             }
         }
         let only = if let [spec] = specs { Some(&spec.recommendation.workload) } else { None };
-        let usage = self.usage(source, &targets, only, span, notices, progress).await?;
-        let histories = |(spec, usage): (&&RunSpec, WorkloadUsage)| {
-            spec.recommendation.containers().iter().map(|(name, target)| usage.history(name, target)).collect()
-        };
-        Ok(specs.iter().zip(usage).map(histories).collect())
+        if let [target] = &mut targets[..] {
+            target.figures.insert(Figure::MemoryPeakTime);
+        }
+
+        let mut histories = vec![Vec::new(); specs.len()];
+        self.usage(source, &targets, only, notices, progress, &mut |index, usage| {
+            let containers = specs[index].recommendation.containers().iter();
+            histories[index] = containers.map(|(name, values)| usage.history(name, values)).collect();
+        })
+        .await?;
+        Ok(histories)
     }
 
     /// A failed read leaves the pods unknown. The caller's preflight makes the same reads, and reports the error.
-    async fn history_target(&self, reference: &WorkloadRef) -> UsageTarget {
-        let target = UsageTarget::for_history(reference);
+    async fn history_target(&self, reference: &WorkloadRef, span: Duration) -> UsageTarget {
+        let target = UsageTarget::for_history(reference, span);
         let Ok(Some(workload)) = self.cluster.get_cached(reference).await else { return target };
         let pods = self.cluster.cached_pods(&workload).await.unwrap_or_default();
         target.with_pods(pods.iter().filter(|pod| workload.owns(pod)))
     }
 
-    /// The usage of each target over the `span` that ends now. A discovered Prometheus is named in `notices`. `only` is
+    /// Reads the usage of each target until now. A discovered Prometheus is named in `notices`. `only` is
     /// the workload, if it is the only target.
     pub async fn usage(
         &self,
         source: &PrometheusSource,
         targets: &[UsageTarget],
         only: Option<&WorkloadRef>,
-        span: Duration,
         notices: &mut Vec<String>,
         progress: QueryProgress<'_>,
-    ) -> Result<Vec<WorkloadUsage>, PreflightError> {
-        let period = Period::new(self.clock.now(), span);
-        let Some(first) = targets.iter().find(|target| !target.queries.is_empty()) else {
-            return Ok(vec![WorkloadUsage::new(period); targets.len()]);
+        consume: UsageConsumer<'_>,
+    ) -> Result<(), PreflightError> {
+        let now = self.clock.now();
+        let Some(first) = targets.iter().find(|target| !target.figures.is_empty()) else {
+            for (index, target) in targets.iter().enumerate() {
+                consume(index, WorkloadUsage::new(Period::new(now, target.span)));
+            }
+            return Ok(());
         };
+
         // With several targets, discovery probes the whole namespace, because the first may have no series.
         let scope = only.map_or(SelectorScope::Namespace(&first.namespace), SelectorScope::Workload);
         let source = &self.find_prometheus(source, scope, "usage history", notices).await?;
-        let reader = UsageReader::new(targets, source, period);
+        let reader = UsageReader::new(targets, source, now);
         let connect = |namespace: &str| self.prometheus.connect(source, self.connection, namespace);
-        let usage = Box::pin(read_usage(reader, connect, self.query_permits, progress)).await;
+        let usage = Box::pin(read_usage(reader, connect, self.query_permits, progress, consume)).await;
         usage.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))
     }
 }
@@ -100,7 +114,8 @@ pub async fn read_usage(
     connect: impl Fn(&str) -> Result<Prometheus, MetricsError>,
     permits: &Semaphore,
     progress: QueryProgress<'_>,
-) -> Result<Vec<WorkloadUsage>, MetricsError> {
+    consume: UsageConsumer<'_>,
+) -> Result<(), MetricsError> {
     let (mut clients, mut in_flight, mut finished) = (BTreeMap::new(), FuturesUnordered::new(), 0);
     loop {
         while in_flight.len() < CONCURRENCY
@@ -109,24 +124,23 @@ pub async fn read_usage(
             let client = match clients.entry(reader.namespace(&batch).unwrap_or_default()) {
                 Entry::Occupied(entry) => Arc::clone(entry.get()),
                 Entry::Vacant(entry) => {
-                    let client = connect(entry.key())?.with_points();
+                    let client = connect(entry.key())?;
                     Arc::clone(entry.insert(Arc::new(client)))
                 }
             };
-            let (expression, at) = reader.query(&batch);
+            let query = reader.query(&batch);
             in_flight.push(async move {
                 // Held during the pause before a retry, so that a server that throttles gets fewer queries.
                 let _permit = permits.acquire().await;
-                (batch, query_with_retries(&client, &expression, at).await)
+                (batch, query_with_retries(&client, &query).await)
             });
         }
-        progress(finished, finished + in_flight.len() + reader.pending());
-        let Some((batch, result)) = in_flight.next().await else {
-            if reader.queue_follow_ups() {
-                continue;
-            }
-            return Ok(reader.finish());
-        };
+        progress(finished, finished + in_flight.len() + reader.remaining());
+        for (index, usage) in reader.take_finished() {
+            consume(index, usage);
+        }
+
+        let Some((batch, result)) = in_flight.next().await else { return Ok(()) };
         finished += 1;
         let error = match result {
             Ok(result) => {
@@ -151,10 +165,10 @@ pub async fn read_usage(
     }
 }
 
-async fn query_with_retries(client: &Prometheus, expression: &str, at: Timestamp) -> Result<QueryResult, MetricsError> {
+async fn query_with_retries(client: &Prometheus, query: &HistoryQuery) -> Result<HistoryResult, MetricsError> {
     let mut retries = 0;
     loop {
-        let result = client.instant_query(expression, at).await;
+        let result = client.history_query(query).await;
         let Some(delay) = result.as_ref().err().and_then(|error| error.retry_delay(retries)) else { return result };
         tokio::time::sleep(delay).await;
         retries += 1;

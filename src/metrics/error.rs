@@ -59,7 +59,7 @@ pub enum MetricsErrorKind {
     #[error("temporarily unavailable ({status}): {message}")]
     Unavailable { status: u16, message: String, retry_after: Option<Duration> },
     /// More series than any workload could have.
-    #[error("the result has more than {0} series: narrow the query")]
+    #[error("the result has more than {0} series, or too many samples: narrow the query")]
     TooLarge(usize),
     #[error("cannot parse the response: {0}")]
     Malformed(String),
@@ -125,6 +125,17 @@ impl MetricsError {
             }
             _ => false,
         }
+    }
+
+    /// Whether a proxy may have refused the request for its path.
+    pub(super) const fn may_be_blocked_path(&self) -> bool {
+        matches!(
+            self.kind,
+            MetricsErrorKind::NoApi(_)
+                | MetricsErrorKind::NotPrometheus(_)
+                | MetricsErrorKind::Forbidden { .. }
+                | MetricsErrorKind::Unavailable { status: 405 | 501, .. }
+        )
     }
 
     /// The pause before sending the same history query again, after it was retried `retries` times. `None` to give up.

@@ -8,12 +8,13 @@ use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use futures::stream;
 use percent_encoding::percent_decode_str;
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Identity, Url, redirect};
 
 use super::error::{MetricsError, MetricsErrorKind};
-use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
+use super::prometheus::{Method, QueryRequest, Transport};
 use super::queue::MAX_IN_FLIGHT;
+use super::response::QueryResponse;
 use super::{tls, token_command};
 use crate::core::analysis::source::PrometheusSource;
 
@@ -35,7 +36,7 @@ impl HttpTransport {
 
     fn url(&self, query: &QueryRequest) -> Url {
         let mut url = self.base.clone();
-        let path = format!("{}{QUERY_PATH}", url.path().trim_end_matches('/'));
+        let path = format!("{}{}", url.path().trim_end_matches('/'), query.path);
         url.set_path(&path);
         url.set_query(query.url_query(self.base.query()).as_deref());
         url
@@ -49,7 +50,7 @@ impl HttpTransport {
                 self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(query.form)
             }
         };
-        request = request.headers(headers(&self.source)?);
+        request = request.header(ACCEPT_ENCODING, "gzip").headers(headers(&self.source)?);
         let authorization = authorization(&self.source).await?;
         request = request.headers(authorization.clone());
         let response = request.send().await.map_err(|error| MetricsErrorKind::Unreachable(root_cause(&error)))?;

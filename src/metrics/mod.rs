@@ -3,10 +3,12 @@
 mod clients;
 mod discover;
 mod error;
+mod history;
 mod http;
 mod parse;
 mod prometheus;
 mod queue;
+mod response;
 mod service;
 mod tls;
 mod token_command;
@@ -20,7 +22,8 @@ pub use self::clients::PrometheusClients;
 pub(crate) use self::discover::{DiscoveryFailure, discover};
 pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;
-pub use self::prometheus::{ClockReading, Method, Prometheus, QueryRequest, QueryResponse, Transport};
+pub use self::prometheus::{ClockReading, Method, Prometheus, QueryRequest, Transport};
+pub use self::response::QueryResponse;
 
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::{PrometheusSource, ServiceTransport};

@@ -10,19 +10,23 @@ use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use crate::core::analysis::series::{Labels, Point, QueryResult, Series, SeriesSummary};
+use crate::core::analysis::series::{HistorySeries, Labels, Point, QueryResult, Series, SeriesSummary};
 use crate::core::analysis::source::LabelNames;
 
 /// Limit on the series in one response. 5,000 pods with two containers and three metrics have 30,000.
 pub(super) const MAX_SERIES: usize = 400_000;
 
-/// The error text for exceeding `MAX_SERIES`, which the caller matches on.
-pub(super) const TOO_MANY_SERIES: &str = "too many series";
+/// The error text for a result beyond a limit, which the caller matches on.
+pub(super) const TOO_LARGE: &str = "too many series";
 
 /// A parsed success or error response.
 #[derive(Debug, Default)]
 pub(super) struct Body {
     pub result: QueryResult,
+    /// The series of a history query, in place of those of `result`.
+    pub history: Vec<HistorySeries>,
+    /// A history query got the answer to an instant query.
+    pub is_vector: bool,
     /// `success` or `error` from Prometheus. Other JSON, such as a Kubernetes `Status`, has another value or none.
     pub status: String,
     pub error_type: String,
@@ -34,22 +38,15 @@ pub(super) struct Body {
     pub message: String,
 }
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct ParseOptions {
-    pub label_names: LabelNames,
-    /// Keep each series' points besides its summary.
-    pub keeps_points: bool,
-}
-
 /// Parses a complete response.
-pub(super) fn parse(reader: impl Read, options: &ParseOptions) -> Result<Body, serde_json::Error> {
+pub(super) fn parse(reader: impl Read, names: &LabelNames) -> Result<Body, serde_json::Error> {
     let mut deserializer = serde_json::Deserializer::from_reader(reader);
-    let body = deserializer.deserialize_map(BodyVisitor(options))?;
+    let body = deserializer.deserialize_map(BodyVisitor(names))?;
     deserializer.end()?;
     Ok(body)
 }
 
-struct BodyVisitor<'a>(&'a ParseOptions);
+struct BodyVisitor<'a>(&'a LabelNames);
 
 impl<'de> Visitor<'de> for BodyVisitor<'_> {
     type Value = Body;
@@ -80,7 +77,7 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
 }
 
 /// A string, or the `message` of an error object as Google returns it.
-fn into_text(mut value: serde_json::Value) -> String {
+pub(super) fn into_text(mut value: serde_json::Value) -> String {
     if let Some(message) = value.get_mut("message") {
         value = message.take();
     }
@@ -91,7 +88,7 @@ fn into_text(mut value: serde_json::Value) -> String {
 }
 
 /// `data`: an object with `result`, or null.
-struct DataVisitor<'a>(&'a mut QueryResult, &'a ParseOptions);
+struct DataVisitor<'a>(&'a mut QueryResult, &'a LabelNames);
 
 impl<'de> DeserializeSeed<'de> for DataVisitor<'_> {
     type Value = ();
@@ -125,7 +122,7 @@ impl<'de> Visitor<'de> for DataVisitor<'_> {
 }
 
 /// `result`: a list of series, or a scalar's timestamp and value.
-struct ResultVisitor<'a>(&'a mut QueryResult, &'a ParseOptions);
+struct ResultVisitor<'a>(&'a mut QueryResult, &'a LabelNames);
 
 impl<'de> DeserializeSeed<'de> for ResultVisitor<'_> {
     type Value = ();
@@ -143,11 +140,11 @@ impl<'de> Visitor<'de> for ResultVisitor<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        let Self(result, options) = self;
+        let Self(result, names) = self;
         let mut scalar_at = None;
         while let Some(item) = seq.next_element()? {
             match item {
-                ResultItem::Series(series) => series.add_to(result, options),
+                ResultItem::Series(series) => series.add_to(result, names),
                 ResultItem::ScalarTime(at) => scalar_at = Some(at),
                 ResultItem::ScalarValue(value) => {
                     let at = scalar_at.ok_or_else(|| A::Error::custom("a scalar without a time"))?;
@@ -158,7 +155,7 @@ impl<'de> Visitor<'de> for ResultVisitor<'_> {
                 }
             }
             if result.series.len() > MAX_SERIES {
-                return Err(A::Error::custom(TOO_MANY_SERIES));
+                return Err(A::Error::custom(TOO_LARGE));
             }
         }
         Ok(())
@@ -221,20 +218,14 @@ struct RawSeries {
 
 impl RawSeries {
     /// Summarizes the series, and drops it if it has no finite point.
-    fn add_to(self, result: &mut QueryResult, options: &ParseOptions) {
+    fn add_to(self, result: &mut QueryResult, names: &LabelNames) {
         let points = self.values.iter().chain(&self.value).map(|point| point.0);
         let Some(summary) = SeriesSummary::of(points) else { return };
         let mut labels = Labels::default();
         for (name, value) in &self.metric {
-            labels.set(&options.label_names, name, value);
-            if options.keeps_points {
-                labels.keep(&options.label_names, name, value);
-            }
+            labels.set(names, name, value);
         }
         result.series.push(Series { labels, summary });
-        if options.keeps_points {
-            result.points.push(self.values.iter().chain(&self.value).map(|point| point.0).collect());
-        }
     }
 }
 
@@ -263,7 +254,7 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> Body {
-        parse(text.as_bytes(), &ParseOptions::default()).unwrap()
+        parse(text.as_bytes(), &LabelNames::default()).unwrap()
     }
 
     #[test]
@@ -311,8 +302,8 @@ mod tests {
     fn a_renamed_pod_label_and_the_partial_flag_are_parsed() {
         let text = r#"{"status":"success","isPartial":true,"data":{"result":[
             {"metric":{"pod":"agent","exported_pod":"web-0"},"value":[1.5,"1"]}]}}"#;
-        let options = ParseOptions { label_names: "pod=exported_pod".parse().unwrap(), keeps_points: false };
-        let body = parse(text.as_bytes(), &options).unwrap();
+        let names = "pod=exported_pod".parse().unwrap();
+        let body = parse(text.as_bytes(), &names).unwrap();
         assert_eq!((&*body.result.series[0].labels.pod, body.is_partial), ("web-0", true));
     }
 
@@ -320,13 +311,13 @@ mod tests {
     fn a_malformed_point_is_an_error() {
         for point in [r#"[1.5,"x"]"#, "[1.5,1]", "[1.5]", "[]", r#"[1e300,"1"]"#] {
             let text = r#"{"status":"success","data":{"result":[{"values":[POINT]}]}}"#.replace("POINT", point);
-            assert!(parse(text.as_bytes(), &ParseOptions::default()).is_err(), "{point}");
+            assert!(parse(text.as_bytes(), &LabelNames::default()).is_err(), "{point}");
         }
     }
 
     #[test]
     fn truncated_or_non_json_input_is_an_error() {
-        let parse = |text: &str| super::parse(text.as_bytes(), &ParseOptions::default());
+        let parse = |text: &str| super::parse(text.as_bytes(), &LabelNames::default());
         assert!(parse(r#"{"status":"success","data":{"result":[{"metric":{"pod":"w"#).unwrap_err().is_eof());
         assert!(parse("<html>").is_err());
         assert!(parse("{} trailing").is_err());

@@ -2,10 +2,12 @@
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use http::header::{ACCEPT_ENCODING, HeaderValue};
 
 use super::error::MetricsErrorKind;
 use super::http::{authorization, discard_if_rejected, headers, renews_token, secrets};
-use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
+use super::prometheus::{Method, QueryRequest, Transport};
+use super::response::QueryResponse;
 use super::tls;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
@@ -66,6 +68,8 @@ async fn port_forward_request(
 ) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
     let mut request = http_request(query, "", source)?;
     request.headers_mut().extend(authorization(source).await?);
+    // The client of the API server asks for compression itself.
+    request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("gzip"));
     Ok(request)
 }
 
@@ -75,7 +79,7 @@ fn http_request(
     base: &str,
     source: &PrometheusSource,
 ) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
-    let path = format!("{base}{}{QUERY_PATH}", source.path_prefix.trim_end_matches('/'));
+    let path = format!("{base}{}{}", source.path_prefix.trim_end_matches('/'), query.path);
     let mut builder = match query.method {
         Method::Post => http::Request::post(path).header("content-type", "application/x-www-form-urlencoded"),
         Method::Get => http::Request::get(format!("{path}?{}", query.form)),
@@ -107,7 +111,7 @@ mod tests {
             bearer_token_file: Some(token.path().display().to_string()),
             ..PrometheusSource::default()
         };
-        let query = QueryRequest { method: Method::Get, form: String::new() };
+        let query = QueryRequest { method: Method::Get, path: "/", form: String::new() };
         assert_eq!(port_forward_request(&query, &source).await.unwrap().headers()["authorization"], "Bearer dummy");
         // The API server would treat the header as the client's Kubernetes credentials.
         assert!(http_request(&query, "/proxy", &source).unwrap().headers().is_empty());

@@ -2,6 +2,7 @@
 
 mod selection;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -17,6 +18,7 @@ use super::ui::printer::show;
 use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::analysis::usage::{UsageTarget, WorkloadUsage};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::team_settings::parse_percent;
@@ -27,6 +29,7 @@ use crate::core::recommend::{
 };
 use crate::core::record::run::policy::parse_duration;
 use crate::core::status::followup::{CheckedCut, FollowUp, Purpose};
+use crate::engine::followup::FollowUpCheck;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::{Export, yaml};
@@ -151,17 +154,11 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let options = Options { margins, lower_limits: args.lower_limits, overcommit_memory: args.overcommit_memory };
     let candidates = &selection.candidates;
     let has_charts = candidates.len() == 1;
-    let targets = candidates.iter().map(|candidate| candidate.usage_target(options, has_charts)).collect::<Vec<_>>();
+    let targets = candidates.iter().map(|candidate| candidate.usage_target(options, args.history, has_charts));
     // The variables name the user's own Prometheus, which knows nothing of a demo.
     let source =
         if session.is_embedded { args.prometheus.source().unwrap_or_default() } else { args.prometheus.resolve()? };
-    let mut notices = Vec::new();
-    let only = candidates.first().filter(|_| has_charts).and_then(|only| Some(&only.workload()?.reference));
-    let query = preflight.usage(&source, &targets, only, args.history, &mut notices, &progress::update);
-    let usage = progress::during(mode, "querying usage history", Some(0), query).await;
-    let usage = usage.map_err(|error| with_other_sources(error, only, &session.connection.namespace))?;
-    let regressed = regressions(session, &source, candidates, &mut notices).await?;
-    inform(&notices);
+    let Histories { usage, regressed } = read_histories(session, &source, candidates, targets.collect()).await?;
 
     let preflight = &preflight;
     let recommendations =
@@ -227,23 +224,48 @@ fn with_other_sources(error: PreflightError, only: Option<&WorkloadRef>, namespa
         .hint(hint!["or those of a KRR report (`krr simple -f json > krr.json`): ", from_krr])
 }
 
-/// For each candidate, the lowered values whose symptoms need attention.
-async fn regressions(
+/// Both are in the order of the candidates.
+struct Histories {
+    usage: Vec<WorkloadUsage>,
+    /// The lowered values whose symptoms need attention.
+    regressed: Vec<Vec<CheckedCut>>,
+}
+
+/// Reads the candidates' `targets` together with those of the follow-up check, which needs many of the same points.
+async fn read_histories(
     session: &Session,
     source: &PrometheusSource,
     candidates: &[Candidate],
-    notices: &mut Vec<String>,
-) -> CommandResult<Vec<Vec<CheckedCut>>> {
+    mut targets: Vec<UsageTarget>,
+) -> CommandResult<Histories> {
     let preflight = session.preflight();
     let changed = iter(candidates).map(|candidate| preflight.changed_candidate(candidate));
-    let changed = changed.buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
-    let query = Box::pin(preflight.follow_up_usage(source, &changed, Purpose::Regressions, notices, &progress::update));
-    let histories = progress::during(session.mode(), "checking past runs", Some(0), query).await?;
-    let regressed = changed.iter().zip(&histories).map(|(workload, usage)| {
-        let follow_up = workload.as_ref().zip(usage.as_ref()).and_then(|(workload, usage)| workload.follow_up(usage));
-        follow_up.iter().flat_map(FollowUp::troubled).cloned().collect()
+    let changed = changed.buffered(CONCURRENT_READS).collect::<Vec<_>>();
+    let changed = progress::during(session.mode(), "reading past runs", None, changed).await;
+    let mut check = FollowUpCheck::new(&changed, Purpose::Regressions, session.clock.now());
+    targets.extend(check.targets());
+
+    let only = if let [only] = candidates { only.workload().map(|workload| &workload.reference) } else { None };
+    let mut notices = Vec::new();
+    let mut usage = BTreeMap::new();
+    let query = Box::pin(async {
+        preflight
+            .usage(source, &targets, only, &mut notices, &progress::update, &mut |index, measured| {
+                if let Some(target) = index.checked_sub(candidates.len()) {
+                    check.judge(target, measured);
+                } else {
+                    usage.insert(index, measured);
+                }
+            })
+            .await
     });
-    Ok(regressed.collect())
+    let result = progress::during(session.mode(), "querying usage history", Some(0), query).await;
+    result.map_err(|error| with_other_sources(error, only, &session.connection.namespace))?;
+    inform(&notices);
+
+    let regressed =
+        check.results.iter().map(|one| one.follow_up.iter().flat_map(FollowUp::troubled).cloned().collect());
+    Ok(Histories { usage: usage.into_values().collect(), regressed: regressed.collect() })
 }
 
 /// A Recommendation document for each workload that is to change, with its reasons as comments.

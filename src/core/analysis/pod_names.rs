@@ -1,6 +1,8 @@
 //! Patterns for the names that a workload's controller gives its pods. Metrics of deleted pods can only be found by
 //! name.
 
+use regex::Regex;
+
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The alphabet of template hashes and `generateName` suffixes. It has no vowels, so it rarely matches a word.
@@ -69,6 +71,11 @@ impl PodNames {
     /// Whether the name ends in a random suffix.
     pub(crate) fn is_generated(name: &str) -> bool {
         name.rsplit_once('-').is_some_and(|(_, last)| last.len() == 5 && last.chars().all(|c| RANDOM_CHAR.contains(c)))
+    }
+
+    /// Matches what follows the stem.
+    pub(crate) fn suffix_regex(&self) -> Regex {
+        Regex::new(&format!("^(?:{})$", self.suffix)).expect("this module writes valid patterns")
     }
 
     pub(crate) fn regex(&self) -> String {

@@ -1,9 +1,10 @@
 //! Query results. Each series is reduced to a few numbers as it arrives, so the size of a result does not depend on
-//! the scrape interval.
+//! the scrape interval. Only the usage history keeps all points.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use jiff::Timestamp;
 
@@ -215,8 +216,6 @@ pub struct Series {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct QueryResult {
     pub series: Vec<Series>,
-    /// The points of each series. Empty unless the client was asked to keep them.
-    pub points: Vec<Vec<Point>>,
     /// Warnings mean that the result may be partial, which prevents a pass.
     pub warnings: Vec<String>,
 }
@@ -226,13 +225,65 @@ impl QueryResult {
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.series.extend(other.series);
-        self.points.extend(other.points);
         for warning in other.warnings {
             if !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
             }
         }
         self
+    }
+}
+
+/// A query whose points are all kept.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HistoryQuery {
+    pub expression: String,
+    pub evaluation: Evaluation,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Evaluation {
+    At(Timestamp),
+    /// Both times are multiples of `step`.
+    Range {
+        first: Timestamp,
+        last: Timestamp,
+        step: Duration,
+    },
+}
+
+/// Like [`Point`], in the form that is cheap for millions of them. Its value is finite.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Sample {
+    /// Since 1970.
+    pub millis: i64,
+    pub value: f64,
+}
+
+impl Sample {
+    pub(crate) fn time(self) -> Timestamp {
+        Timestamp::from_millisecond(self.millis).unwrap_or(Timestamp::MIN)
+    }
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct HistorySeries {
+    pub labels: Labels,
+    /// Oldest first.
+    pub samples: Vec<Sample>,
+}
+
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct HistoryResult {
+    pub series: Vec<HistorySeries>,
+    /// They mean that the result may be partial.
+    pub warnings: Vec<String>,
+}
+
+impl HistoryResult {
+    /// Whether the server has left out series beyond a limit. Only the text of its warning tells that from an outage.
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.warnings.iter().any(|warning| warning.to_ascii_lowercase().contains("truncat"))
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{Margins, Options, SkipReason};
 use crate::core::analysis::pod_names::PodNames;
-use crate::core::analysis::usage::{MemoryThreshold, UsageQuery, UsageTarget};
+use crate::core::analysis::usage::{Figure, MemoryThreshold, UsageTarget};
 use crate::core::model::hpa::Hpa;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
@@ -211,8 +212,8 @@ impl Candidate {
         Options { margins: Margins { request, limit }, ..flags }
     }
 
-    /// The queries that the sizing rules need. `has_charts` adds those for the usage charts.
-    pub(crate) fn usage_target(&self, options: Options, has_charts: bool) -> UsageTarget {
+    /// The figures that the sizing rules need. `has_charts` adds those for the usage charts.
+    pub(crate) fn usage_target(&self, options: Options, span: Duration, has_charts: bool) -> UsageTarget {
         let options = self.options(options);
         let (current, is_job) = (self.current(), matches!(self.controller, Controller::CronJob(_)));
         let is_set = |key| current.values().any(|resources| resources.get(key).is_some());
@@ -220,39 +221,34 @@ impl Candidate {
         // For a Guaranteed pod, the output says what the flag would free.
         let may_lower_cpu_limit = self.is_guaranteed() || (options.lower_limits && is_set(ResourceKey::LimitsCpu));
         let may_overcommit = options.overcommit_memory && self.can_overcommit();
-        let queries = [
-            (UsageQuery::MemoryByPod, true),
-            (UsageQuery::MemoryPercentile, true),
-            (UsageQuery::MemoryHistogram, may_overcommit),
-            (UsageQuery::MemoryRecent, !is_job),
-            (UsageQuery::MemoryTotalPeak, is_autoscaled(ResourceKey::RequestsMemory)),
-            (UsageQuery::PageCache, true),
-            (if is_job { UsageQuery::CpuOfJobs } else { UsageQuery::CpuPercentile }, true),
-            (UsageQuery::CpuRecent, !is_job),
-            (UsageQuery::CpuCounter, !is_job),
-            (UsageQuery::CpuIntervalPeaks, true),
-            (UsageQuery::CpuTotalPeak, is_autoscaled(ResourceKey::RequestsCpu)),
-            (UsageQuery::OomReason, true),
-            (UsageQuery::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
-            (UsageQuery::Throttling, is_set(ResourceKey::LimitsCpu)),
-            (UsageQuery::ThrottlingPeak, is_set(ResourceKey::LimitsCpu) && !is_job),
-            (UsageQuery::ThrottlingNow, may_lower_cpu_limit && !is_job),
+        let figures = [
+            (Figure::MemoryPeak, true),
+            (Figure::Levels, true),
+            (Figure::ShortRuns, is_job),
+            (Figure::RecentLevels, !is_job),
+            (Figure::MemoryHistogram, may_overcommit),
+            (Figure::MemoryTotalPeak, is_autoscaled(ResourceKey::RequestsMemory)),
+            (Figure::PageCache, true),
+            (Figure::CpuStartup, !is_job),
+            (Figure::CpuTotalPeak, is_autoscaled(ResourceKey::RequestsCpu)),
+            (Figure::OomKills, true),
+            (Figure::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
+            (Figure::Throttling, is_set(ResourceKey::LimitsCpu)),
+            (Figure::ThrottlingNow, may_lower_cpu_limit && !is_job),
             // The few samples of a short Job say too little to lower its limit.
-            (UsageQuery::CpuPeak, may_lower_cpu_limit && !is_job),
-            (UsageQuery::CpuSamples, has_charts),
+            (Figure::CpuPeak, may_lower_cpu_limit && !is_job),
+            (Figure::CpuSamples, has_charts),
+            (Figure::MemoryPeakTime, has_charts),
         ];
         let is_skipped = self.skip_reason().is_some();
-        let queries = queries.into_iter().filter(|(_, is_needed)| *is_needed && !is_skipped);
-        // An OOM kill gets a next step even without usage data.
-        let (queries, queries_if_measured) = queries
-            .map(|(query, _)| query)
-            .partition(|query| matches!(query, UsageQuery::MemoryByPod | UsageQuery::OomReason));
+        let figures = figures.into_iter().filter(|(_, is_needed)| *is_needed && !is_skipped).map(|(figure, _)| figure);
+
         let thresholds = current.iter().map(|(name, values)| {
             let [request, limit] = [ResourceKey::RequestsMemory, ResourceKey::LimitsMemory].map(|key| values.get(key));
             (name.clone(), cache_threshold(request, limit, options.margins))
         });
-        let target = UsageTarget::new(&self.subject.namespace, self.names.clone(), queries);
-        UsageTarget { queries_if_measured, cache_thresholds: thresholds.collect(), ..target.with_pods(&self.pods) }
+        let target = UsageTarget::new(&self.subject.namespace, self.names.clone(), span, figures.collect());
+        UsageTarget { cache_thresholds: thresholds.collect(), ..target.with_pods(&self.pods) }
     }
 
     /// Why there is no recommendation, whatever the usage history.
@@ -341,11 +337,11 @@ fn highest_values(pods: &[PodView]) -> ContainerResources {
     current
 }
 
-/// Below these working sets no value is raised, with a fifth to spare for rounding.
+/// Below these working sets no value is raised. A request stays until usage exceeds it, and the threshold of the limit
+/// has a fifth to spare for rounding.
 fn cache_threshold(request: Option<u64>, limit: Option<u64>, margins: Margins) -> MemoryThreshold {
-    let threshold = |value: u64, margin: u32| value / (100 + u64::from(margin)) * 80;
     MemoryThreshold {
-        steady: threshold(request.unwrap_or(0), margins.request),
-        peak: threshold(limit.unwrap_or(u64::MAX), margins.limit),
+        steady: request.unwrap_or(0),
+        peak: limit.unwrap_or(u64::MAX) / (100 + u64::from(margins.limit)) * 80,
     }
 }

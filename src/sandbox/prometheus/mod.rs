@@ -1,4 +1,4 @@
-//! The sandbox's Prometheus: `/api/v1/query` over the container meters, with the responses and errors of Prometheus 3.
+//! The sandbox's Prometheus: the query API over the container meters, with the responses and errors of Prometheus 3.
 //! Samples are computed on demand rather than stored. Integer times are Unix milliseconds.
 
 pub(crate) mod cadvisor;
@@ -44,6 +44,11 @@ spec: {ports: [{name: web, port: 9090}]}
 
 /// The oldest refresh that a scrape may bring.
 const MAX_REFRESH_AGE_MS: i64 = 60_000;
+
+const RANGE_QUERY_PATH: &str = "api/v1/query_range";
+
+/// The most steps of a range query.
+const MAX_STEPS: i64 = 11_000;
 
 type Labels = BTreeMap<String, String>;
 
@@ -179,14 +184,16 @@ fn respond(state: &SandboxState, request: &Request<Bytes>, path: &str) -> Option
         PrometheusMode::Throttling if state.clock.wall().as_second() % 4 < 2 => {
             PrometheusReply::plain(429, "text/plain; charset=utf-8", "too many outstanding requests\n")
         }
-        _ if path != "api/v1/query" => PrometheusReply::plain(404, "text/plain; charset=utf-8", "404 page not found\n"),
+        _ if path != "api/v1/query" && path != RANGE_QUERY_PATH => {
+            PrometheusReply::plain(404, "text/plain; charset=utf-8", "404 page not found\n")
+        }
         _ if !matches!(request.method().as_str(), "GET" | "POST") => {
             PrometheusReply::plain(405, "text/plain; charset=utf-8", "Method Not Allowed\n")
         }
         PrometheusMode::Normal | PrometheusMode::Truncated | PrometheusMode::Throttling => {
             let mut params = request::query(request.uri().query().unwrap_or_default());
             params.extend(request::query(&String::from_utf8_lossy(request.body())));
-            let mut reply = query(state, &params);
+            let mut reply = query(state, path, &params);
             if mode == PrometheusMode::Truncated {
                 reply.body.truncate(reply.body.len() / 2);
             }
@@ -195,25 +202,59 @@ fn respond(state: &SandboxState, request: &Request<Bytes>, path: &str) -> Option
     })
 }
 
-fn query(state: &SandboxState, params: &BTreeMap<String, String>) -> PrometheusReply {
-    let bad_parameter = |parameter: &str, reason: &str| {
-        PrometheusReply::error(400, "bad_data", &format!("invalid parameter {parameter:?}: {reason}"))
-    };
-    let at = match params.get("time").map(|text| parse_time(text).ok_or(text)) {
-        None => state.clock.wall(),
-        Some(Ok(at)) => at,
-        Some(Err(text)) => return bad_parameter("time", &format!("cannot parse {text:?} to a valid timestamp")),
-    };
-    let data = match evaluate(state, params.get("query").map_or("", String::as_str), at.as_millisecond()) {
+fn query(state: &SandboxState, path: &str, params: &BTreeMap<String, String>) -> PrometheusReply {
+    let data = if path == RANGE_QUERY_PATH { range_query(state, params) } else { instant_query(state, params) };
+    let data = match data {
         Ok(data) => data,
-        Err(reason) => return bad_parameter("query", &reason),
+        Err(message) => return PrometheusReply::error(400, "bad_data", &message),
     };
+
     let mut body = json!({"status": "success", "data": data});
     // The field is omitted when empty.
     if !state.prometheus.warnings.is_empty() {
         body["warnings"] = state.prometheus.warnings.clone().into();
     }
     PrometheusReply::json(200, &body)
+}
+
+fn instant_query(state: &SandboxState, params: &BTreeMap<String, String>) -> Result<Value, String> {
+    let at =
+        if params.contains_key("time") { time_parameter(params, "time")? } else { state.clock.wall().as_millisecond() };
+    evaluate(state, params.get("query").map_or("", String::as_str), at).map_err(|reason| invalid("query", &reason))
+}
+
+fn range_query(state: &SandboxState, params: &BTreeMap<String, String>) -> Result<Value, String> {
+    let start = time_parameter(params, "start")?;
+    let end = time_parameter(params, "end")?;
+    let step = time_parameter(params, "step")?.max(1);
+    if end < start {
+        return Err(invalid("end", "end timestamp must not be before start time"));
+    }
+    if (end - start) / step > MAX_STEPS {
+        return Err("exceeded maximum resolution of 11,000 points per timeseries".to_owned());
+    }
+
+    let times = (0..=(end - start) / step).map(|index| start + index * step).collect::<Vec<_>>();
+    let expression = parse(params.get("query").map_or("", String::as_str));
+    let matrix = expression.and_then(|expression| evaluate::instant(&expression, &times, &storage(state)));
+    Ok(encode(matrix.map_err(|reason| invalid("query", &reason))?, ResultType::Matrix, end))
+}
+
+fn storage(state: &SandboxState) -> impl Fn(&Selector, i64, i64) -> Matrix {
+    |selector, start, end| match &state.prometheus.recorded {
+        Some(recorded) => evaluate::select(recorded, selector, start, end.min(state.clock.wall().as_millisecond())),
+        None => samples(state, selector, start, end),
+    }
+}
+
+fn invalid(parameter: &str, reason: &str) -> String {
+    format!("invalid parameter {parameter:?}: {reason}")
+}
+
+fn time_parameter(params: &BTreeMap<String, String>, name: &str) -> Result<i64, String> {
+    let text = params.get(name).map_or("", String::as_str);
+    let time = parse_time(text).ok_or_else(|| invalid(name, &format!("cannot parse {text:?} to a valid timestamp")))?;
+    Ok(time.as_millisecond())
 }
 
 fn parse_time(text: &str) -> Option<Timestamp> {
@@ -235,26 +276,18 @@ fn millis(duration: Duration) -> i64 {
 
 /// The `data` of a query's response.
 fn evaluate(state: &SandboxState, query: &str, at: i64) -> Result<Value, String> {
-    let recorded = state.prometheus.recorded.as_deref();
-    if recorded.is_none()
+    if state.prometheus.recorded.is_none()
         && let Some(data) = histogram::evaluate(state, query, at)
     {
         return Ok(data);
     }
-    let storage = |selector: &Selector, start: i64, end: i64| match recorded {
-        Some(recorded) => evaluate::select(recorded, selector, start, end.min(state.clock.wall().as_millisecond())),
-        None => samples(state, selector, start, end),
-    };
+    let storage = storage(state);
     let scalar = |value: String| json!({"resultType": "scalar", "result": [seconds(at), value]});
     Ok(match &parse(query)? {
         Expression::Time => scalar(seconds(at).to_string()),
         Expression::Number(number) => scalar(number.to_string()),
         Expression::Select(selector) if selector.offset.is_zero() => {
             encode(storage(selector, at - selector.window(), at), ResultType::of(selector), at)
-        }
-        subquery @ Expression::Subquery { .. } => {
-            let (matrix, _) = evaluate::range(subquery, at, at, &storage)?;
-            encode(matrix, ResultType::Matrix, at)
         }
         expression => encode(evaluate::instant(expression, &[at], &storage)?, ResultType::Vector, at),
     })

@@ -1,6 +1,7 @@
 //! Usage history from a real Prometheus loaded with a known week: a one-minute peak, a burst, a day without data, a
 //! restart, a replaced pod, an OOM kill before the week, throttling, and every series duplicated.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use kapr::core::analysis::source::PrometheusSource;
-use kapr::core::analysis::usage::{Period, UsageQuery, UsageReader, UsageRisk, UsageTarget};
+use kapr::core::analysis::usage::{Figure, UsageReader, UsageRisk, UsageTarget, WorkloadUsage};
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::engine::{query_permits, read_usage};
 use kapr::metrics::Metrics as _;
@@ -147,6 +148,18 @@ pub(super) async fn start_prometheus(folder: &Path, samples: &str) -> (Server, S
     (server, url)
 }
 
+pub(super) async fn read(url: &str, targets: &[UsageTarget], now: Timestamp) -> Vec<WorkloadUsage> {
+    let source = PrometheusSource::default();
+    let reader = UsageReader::new(targets, &source, now);
+    let mut all = BTreeMap::new();
+    read_usage(reader, |_| Ok(prometheus_client(url, |_| {})), &query_permits(), &|_, _| {}, &mut |index, usage| {
+        all.insert(index, usage);
+    })
+    .await
+    .unwrap();
+    all.into_values().collect()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 async fn usage_history_matches_the_known_week() {
@@ -155,21 +168,14 @@ async fn usage_history_matches_the_known_week() {
     let now = Timestamp::now().as_second() / 3600 * 3600;
     let week_start = now - 7 * DAY;
     let (_server, url) = start_prometheus(folder.path(), &openmetrics_text(week_start)).await;
-    let source = PrometheusSource { url: Some(url.clone()), ..PrometheusSource::default() };
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
     let target =
         set::parse_all(&["app=requests.cpu=150m,limits.cpu=250m,limits.memory=128Mi".to_owned()]).unwrap()["app"];
-    let mut targets = [UsageTarget::for_history(&workload)];
-    targets[0].queries.extend([UsageQuery::CpuPercentile, UsageQuery::CpuPeak, UsageQuery::Throttling]);
-    targets[0].queries.extend([UsageQuery::CpuCounter, UsageQuery::MemoryByPod, UsageQuery::MemoryPercentile]);
-    targets[0].queries.push(UsageQuery::CpuIntervalPeaks);
+    let mut targets = [UsageTarget::for_history(&workload, Duration::from_hours(7 * 24))];
+    targets[0].figures.extend([Figure::MemoryPeakTime, Figure::Levels, Figure::CpuPeak, Figure::Throttling]);
     // The extra 30 s test a period whose end is not a multiple of the query interval.
-    let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
-    let reader = UsageReader::new(&targets, &source, period);
-    let usage = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &query_permits(), &|_, _| {})
-        .await
-        .unwrap()
-        .remove(0);
+    let end = Timestamp::from_second(now + 30).unwrap();
+    let usage = read(&url, &targets, end).await.remove(0);
     let report = usage.history("app", &target);
 
     let memory = report.memory.clone().unwrap();
@@ -193,12 +199,8 @@ async fn usage_history_matches_the_known_week() {
     );
 
     assert!(usage.cpu_covered("app") >= Duration::from_hours(24), "{usage:?}");
-    targets[0].queries = vec![UsageQuery::ChildOomKills];
-    let reader = UsageReader::new(&targets, &source, period);
-    let child_kills = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &query_permits(), &|_, _| {})
-        .await
-        .unwrap()
-        .remove(0);
+    targets[0].figures = [Figure::ChildOomKills].into();
+    let child_kills = read(&url, &targets, end).await.remove(0);
     assert_eq!(child_kills.summary("app").oom_kills, Some(1), "the first pod's kill was before the week");
 
     let (is_warning, message) = usage.history("other", &target).findings().remove(0);

@@ -6,13 +6,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kapr::core::analysis::source::PrometheusSource;
-use kapr::core::analysis::usage::{Period, UsageQuery, UsageReader, UsageTarget};
+use kapr::core::analysis::usage::{Figure, UsageTarget};
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::engine::{query_permits, read_usage};
 
-use super::usage::start_prometheus;
-use crate::metrics::prometheus_client;
+use super::usage::{read, start_prometheus};
 
 /// Times are minutes since the start of the period.
 const END: i32 = 48 * 60;
@@ -80,16 +77,11 @@ async fn starts_split_series_recent_usage_and_oom_kills_are_told_apart() {
     let (_server, url) = start_prometheus(folder.path(), &openmetrics_text((now - span).as_second())).await;
     let targets = WORKLOADS.map(|name| {
         let workload = WorkloadRef { kind: WorkloadKind::StatefulSet, namespace: "shop".into(), name: name.into() };
-        let mut target = UsageTarget::for_history(&workload);
-        target.queries =
-            vec![UsageQuery::CpuPercentile, UsageQuery::CpuCounter, UsageQuery::CpuRecent, UsageQuery::OomReason];
-        target.queries.push(UsageQuery::ChildOomKills);
+        let mut target = UsageTarget::for_history(&workload, span);
+        target.figures.extend([Figure::Levels, Figure::RecentLevels, Figure::CpuStartup, Figure::ChildOomKills]);
         target
     });
-    let source = PrometheusSource { url: Some(url.clone()), ..PrometheusSource::default() };
-    let reader = UsageReader::new(&targets, &source, Period::new(now, span));
-    let usage =
-        read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &query_permits(), &|_, _| {}).await.unwrap();
+    let usage = read(&url, &targets, now).await;
     let [starts, per_cpu, release, sidecar, early, moved, workers, gap, outage] =
         std::array::from_fn(|index| usage[index].summary("app"));
 

@@ -76,6 +76,7 @@ mod tests {
 
     use super::*;
     use crate::core::analysis::source::LabelNames;
+    use crate::core::analysis::usage::MIN_HISTORY;
     use crate::core::testing;
 
     #[rstest]
@@ -97,7 +98,8 @@ mod tests {
             }
             labels
         });
-        let target = UsageTarget::for_history(&testing::workload("").reference).with_pods([&testing::pod(&[])]);
+        let target =
+            UsageTarget::for_history(&testing::workload("").reference, MIN_HISTORY).with_pods([&testing::pod(&[])]);
         assert_eq!(selector_of_own(&target, &series.each_ref(), true).as_deref(), want);
     }
 }

@@ -5,33 +5,65 @@
 //! samples therefore decides, and their medians tell a leader from a pod that had a peak.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
-use super::{PERCENTILE, UsageQuery};
+use super::PERCENTILE;
+use super::track::quantile;
 use crate::core::analysis::series::round_to_u64;
 
 /// The buckets of the histogram for each factor of e, which makes them 4 % wide.
-pub(super) const BUCKETS_PER_E: f64 = 25.0;
+const BUCKETS_PER_E: f64 = 25.0;
 
 /// A busier pod counts if there was one like it in a third of the intervals.
 const BUSIER_RANK: usize = 67;
 
-/// What is known about the pods of one container.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Pods {
-    /// Each pod's memory peaks by interval. They also show when it ran.
-    memory: BTreeMap<Box<str>, BTreeMap<usize, u64>>,
-    /// Each pod's percentile or median.
-    values: BTreeMap<UsageQuery, Vec<PodValue>>,
-    /// The first interval of its query, the upper bound and the number of samples of each bucket.
-    buckets: BTreeMap<UsageQuery, Vec<(usize, u64, u64)>>,
+/// The number of samples by the upper bound of their bucket.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Histogram(BTreeMap<u64, u64>);
+
+impl Histogram {
+    pub(super) fn add(&mut self, samples: &[f64]) {
+        let mut buckets = BTreeMap::<u64, u64>::new();
+        for sample in samples {
+            *buckets.entry(round_to_u64((sample.max(1.0).ln() * BUCKETS_PER_E).ceil())).or_default() += 1;
+        }
+
+        for (bucket, count) in buckets {
+            let exponent = f64::from(u32::try_from(bucket).unwrap_or(u32::MAX)) / BUCKETS_PER_E;
+            *self.0.entry(round_to_u64(exponent.exp())).or_default() += count;
+        }
+    }
+
+    /// The upper bound of the bucket that has the percentile.
+    fn percentile(&self) -> Option<u64> {
+        let rank = (self.0.values().sum::<u64>() * PERCENTILE as u64).div_ceil(100);
+        let mut seen = 0;
+        self.0.iter().find_map(|(bound, samples)| {
+            seen += samples;
+            (seen >= rank).then_some(*bound)
+        })
+    }
+
+    /// The bucket that has `value` counts as above it.
+    pub(super) fn permille_above(&self, value: u64) -> Option<u64> {
+        let all = self.0.values().sum::<u64>();
+        let above = self.0.range(value.saturating_add(1)..).map(|(_, samples)| samples).sum::<u64>();
+        (all > 0).then(|| above.saturating_mul(1000).div_ceil(all))
+    }
 }
 
-#[derive(Clone, PartialEq, Debug)]
-struct PodValue {
-    pod: Box<str>,
-    intervals: Range<usize>,
-    value: u64,
+/// The pods of one container in one part of the period.
+#[derive(Default)]
+pub(super) struct Pods<'a> {
+    pods: Vec<Pod<'a>>,
+    histogram: Histogram,
+}
+
+struct Pod<'a> {
+    name: &'a str,
+    /// Those in which it ran.
+    intervals: Vec<usize>,
+    percentile: u64,
+    median: u64,
 }
 
 /// A pod in one interval.
@@ -45,14 +77,22 @@ struct Running<'a> {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Level<'a> {
+pub(super) struct Level {
     pub value: u64,
     /// The percentile of the median pod.
     pub typical: u64,
     /// The last pod that was busier than the others, if such pods need the value.
-    pub busier_pod: Option<&'a str>,
-    /// The query that could change the value.
-    pub follow_up: Option<UsageQuery>,
+    pub busier_pod: Option<String>,
+    /// No further detail could change the value.
+    is_settled: bool,
+}
+
+/// What a level is based on. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Percentiles,
+    Histogram,
+    Medians,
 }
 
 /// The percentile by the nearest-rank method.
@@ -62,100 +102,83 @@ pub(super) fn percentile(values: impl IntoIterator<Item = u64>, rank: usize) -> 
     sorted.get((sorted.len() * rank).div_ceil(100).checked_sub(1)?).copied()
 }
 
-impl Pods {
-    pub(super) fn add_memory(&mut self, pod: &str, peaks: impl Iterator<Item = (usize, u64)>) {
-        self.memory.entry(pod.into()).or_default().extend(peaks);
+/// The level of each part. All have the same detail, so that they can be compared.
+pub(super) fn levels<const N: usize>(parts: &[Pods<'_>; N]) -> [Option<Level>; N] {
+    for detail in [Detail::Percentiles, Detail::Histogram] {
+        let levels = parts.each_ref().map(|pods| pods.level(detail));
+        if levels.iter().flatten().all(|level| level.is_settled) {
+            return levels;
+        }
+    }
+    parts.each_ref().map(|pods| pods.level(Detail::Medians))
+}
+
+impl<'a> Pods<'a> {
+    /// `samples` are in millicores, bytes or percent.
+    pub(super) fn add(&mut self, name: &'a str, intervals: Vec<usize>, mut samples: Vec<f64>) {
+        let Some(percentile) = quantile(&mut samples, PERCENTILE).map(round_to_u64) else { return };
+        let median = quantile(&mut samples, 50).map_or(percentile, round_to_u64);
+
+        self.histogram.add(&samples);
+        self.pods.push(Pod { name, intervals, percentile, median });
     }
 
-    pub(super) fn add_value(&mut self, query: &UsageQuery, pod: &str, intervals: Range<usize>, value: u64) {
-        self.values.entry(query.clone()).or_default().push(PodValue { pod: pod.into(), intervals, value });
+    pub(super) const fn is_empty(&self) -> bool {
+        self.pods.is_empty()
     }
 
-    pub(super) fn add_bucket(&mut self, query: &UsageQuery, first: usize, bucket: f64, samples: u64) {
-        let bound = round_to_u64((bucket / BUCKETS_PER_E).exp());
-        self.buckets.entry(query.clone()).or_default().push((first, bound, samples));
+    fn percentiles(&self) -> impl Iterator<Item = u64> {
+        self.pods.iter().map(|pod| pod.percentile)
     }
 
-    /// Each pod's memory peaks, oldest first.
-    pub(super) fn memory(&self) -> impl Iterator<Item = Vec<u64>> {
-        self.memory.values().map(|peaks| peaks.values().copied().collect())
-    }
-
-    pub(super) fn has(&self, query: &UsageQuery) -> bool {
-        self.values.contains_key(query)
-    }
-
-    fn values_in(&self, query: &UsageQuery, part: &Range<usize>) -> impl Iterator<Item = &PodValue> {
-        self.values.get(query).into_iter().flatten().filter(|value| part.contains(&value.intervals.start))
-    }
-
-    /// The pods of each interval. One without memory data counts for all the intervals of its query.
-    fn running(&self, query: &UsageQuery, part: &Range<usize>) -> Vec<Vec<Running<'_>>> {
-        let medians = UsageQuery::Medians(Box::new(query.clone()));
-        let medians =
-            self.values_in(&medians, part).map(|median| (&median.pod, median.value)).collect::<BTreeMap<_, _>>();
-        let life = |PodValue { pod, intervals, .. }: &PodValue| match self.memory.get(pod) {
-            Some(peaks) => peaks.range(intervals.clone()).map(|(index, _)| *index).collect(),
-            None => intervals.clone().collect::<Vec<_>>(),
-        };
-        let lives = self.values_in(query, part).map(|value| (value, life(value))).collect::<Vec<_>>();
-        let indexes = lives.iter().flat_map(|(_, life)| life);
+    /// The pods of each interval that has any.
+    fn running(&self, detail: Detail) -> Vec<Vec<Running<'a>>> {
+        let indexes = self.pods.iter().flat_map(|pod| &pod.intervals);
         let mut by_interval = indexes.map(|index| (*index, Vec::new())).collect::<BTreeMap<_, _>>();
-        for (PodValue { pod, intervals, value }, life) in lives {
-            let is_lasting = by_interval.range(intervals.clone()).nth(life.len() * 3 / 2).is_none();
-            let running = Running { pod, percentile: *value, median: medians.get(pod).copied(), is_lasting };
-            for index in life {
-                by_interval.entry(index).or_default().push(running);
+
+        for pod in &self.pods {
+            let running = Running {
+                pod: pod.name,
+                percentile: pod.percentile,
+                median: (detail == Detail::Medians).then_some(pod.median),
+                is_lasting: by_interval.len() <= pod.intervals.len() * 3 / 2,
+            };
+            for index in &pod.intervals {
+                by_interval.entry(*index).or_default().push(running);
             }
         }
         by_interval.into_values().collect()
     }
 
-    /// The upper bound of the bucket that has the percentile of all samples.
-    fn pooled(&self, histogram: &UsageQuery, part: &Range<usize>) -> Option<u64> {
-        let buckets = self.buckets.get(histogram)?.iter().filter(|(first, ..)| part.contains(first));
-        let mut buckets = buckets.map(|(_, bound, samples)| (*bound, *samples)).collect::<Vec<_>>();
-        buckets.sort_unstable();
-        let rank = (buckets.iter().map(|(_, samples)| samples).sum::<u64>() * PERCENTILE as u64).div_ceil(100);
-        let mut seen = 0;
-        buckets.into_iter().find_map(|(bound, samples)| {
-            seen += samples;
-            (seen >= rank).then_some(bound)
-        })
+    /// The percentile of all samples. A pod's percentile within its bucket is more exact than the bucket's bound.
+    fn pooled(&self) -> Option<u64> {
+        let bound = self.histogram.percentile()?;
+        let exact = self.percentiles().filter(|value| *value <= bound && is_close(*value, bound)).max();
+        exact.or(Some(bound))
     }
 
-    /// The bucket that has `value` counts as above it.
-    pub(super) fn permille_above(&self, histogram: &UsageQuery, value: u64) -> Option<u64> {
-        let buckets = self.buckets.get(histogram)?;
-        let all = buckets.iter().map(|(.., samples)| samples).sum::<u64>();
-        let above = buckets.iter().filter(|(_, bound, _)| *bound > value).map(|(.., samples)| samples).sum::<u64>();
-        (all > 0).then(|| above.saturating_mul(1000).div_ceil(all))
-    }
-
-    /// The level in one part of the period.
-    pub(super) fn level(&self, query: &UsageQuery, part: &Range<usize>) -> Option<Level<'_>> {
-        let percentiles = || self.values_in(query, part).map(|value| value.value);
-        let (lowest, highest) = (percentiles().min()?, percentiles().max()?);
-        let running = self.running(query, part);
+    fn level(&self, detail: Detail) -> Option<Level> {
+        let lowest = self.percentiles().min()?;
+        let highest = self.percentiles().max()?;
+        let running = self.running(detail);
         let busiest = running.iter().map(|pods| busiest_of(pods)).collect::<Vec<_>>();
         let busier =
             percentile(busiest.iter().map(|pod| pod.map_or(0, |pod| pod.percentile)), BUSIER_RANK).unwrap_or(0);
+
+        let value = if detail == Detail::Percentiles { highest } else { self.pooled()?.min(highest).max(busier) };
+        let is_settled = match detail {
+            Detail::Percentiles => is_close(lowest.max(busier), highest),
+            Detail::Histogram => !is_busier(highest, value) || running.iter().all(|pods| pods.len() == 1),
+            Detail::Medians => true,
+        };
+
         let typical = running.iter().filter_map(|pods| percentile(pods.iter().map(|pod| pod.percentile), 50));
-        let histogram = UsageQuery::Histogram(Box::new(query.clone()));
-        let bound = self.pooled(&histogram, part);
-        // A pod's percentile within the bucket is more exact than its bound.
-        let exact =
-            bound.and_then(|bound| percentiles().filter(|value| *value <= bound && is_close(*value, bound)).max());
-        let value = exact.or(bound).map_or(highest, |pooled| pooled.min(highest).max(busier));
-        let may_have_leader = is_busier(highest, value) && running.iter().any(|pods| pods.len() > 1);
-        let needs_histogram = bound.is_none() && !is_close(lowest.max(busier), highest);
+        let busier_pod = busiest.iter().rev().flatten().next().filter(|_| is_close(busier, value));
         Some(Level {
             value,
             typical: percentile(typical, BUSIER_RANK).unwrap_or(value),
-            busier_pod: busiest.iter().rev().flatten().next().filter(|_| is_close(busier, value)).map(|pod| pod.pod),
-            follow_up: needs_histogram
-                .then_some(histogram)
-                .or(may_have_leader.then(|| UsageQuery::Medians(Box::new(query.clone())))),
+            busier_pod: busier_pod.map(|pod| pod.pod.to_owned()),
+            is_settled,
         })
     }
 }
@@ -183,30 +206,18 @@ mod tests {
 
     use super::*;
 
-    /// The level of a week of hourly samples, from a server that answers every follow-up query. `usage` gets the replica
-    /// and the hour, and the pods are replaced every `life` hours.
+    /// The level of a week. `usage` gets the replica and the hour, and the pods are replaced every `life` hours.
     fn level(replicas: usize, life: usize, usage: fn(usize, usize) -> u32) -> u64 {
-        let (mut pods, first, week) = (Pods::default(), UsageQuery::CpuPercentile, 0..168);
-        let mut next = Some(first.clone());
-        while let Some(query) = next.filter(|query| !pods.has(query)) {
-            for (replica, start) in
-                (0..replicas).flat_map(|replica| week.clone().step_by(life).map(move |start| (replica, start)))
-            {
-                let (name, hours) = (format!("{replica}-{start}"), start..start + life);
-                pods.add_memory(&name, hours.clone().map(|hour| (hour, 1)));
-                let samples = hours.map(|hour| usage(replica, hour));
-                if matches!(query, UsageQuery::Histogram(_)) {
-                    samples.for_each(|value| {
-                        pods.add_bucket(&query, 0, (f64::from(value).ln() * BUCKETS_PER_E).ceil(), 1);
-                    });
-                } else {
-                    let value = percentile(samples.map(u64::from), if query == first { PERCENTILE } else { 50 });
-                    pods.add_value(&query, &name, week.clone(), value.unwrap());
-                }
+        let mut pods = Pods::default();
+        for replica in 0..replicas {
+            for start in (0..168).step_by(life) {
+                let hours = start..start + life;
+                let samples = hours.clone().flat_map(|hour| [f64::from(usage(replica, hour)); 12]);
+                pods.add("pod", hours.collect(), samples.collect());
             }
-            next = pods.level(&first, &week).unwrap().follow_up;
         }
-        pods.level(&first, &week).unwrap().value
+        let [level] = levels(&[pods]);
+        level.unwrap().value
     }
 
     #[rstest]

@@ -1,11 +1,17 @@
 //! Usage history from Prometheus, for `recommend`, `plan --history`, `--require-history` and the follow-up check.
 //!
-//! [`UsageReader`] decides which queries to send, `queries` builds their `PromQL`, `measured` accumulates their
-//! results, and `follow_ups` adds the expensive queries where those results call for them. `levels` combines the
-//! percentiles of a workload's pods, and `patterns` finds what a percentile hides.
+//! The server only thins each series out to a point every five minutes, and kapr computes the statistics. A server
+//! decodes every sample once for each selector, and managed stores bill for that, so a query for each statistic would
+//! cost several times as much.
+//!
+//! `figures` derives a [`WorkloadUsage`] from a workload's `points`. A figure notes the points that it looks at
+//! (`reading`), so the condition for a query stands beside its use. [`UsageReader`] fetches those that are missing, with
+//! the `PromQL` of `queries`, and derives the figures again until none is. Then it drops the points.
 
+mod bursts;
 mod clusters;
-pub(crate) mod follow_ups;
+mod figures;
+mod group;
 mod history;
 mod levels;
 mod measured;
@@ -13,32 +19,37 @@ pub(crate) mod metrics;
 mod patterns;
 mod peaks;
 mod period;
+mod points;
 mod queries;
 mod query_kind;
 mod reader;
+mod reading;
 mod recent;
 pub mod risks;
-mod slices;
 mod summary;
 mod target;
 mod timeline;
+mod track;
 
 use std::time::Duration;
 
 pub use self::history::{Peak, UsageRisk};
 pub(crate) use self::history::{PeakSeries, UsageHistory, is_fully_covered, short_duration};
 pub(crate) use self::levels::is_busier;
-pub(crate) use self::measured::WorkloadUsage;
+pub use self::measured::WorkloadUsage;
 pub(crate) use self::patterns::{HotPod, Patterns};
 pub use self::period::Period;
-pub(crate) use self::query_kind::Batch;
-pub use self::query_kind::UsageQuery;
 pub use self::reader::UsageReader;
 pub(crate) use self::summary::{DailyThrottling, LastWeek, Recurrence, UsageSummary};
 pub(crate) use self::target::MemoryThreshold;
-pub use self::target::UsageTarget;
-pub(crate) use self::timeline::{HOUR, INCIDENT_DELAY, Timeline, Timelines, WHOLE};
+pub use self::target::{Figure, UsageTarget};
+pub(crate) use self::timeline::{CPU_MARGIN, HOUR, INCIDENT_DELAY, MEMORY_MARGIN, Timeline, Timelines, WHOLE};
 pub use self::timeline::{Incident, Signal};
+
+const MILLICORES_PER_CORE: f64 = 1e3;
+
+/// A rate window that ends within this time of a container's start includes its first five minutes.
+const STARTUP: Duration = Duration::from_mins(10);
 
 /// CPU usage is averaged over this window, so shorter bursts are not visible.
 pub(crate) const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);

@@ -44,16 +44,16 @@ impl Patterns {
         period: &Period,
         peaks: &[Option<u64>],
         pods: impl Iterator<Item = Vec<u64>>,
-        level: Option<Level<'_>>,
+        level: Option<Level>,
     ) -> Self {
         let all = peaks.iter().flatten().copied().collect::<Vec<_>>();
         // A leak that each deploy resets shows only within the pods.
         let lasting = pods.filter(|peaks| period.length(peaks.len()) >= MIN_GROWTH_TIME).collect::<Vec<_>>();
         let leaks = lasting.iter().filter_map(|peaks| growth(period, peaks)).collect::<Vec<_>>();
         let leak = leaks.iter().copied().max_by_key(|leak| leak.to).filter(|_| leaks.len() * 2 >= lasting.len());
-        let hot_pod = level.filter(|level| is_busier(level.value, level.typical)).and_then(|level| {
-            Some(HotPod { name: level.busier_pod?.to_owned(), usage: level.value, typical: level.typical })
-        });
+        let hot_pod = level
+            .filter(|level| is_busier(level.value, level.typical))
+            .and_then(|level| Some(HotPod { name: level.busier_pod?, usage: level.value, typical: level.typical }));
         Self { recurring_peak: recurring_peak(period, peaks), growth: growth(period, &all).or(leak), hot_pod }
     }
 }

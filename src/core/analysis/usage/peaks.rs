@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-use super::{Batch, Peak, PeakSeries, Period};
-use crate::core::analysis::series::{Point, round_to_u64};
+use super::{Peak, PeakSeries, Period};
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct IntervalPeaks {
     /// By interval. Empty if there is no data.
     pub values: Vec<Option<u64>>,
-    /// The overall peak and its interval.
-    pub overall: Option<(Peak, usize)>,
+    /// The overall peak and its step.
+    pub overall: Option<(Peak, i64)>,
 }
 
 impl IntervalPeaks {
-    pub(super) fn add(&mut self, period: &Period, index: usize, value: u64, pod: &str) {
+    pub(super) fn add(&mut self, period: &Period, step: i64, value: u64, pod: &str) {
+        let Some(index) = period.interval_of(step) else { return };
         self.values.resize(period.intervals, None);
         self.values[index] = self.values[index].max(Some(value));
         if self.peak().is_none_or(|peak| value > peak.value) {
-            self.overall = Some((Peak { value, pod: pod.into(), at: None }, index));
+            self.overall = Some((Peak { value, pod: pod.into(), at: None }, step));
         }
     }
 
@@ -50,21 +50,4 @@ impl IntervalPeaks {
         highest.resize(period.intervals / period.intervals_per_column, None);
         PeakSeries { every: period.length(period.intervals_per_column), until: period.end, highest }
     }
-}
-
-/// The interval and the bytes of each point of a memory query.
-pub(super) fn memory_points<'a>(
-    period: &'a Period,
-    batch: &'a Batch,
-    points: &'a [Point],
-) -> impl Iterator<Item = (usize, u64)> {
-    // A running container always uses memory, so zero means that the exporter is broken.
-    points.iter().filter(|point| point.value.is_finite() && point.value > 0.0).filter_map(|point| {
-        let index = if batch.is_aligned() {
-            period.index_of(point.at.checked_sub(period.alignment()).ok()?)?
-        } else {
-            batch.intervals.start
-        };
-        Some((index, round_to_u64(point.value)))
-    })
 }

@@ -3,9 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::{CPU_RATE_WINDOW, WEEK};
+
+/// The seconds between the points of a pod.
+pub(super) const STEP: i64 = seconds(CPU_RATE_WINDOW);
 
 /// The most columns that a usage chart has.
 const MAX_COLUMNS: u64 = 28;
@@ -67,9 +70,71 @@ impl Period {
         (self.intervals - 1).checked_sub(usize::try_from(from_end).ok()?)
     }
 
-    /// Subqueries are evaluated at multiples of their step. This is the time from the period's end to the next
-    /// multiple.
-    pub(super) fn alignment(&self) -> SignedDuration {
-        SignedDuration::from_secs((-self.end.as_second()).rem_euclid(self.interval.as_secs().cast_signed()))
+    /// The interval in which a step ends. The step that has not ended belongs to the last.
+    pub(super) fn interval_of(&self, step: i64) -> Option<usize> {
+        let age = u64::try_from(self.end.as_second() - step * STEP).unwrap_or(0);
+        (self.intervals - 1).checked_sub(usize::try_from(age / self.interval.as_secs()).ok()?)
     }
+
+    pub(super) fn range_of(&self, intervals: &Range<usize>) -> TimeRange {
+        TimeRange { start: self.end_of(&(0..intervals.start)).as_second(), end: self.end_of(intervals).as_second() }
+    }
+
+    pub(super) fn range(&self) -> TimeRange {
+        self.range_of(&(0..self.intervals))
+    }
+
+    /// The intervals before the last week, and those in it.
+    pub(super) fn weeks(&self) -> [Range<usize>; 2] {
+        [0..self.last_week(), self.last_week()..self.intervals]
+    }
+}
+
+/// Unix seconds. Like a `PromQL` range, it includes its end but not its start.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct TimeRange {
+    pub start: i64,
+    pub end: i64,
+}
+
+impl TimeRange {
+    pub(super) const fn ending_at(end: i64, length: Duration) -> Self {
+        Self { start: end - seconds(length), end }
+    }
+
+    pub(super) const fn length(self) -> i64 {
+        self.end - self.start
+    }
+
+    pub(super) const fn contains(self, second: i64) -> bool {
+        self.start < second && second <= self.end
+    }
+
+    /// The numbers of the steps of this length that end in it.
+    pub(super) const fn steps(self, length: i64) -> Range<i64> {
+        self.start.div_euclid(length) + 1..self.end.div_euclid(length) + 1
+    }
+
+    /// Equal parts, of which none is longer than `longest`.
+    pub(super) fn parts(self, longest: i64) -> impl Iterator<Item = Self> {
+        let count = (self.length() + longest - 1) / longest;
+        (0..count).map(move |part| Self {
+            start: self.start + self.length() * part / count,
+            end: self.start + self.length() * (part + 1) / count,
+        })
+    }
+
+    pub(super) fn without(self, other: Self) -> impl Iterator<Item = Self> {
+        let before = Self { end: self.end.min(other.start), ..self };
+        let after = Self { start: self.start.max(other.end), ..self };
+        [before, after].into_iter().filter(|part| part.length() > 0)
+    }
+}
+
+pub(super) const fn seconds(duration: Duration) -> i64 {
+    duration.as_secs().cast_signed()
+}
+
+pub(super) fn timestamp(second: i64) -> Timestamp {
+    Timestamp::from_second(second).unwrap_or(Timestamp::MIN)
 }

@@ -1,243 +1,243 @@
-//! The queue of usage queries: batches workloads, splits a batch that is too expensive, and adds follow-up queries.
+//! The queue of usage queries: batches what the figures need, and splits a batch that is too expensive.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::clusters::selector_of_own;
-use super::follow_ups::follow_ups;
+use super::bursts::with_margins;
+use super::group::{Group, MAX_CONTAINERS, MemberState, Progress, groups};
 use super::queries::QueryWriter;
-use super::query_kind::Scope;
-use super::slices::Slices;
-use super::{Batch, Period, UsageQuery, UsageTarget, WorkloadUsage};
-use crate::core::analysis::series::QueryResult;
+use super::query_kind::{Need, UsageQuery};
+use super::{UsageTarget, WorkloadUsage};
+use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
 
-/// Limits the server's memory usage: it holds one point per container and step while it evaluates a query.
-const MAX_PODS_PER_BATCH: usize = 200;
+const HOUR: i64 = 3600;
 
-/// Every workload counts as at least this many pods, which bounds the length of a query and of its result.
-const MIN_PODS_PER_WORKLOAD: usize = 5;
+/// `CloudWatch` allows seven days, and some queries look back a day before their range.
+const MAX_RANGE: i64 = 5 * 24 * HOUR;
 
-/// The longest span for which `MAX_PODS_PER_BATCH` applies. Batches shrink in proportion for a longer one.
-const FULL_BATCH_SPAN: Duration = Duration::from_hours(14 * 24);
+/// The range of a single workload is split until it is no longer than this.
+const MIN_SPLIT_RANGE: i64 = 8 * HOUR;
 
-/// The period of a single workload is split into at most this many parts.
-const MAX_PERIOD_PARTS: usize = 8;
+/// The size of a response that ranges are chosen for, and the seconds between raw samples that this assumes.
+const POINTS_PER_RESPONSE: i64 = 100_000;
+const SCRAPE_INTERVAL: i64 = 20;
 
 /// If this many workloads cannot be read even in the smallest parts, the server is at fault.
 const MAX_FAILED_WORKLOADS: usize = 3;
 
+/// One query for some workloads of a group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Batch {
+    pub(super) need: Need,
+    group: usize,
+    pub(super) members: Vec<usize>,
+}
+
 #[derive(Debug)]
 pub struct UsageReader<'a> {
-    targets: &'a [UsageTarget],
     source: &'a PrometheusSource,
-    period: Period,
+    now: Timestamp,
+    groups: Vec<Group<'a>>,
+    /// The number of groups that were started, and of their batches.
+    started_groups: usize,
+    started_batches: usize,
     /// A stack, so that the parts of a split batch go first and a failing server is noticed early.
     pending: Vec<Batch>,
-    /// Each query that was ever queued, with the index of its target.
-    queued: BTreeSet<(UsageQuery, usize)>,
-    usage: Vec<WorkloadUsage>,
-    /// The indices of the targets that could not be read even in the smallest parts.
-    failed: BTreeSet<usize>,
-    /// For each target, the number of its pods' containers in the period.
-    series_counts: Vec<usize>,
-    slices: Slices,
-    /// The indices of the targets that have no new result since their follow-ups were last determined.
-    unchanged: BTreeSet<usize>,
+    /// By the index of its target.
+    finished: Vec<(usize, WorkloadUsage)>,
+    /// How many more workloads may fail.
+    failures_left: usize,
 }
 
 impl<'a> UsageReader<'a> {
-    pub fn new(targets: &'a [UsageTarget], source: &'a PrometheusSource, period: Period) -> Self {
-        let usage = vec![WorkloadUsage::new(period); targets.len()];
-        let (pending, queued, failed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-        let (series_counts, slices) = (vec![0; targets.len()], Slices::default());
-        let mut reader = Self {
-            targets,
+    /// Targets of the same workload share its points. Every period ends `now`.
+    pub fn new(targets: &'a [UsageTarget], source: &'a PrometheusSource, now: Timestamp) -> Self {
+        let groups = groups(targets);
+        let workloads = groups.iter().map(|group| group.members.len()).sum();
+        Self {
             source,
-            period,
-            pending,
-            queued,
-            usage,
-            failed,
-            series_counts,
-            slices,
-            unchanged: BTreeSet::new(),
-        };
-        reader.enqueue(targets.iter().map(|target| target.queries.clone()).collect());
-        reader
-    }
-
-    /// Batches the queries of each target, except those that were queued before.
-    fn enqueue(&mut self, queries: Vec<Vec<UsageQuery>>) {
-        let (targets, mut groups) = (self.targets, BTreeMap::<_, Vec<usize>>::new());
-        for (index, queries) in queries.into_iter().enumerate() {
-            for query in queries.into_iter().filter(|query| self.queued.insert((query.clone(), index))) {
-                groups.entry((query, &targets[index].names.suffix)).or_default().push(index);
-            }
-        }
-        let span_factor = usize::try_from(self.period.span.as_secs().div_ceil(FULL_BATCH_SPAN.as_secs())).unwrap_or(1);
-        for ((query, _), mut indices) in groups {
-            indices.sort_by_key(|index| &targets[*index].namespace);
-            let (mut batches, mut capacity) = (Vec::<Vec<usize>>::new(), 0);
-            for index in indices {
-                let weight = targets[index].running.len().max(MIN_PODS_PER_WORKLOAD).saturating_mul(span_factor.max(1));
-                if let Some(batch) = batches.last_mut().filter(|_| weight <= capacity) {
-                    batch.push(index);
-                } else {
-                    batches.push(vec![index]);
-                    capacity = MAX_PODS_PER_BATCH;
-                }
-                capacity = capacity.saturating_sub(weight);
-            }
-            for intervals in query.ranges(&self.period) {
-                for members in &batches {
-                    let series = members.iter().map(|index| self.series_counts[*index]).sum();
-                    let batch = Batch {
-                        query: query.clone(),
-                        targets: members.clone(),
-                        intervals: intervals.clone(),
-                        scope: Scope::All,
-                    };
-                    self.pending.extend(self.slices.divide(batch, series, &self.period));
-                }
-            }
+            now,
+            groups,
+            started_groups: 0,
+            started_batches: 0,
+            pending: Vec::new(),
+            finished: Vec::new(),
+            failures_left: MAX_FAILED_WORKLOADS.min(workloads),
         }
     }
 
-    /// Queues the queries that the results call for, once all earlier ones are recorded. Returns whether there are any.
-    pub(crate) fn queue_follow_ups(&mut self) -> bool {
-        let mut remaining = self.slices.join(&mut self.usage);
-        remaining.retain_mut(|batch| {
-            batch.targets.retain(|index| !self.failed.contains(index));
-            !batch.targets.is_empty()
-        });
-        // The follow-ups depend on the percentiles of all pods.
-        if !remaining.is_empty() {
-            self.pending.extend(remaining);
-            return true;
-        }
-        let queries = self.targets.iter().zip(&self.usage).enumerate().map(|(index, (target, usage))| {
-            let is_settled = self.failed.contains(&index) || self.unchanged.contains(&index);
-            if is_settled { Vec::new() } else { follow_ups(target, usage) }
-        });
-        self.enqueue(queries.collect());
-        self.unchanged.extend(0..self.targets.len());
-        // Finding the peak's time takes one query per container, so it is done only when reading a single workload.
-        if let [usage] = &self.usage[..] {
-            let new = usage.peak_time_queries().filter(|(query, _)| self.queued.insert((query.clone(), 0)));
-            self.pending.extend(new.map(|(query, index)| Batch {
-                query,
-                targets: vec![0],
-                intervals: index..index + 1,
-                scope: Scope::All,
-            }));
-        }
-        !self.pending.is_empty()
-    }
-
-    /// The next query to send. More may follow if one in flight is split.
+    /// The next query to send. Its result may call for more. Each must be recorded, split or marked as incomplete.
     pub(crate) fn next_batch(&mut self) -> Option<Batch> {
+        while self.pending.is_empty() && self.may_start_group() {
+            self.started_groups += 1;
+            self.advance(self.started_groups - 1);
+        }
         self.pending.pop()
     }
 
-    /// The number of queued batches.
-    pub const fn pending(&self) -> usize {
-        self.pending.len()
+    /// A second group keeps the server busy while the first waits for its last responses.
+    fn may_start_group(&self) -> bool {
+        let open = self.groups.iter().filter(|group| group.open_batches > 0);
+        self.started_groups < self.groups.len() && open.map(Group::weight).sum::<usize>() <= MAX_CONTAINERS
     }
 
-    /// The expression and its evaluation time.
-    pub fn query(&self, batch: &Batch) -> (String, Timestamp) {
-        let writer = QueryWriter::new(batch, self.targets, self.source, &self.period);
-        if batch.query != UsageQuery::CpuStartup {
-            return (writer.expression(None), writer.evaluation_time());
+    /// Once all batches of a group are answered, queues what its figures still need.
+    fn advance(&mut self, group: usize) {
+        while self.groups[group].open_batches == 0 {
+            let mut members_by_need = BTreeMap::<Need, Vec<usize>>::new();
+            let members = self.groups[group].members.iter_mut().enumerate();
+            for (index, member) in members.filter(|(_, member)| member.state != MemberState::Finished) {
+                match member.advance(self.now) {
+                    Progress::Finished(usage) => self.finished.extend(usage),
+                    Progress::Needs(needs) => {
+                        for need in needs {
+                            members_by_need.entry(need).or_default().push(index);
+                        }
+                    }
+                }
+            }
+            if members_by_need.is_empty() {
+                self.groups[group] = Group::default();
+                return;
+            }
+
+            for (need, members) in members_by_need.into_iter().rev() {
+                let batch = Batch { need, group, members };
+                self.queue_parts(&batch, self.longest_range(&batch));
+            }
         }
-        // Each workload started at another time.
-        let expressions = batch.targets.iter().map(|index| {
-            let alone = Batch { targets: vec![*index], ..batch.clone() };
-            QueryWriter::new(&alone, self.targets, self.source, &self.period)
-                .expression(self.usage[*index].last_start())
-        });
-        (expressions.collect::<Vec<_>>().join(" or "), writer.evaluation_time())
+    }
+
+    fn longest_range(&self, batch: &Batch) -> i64 {
+        let spacing = if batch.need.query.reads_raw_cpu() {
+            SCRAPE_INTERVAL
+        } else if let UsageQuery::Points(series) = batch.need.query {
+            series.step()
+        } else {
+            return MAX_RANGE;
+        };
+
+        let members = &self.groups[batch.group].members;
+        let containers = batch.members.iter().map(|index| members[*index].containers()).sum::<usize>();
+        (POINTS_PER_RESPONSE * spacing / i64::try_from(containers).unwrap_or(i64::MAX)).clamp(HOUR, MAX_RANGE)
+    }
+
+    fn queue_parts(&mut self, batch: &Batch, longest: i64) {
+        for need in batch.need.parts(longest) {
+            self.queue(Batch { need, ..batch.clone() });
+        }
+    }
+
+    fn queue(&mut self, batch: Batch) {
+        self.groups[batch.group].open_batches += 1;
+        self.started_batches += 1;
+        self.pending.push(batch);
+    }
+
+    fn close(&mut self, batch: &Batch) {
+        self.groups[batch.group].open_batches -= 1;
+        self.advance(batch.group);
+    }
+
+    /// An estimate of the batches that have not been handed out.
+    pub(crate) fn remaining(&self) -> usize {
+        let waiting_groups = self.groups.len() - self.started_groups;
+        self.pending.len() + waiting_groups * self.started_batches / self.started_groups.max(1)
+    }
+
+    pub(super) fn targets(&self, batch: &Batch) -> Vec<&'a UsageTarget> {
+        batch.members.iter().map(|index| self.groups[batch.group].members[*index].target()).collect()
+    }
+
+    pub(crate) fn query(&self, batch: &Batch) -> HistoryQuery {
+        let Need { query, range } = &batch.need;
+        let range = if query.reads_raw_cpu() { with_margins(*range, self.now.as_second()) } else { *range };
+        QueryWriter::new(query, range, &self.targets(batch), self.source).write()
     }
 
     /// The batch's namespace; `None` if it has several.
-    pub fn namespace(&self, batch: &Batch) -> Option<&'a str> {
-        let targets = self.targets;
-        let mut namespaces = batch.targets.iter().map(|index| targets[*index].namespace.as_str());
+    pub(crate) fn namespace(&self, batch: &Batch) -> Option<&'a str> {
+        let mut namespaces = self.targets(batch).into_iter().map(|target| target.namespace.as_str());
         namespaces.next().filter(|first| namespaces.all(|namespace| namespace == *first))
     }
 
-    pub fn record(&mut self, batch: &Batch, result: &QueryResult) {
-        if let Some(warning) = result.warnings.first() {
-            self.mark_incomplete(batch, &format!("Prometheus returned a partial result: {warning}"));
+    pub(crate) fn record(&mut self, batch: &Batch, result: &HistoryResult) {
+        let reason = result.warnings.first().map(|warning| format!("Prometheus returned a partial result: {warning}"));
+        if result.is_truncated() {
+            // The server works, so this is no reason to give up on the other workloads.
+            if !self.queue_halves(batch) {
+                self.give_up(batch, &reason.unwrap_or_default());
+            }
+            return self.close(batch);
         }
-        for index in &batch.targets {
-            self.unchanged.remove(index);
-            let target = &self.targets[*index];
-            let usage = &mut self.usage[*index];
-            let mut labels = Vec::new();
-            for (position, series) in result.series.iter().enumerate() {
-                // Raw samples have no workload label, but their query selects a single pod.
-                let is_for_workload = matches!(batch.query, UsageQuery::MemoryPeakTime { .. })
-                    || (*series.labels.namespace == target.namespace && *series.labels.workload == target.names.stem);
-                if is_for_workload {
-                    if let Scope::SliceOf(whole) = batch.scope {
-                        self.slices.hold(whole, batch, *index, series);
-                    } else {
-                        usage.add(batch, series, result.points.get(position).map_or(&[], Vec::as_slice));
-                    }
-                    usage.has_running_pod |= batch.query == UsageQuery::RunningPods
-                        || target.running.iter().any(|(_, name)| *name == series.labels.pod);
-                    labels.push(&series.labels);
-                }
-            }
-            if batch.query == UsageQuery::MemoryByPod {
-                self.series_counts[*index] = self.series_counts[*index].max(labels.len());
-            }
-            if let Some(selector) = selector_of_own(target, &labels, batch.query == UsageQuery::CurrentSeries) {
-                let reason =
-                    format!("the series come from several clusters: select one with --prometheus-label {selector}");
-                usage.incomplete = Some(reason);
-                usage.may_be_foreign = true;
-            }
+
+        for member in &batch.members {
+            self.groups[batch.group].record(*member, &batch.need, &result.series);
+        }
+        match reason {
+            Some(reason) => self.mark_incomplete(batch, &reason),
+            None => self.close(batch),
         }
     }
 
     pub(crate) fn mark_incomplete(&mut self, batch: &Batch, reason: &str) {
-        for index in &batch.targets {
-            self.usage[*index].incomplete.get_or_insert_with(|| reason.to_owned());
+        for index in &batch.members {
+            self.groups[batch.group].members[*index].points.mark_incomplete(batch.need.range.end, reason);
         }
+        self.close(batch);
     }
 
-    /// Retries a batch that was too expensive as two halves, split by workload or, for a single workload, by time. A
-    /// workload that cannot be split further is marked as incomplete.
-    pub fn split(&mut self, batch: &Batch, reason: &str) {
-        let (start, end) = (batch.intervals.start, batch.intervals.end);
-        if batch.targets.len() > 1 {
-            let halves = batch.targets.chunks(batch.targets.len().div_ceil(2));
-            self.pending.extend(halves.map(|half| Batch { targets: half.to_vec(), ..batch.clone() }));
-        } else if end - start > self.period.intervals.div_ceil(MAX_PERIOD_PARTS) {
-            let middle = start.midpoint(end);
-            self.pending.extend([start..middle, middle..end].map(|intervals| Batch { intervals, ..batch.clone() }));
-        } else {
-            self.mark_incomplete(batch, reason);
-            self.failed.extend(&batch.targets);
+    /// Retries a batch that was too expensive as two halves. A workload that cannot be split further is incomplete.
+    pub(crate) fn split(&mut self, batch: &Batch, reason: &str) {
+        if !self.is_abandoned(batch) && !self.queue_halves(batch) {
+            self.give_up(batch, reason);
+            self.failures_left = self.failures_left.saturating_sub(1);
         }
-        self.pending.retain(|batch| !batch.targets.iter().all(|index| self.failed.contains(index)));
+        self.close(batch);
+    }
+
+    /// Splits by workload or, for a single workload, by time. Returns whether that was possible.
+    fn queue_halves(&mut self, batch: &Batch) -> bool {
+        let length = batch.need.range.length();
+        if batch.members.len() > 1 {
+            for half in batch.members.chunks(batch.members.len().div_ceil(2)) {
+                self.queue(Batch { members: half.to_vec(), ..batch.clone() });
+            }
+        } else if length > MIN_SPLIT_RANGE {
+            self.queue_parts(batch, (length + 1) / 2);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Stops reading the only workload of a batch.
+    fn give_up(&mut self, batch: &Batch, reason: &str) {
+        let group = &mut self.groups[batch.group];
+        let failed = batch.members[0];
+        group.members[failed].state = MemberState::Failed;
+        group.members[failed].points.mark_incomplete(self.now.as_second(), reason);
+
+        for other in self.pending.iter_mut().filter(|other| other.group == batch.group) {
+            other.members.retain(|member| *member != failed);
+            group.open_batches -= usize::from(other.members.is_empty());
+        }
+        self.pending.retain(|other| !other.members.is_empty());
+    }
+
+    fn is_abandoned(&self, batch: &Batch) -> bool {
+        batch.members.iter().all(|index| self.groups[batch.group].members[*index].state == MemberState::Failed)
     }
 
     /// Whether to give up, rather than wait for every other workload to fail too.
-    pub(crate) fn has_failed(&self) -> bool {
-        self.failed.len() >= MAX_FAILED_WORKLOADS.min(self.targets.len())
+    pub(crate) const fn has_failed(&self) -> bool {
+        self.failures_left == 0
     }
 
-    /// The usage of each target, in order.
-    pub fn finish(mut self) -> Vec<WorkloadUsage> {
-        for (target, usage) in self.targets.iter().zip(&mut self.usage) {
-            usage.check_running_pods(target);
-        }
-        self.usage
+    /// The usage that has become complete since the last call, each with the index of its target.
+    pub(crate) fn take_finished(&mut self) -> Vec<(usize, WorkloadUsage)> {
+        std::mem::take(&mut self.finished)
     }
 }

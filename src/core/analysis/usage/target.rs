@@ -1,14 +1,43 @@
 //! A workload whose usage history is to be read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::UsageQuery;
+use super::Signal;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::pod::{ContainerState, PodPhase, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
+
+/// What is wanted of a history. [`super::UsageSummary`] and [`super::UsageHistory`] describe the results.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Figure {
+    /// With the chart, and how much of the period has data.
+    MemoryPeak,
+    /// This takes a query for each container.
+    MemoryPeakTime,
+    /// The percentiles and patterns of CPU and memory usage.
+    Levels,
+    /// The pods may run for less than the rate window, so their CPU level is that of the usage between two samples.
+    ShortRuns,
+    RecentLevels,
+    MemoryHistogram,
+    MemoryTotalPeak,
+    PageCache,
+    /// Every point of the busiest pod, for a chart and for comparison with any value.
+    CpuSamples,
+    CpuPeak,
+    CpuTotalPeak,
+    CpuStartup,
+    Throttling,
+    ThrottlingNow,
+    Restarts,
+    OomKills,
+    ChildOomKills,
+    Timeline(Signal),
+}
 
 #[derive(Clone, Debug)]
 pub struct UsageTarget {
@@ -16,10 +45,11 @@ pub struct UsageTarget {
     pub(crate) names: PodNames,
     /// The running pods with their start times, oldest first. The history must have one of them.
     pub(crate) running: Vec<(Option<Timestamp>, Box<str>)>,
-    /// The first queries. Their results may call for more.
-    pub queries: Vec<UsageQuery>,
-    /// The queries that are of no use without memory data.
-    pub(crate) queries_if_measured: Vec<UsageQuery>,
+    /// The number of their containers, by which queries are sized.
+    pub(crate) running_containers: usize,
+    /// How far to look back.
+    pub(crate) span: Duration,
+    pub figures: BTreeSet<Figure>,
     /// By container, the working set above which page cache must be told apart from other memory.
     pub(crate) cache_thresholds: BTreeMap<String, MemoryThreshold>,
     /// The values whose symptoms the follow-up check looks for.
@@ -33,33 +63,28 @@ pub(crate) struct MemoryThreshold {
 }
 
 impl UsageTarget {
-    pub(crate) fn new(namespace: &str, names: PodNames, queries: Vec<UsageQuery>) -> Self {
+    pub(crate) fn new(namespace: &str, names: PodNames, span: Duration, figures: BTreeSet<Figure>) -> Self {
         Self {
             namespace: namespace.to_owned(),
             names,
             running: Vec::new(),
-            queries,
-            queries_if_measured: Vec::new(),
+            running_containers: 0,
+            span,
+            figures,
             cache_thresholds: BTreeMap::new(),
             lowered: BTreeSet::new(),
         }
     }
 
-    /// With the queries that `WorkloadUsage::history` needs.
-    pub fn for_history(workload: &WorkloadRef) -> Self {
-        let queries = vec![UsageQuery::Memory, UsageQuery::CpuSamples, UsageQuery::Restarts, UsageQuery::OomReason];
-        Self::new(&workload.namespace, PodNames::of(workload), queries)
+    /// With the figures that `WorkloadUsage::history` needs.
+    pub fn for_history(workload: &WorkloadRef, span: Duration) -> Self {
+        let figures = [Figure::MemoryPeak, Figure::CpuSamples, Figure::Restarts, Figure::OomKills];
+        Self::new(&workload.namespace, PodNames::of(workload), span, figures.into())
     }
 
     /// Adds what the risks of these values need, so that a plan finds the same ones as `recommend`.
-    pub(crate) fn add_risk_queries(&mut self, values: &ContainerResources) {
-        self.queries_if_measured.extend([
-            UsageQuery::MemoryByPod,
-            UsageQuery::MemoryPercentile,
-            UsageQuery::CpuPercentile,
-            UsageQuery::CpuCounter,
-            UsageQuery::CpuIntervalPeaks,
-        ]);
+    pub(crate) fn add_risk_figures(&mut self, values: &ContainerResources) {
+        self.figures.insert(Figure::Levels);
         for request in values.settings().filter(|setting| setting.slot.key == ResourceKey::RequestsMemory) {
             self.cache_thresholds
                 .insert(request.slot.container, MemoryThreshold { steady: request.amount, peak: u64::MAX });
@@ -69,8 +94,9 @@ impl UsageTarget {
     /// Sets the workload's pods, of which the running ones count.
     #[must_use]
     pub(crate) fn with_pods<'a>(mut self, pods: impl IntoIterator<Item = &'a PodView>) -> Self {
-        let running = pods.into_iter().filter(|pod| pod.phase == PodPhase::Running);
-        self.running = running.map(|pod| (started_at(pod), pod.name.clone())).collect();
+        let running = pods.into_iter().filter(|pod| pod.phase == PodPhase::Running).collect::<Vec<_>>();
+        self.running_containers = running.iter().flat_map(|pod| pod.containers.values()).count();
+        self.running = running.into_iter().map(|pod| (started_at(pod), pod.name.clone())).collect();
         self.running.sort_unstable();
         self
     }

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::CPU_RATE_WINDOW;
-use super::query_kind::MILLICORES_PER_CORE;
-use crate::core::analysis::series::{Point, round_to_u64};
+use super::{CPU_RATE_WINDOW, MILLICORES_PER_CORE};
 use crate::core::base::time::elapsed;
 
 /// The step of a timeline.
@@ -18,6 +16,12 @@ pub(crate) const INCIDENT_DELAY: Duration = Duration::from_mins(10);
 
 /// A share of 1, or one pod, in a timeline.
 pub(crate) const WHOLE: u64 = 1_000_000;
+
+/// The smallest rise of CPU pressure or throttling that counts. A quiet node has up to 6% of pressure.
+pub(crate) const CPU_MARGIN: u64 = WHOLE / 10;
+
+/// A pod with enough memory does not stall at all.
+pub(crate) const MEMORY_MARGIN: u64 = WHOLE / 100;
 
 /// What a timeline has for a container in each hour.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -46,7 +50,7 @@ pub enum Signal {
 
 impl Signal {
     #[expect(clippy::cast_precision_loss, reason = "a million is exact")]
-    const fn scale(self) -> f64 {
+    pub(super) const fn scale(self) -> f64 {
         match self {
             Self::CpuMean | Self::CpuPeak | Self::SteadyCpuPeak => MILLICORES_PER_CORE,
             Self::MemoryMean | Self::MemoryPeak => 1.0,
@@ -125,18 +129,5 @@ impl Timelines {
             }
         }
         distinct
-    }
-}
-
-/// Adds one series. Several may cover the same time, and the highest counts.
-pub(super) fn add<'a>(
-    timelines: &mut BTreeMap<Signal, Timeline>,
-    signal: Signal,
-    points: impl Iterator<Item = &'a Point>,
-) {
-    let timeline = timelines.entry(signal).or_default();
-    for point in points {
-        let value = timeline.entry(point.at).or_default();
-        *value = (*value).max(round_to_u64(point.value * signal.scale()));
     }
 }

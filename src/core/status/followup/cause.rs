@@ -16,7 +16,7 @@ use super::confirmation::percent;
 use super::symptoms::{Evidence, Share, decimal};
 use super::windows::length;
 use super::{BASELINE, Finding, Symptom};
-use crate::core::analysis::usage::follow_ups::CPU_MARGIN;
+use crate::core::analysis::usage::CPU_MARGIN;
 use crate::core::analysis::usage::{MIN_HISTORY, Signal, Timeline, WHOLE};
 use crate::core::base::time::elapsed;
 use crate::core::model::resources::ResourceKey;

@@ -35,9 +35,7 @@ use self::case::Case;
 pub use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing};
 use self::windows::{OtherTimes, Sample, Sides, length};
 use crate::core::analysis::pod_names::PodNames;
-use crate::core::analysis::usage::{
-    INCIDENT_DELAY, Incident, MIN_HISTORY, Signal, Timeline, UsageQuery, UsageTarget, WorkloadUsage,
-};
+use crate::core::analysis::usage::{Figure, INCIDENT_DELAY, MIN_HISTORY, Signal, Timeline, UsageTarget, WorkloadUsage};
 use crate::core::base::time::{after, elapsed};
 use crate::core::model::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::pod::PodView;
@@ -54,7 +52,7 @@ use crate::core::rollout::undo::Undo;
 /// How much of the time before a run is compared with. It has every weekly peak.
 const BASELINE: Duration = Duration::from_hours(7 * 24);
 
-/// Bounds the cost of the queries, and keeps them below the 32 days that Azure Monitor allows.
+/// Bounds the cost of the queries.
 const MAX_WEEKS: u32 = 4;
 
 /// What the history is read for.
@@ -182,20 +180,12 @@ impl ChangedWorkload {
         Some(BASELINE * u32::try_from(weeks).unwrap_or(MAX_WEEKS).min(MAX_WEEKS))
     }
 
-    pub(crate) fn usage_target(&self, purpose: Purpose) -> UsageTarget {
+    pub(crate) fn usage_target(&self, purpose: Purpose, span: Duration) -> UsageTarget {
         let mut signals = vec![Signal::Pods, Signal::CpuMean];
-        let mut symptoms = Vec::new();
-        let mut queries = vec![UsageQuery::CurrentSeries, UsageQuery::Restarts];
+        let mut figures = BTreeSet::new();
         for cut in &self.cuts {
-            match cut.slot.key {
-                ResourceKey::RequestsCpu => symptoms.push(Signal::CpuPressure),
-                ResourceKey::LimitsCpu => symptoms.push(Signal::Throttling),
-                ResourceKey::RequestsMemory => queries.push(UsageQuery::Incidents(Incident::Eviction)),
-                ResourceKey::LimitsMemory => queries.push(UsageQuery::ChildOomKills),
-            }
             if !cut.slot.key.is_cpu() {
-                symptoms.push(Signal::MemoryPressure);
-                queries.push(UsageQuery::OomReason);
+                figures.insert(Figure::OomKills);
                 signals.push(Signal::CpuPressure);
             }
             if self.scaling_on(&cut.slot).is_some() {
@@ -215,9 +205,8 @@ impl ChangedWorkload {
         if purpose == Purpose::Charts {
             signals.push(Signal::CpuPeak);
         }
-        queries.extend(signals.iter().chain(&symptoms).copied().map(UsageQuery::Timeline));
-        queries.extend(symptoms.into_iter().map(UsageQuery::RecentTimeline));
-        let mut target = UsageTarget::new(&self.reference.namespace, PodNames::of(&self.reference), queries);
+        figures.extend(signals.into_iter().map(Figure::Timeline));
+        let mut target = UsageTarget::new(&self.reference.namespace, PodNames::of(&self.reference), span, figures);
         target.lowered = self.cuts.iter().map(|cut| cut.slot.key).collect();
         target.with_pods(&self.pods)
     }

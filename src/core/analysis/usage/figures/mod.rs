@@ -1,0 +1,95 @@
+//! The statistics of the usage history: pure functions from a workload's points to its figures.
+
+mod counters;
+mod cpu;
+mod kills;
+mod lives;
+mod memory;
+mod throttling;
+mod timelines;
+mod weeks;
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use self::lives::Lives;
+use self::weeks::Presence;
+use super::measured::ContainerUsage;
+use super::points::{ContainerPoints, WorkloadPoints};
+use super::query_kind::{Need, UsageQuery};
+use super::reading::Reading;
+use super::{Figure, Period, Signal, UsageTarget, WorkloadUsage};
+
+pub(super) struct Measured {
+    /// It holds only if all of `needs` had been fetched.
+    pub usage: WorkloadUsage,
+    pub needs: BTreeSet<Need>,
+}
+
+pub(super) fn measure(target: &UsageTarget, now: Timestamp, points: &WorkloadPoints) -> Measured {
+    let period = &Period::new(now, target.span);
+    let mut usage = WorkloadUsage::new(*period);
+    if target.figures.is_empty() {
+        return Measured { usage, needs: BTreeSet::new() };
+    }
+
+    // Evictions have no container. Before anything is fetched, that entry also asks for what every container needs.
+    let names = points.containers.keys().map(|name| &**name).chain([""]).collect::<BTreeSet<_>>();
+    let no_points = ContainerPoints::default();
+    let needs = RefCell::default();
+    for container in names {
+        let points = points.containers.get(container).unwrap_or(&no_points);
+        let reading = Reading { target, period, container, points, needs: &needs };
+        let mut figures = of_container(&reading);
+        if reading.wants(Figure::Timeline(Signal::Pods)) {
+            figures.timelines = timelines::of(&reading, !usage.evictions().is_empty());
+            usage.has_current_series |= reading.finds_now(UsageQuery::CurrentSeries);
+        }
+        if !container.is_empty() || !figures.timelines.incidents.is_empty() {
+            usage.containers.insert(container.to_owned(), Box::new(figures));
+        }
+    }
+
+    add_doubts(&mut usage, target, points);
+    Measured { usage, needs: needs.into_inner() }
+}
+
+fn of_container(reading: &Reading<'_>) -> ContainerUsage {
+    let mut usage = ContainerUsage::default();
+    kills::measure(reading, &mut usage);
+    if reading.wants(Figure::CpuSamples) {
+        cpu::measure_samples(reading, &mut usage);
+    }
+    if !reading.wants(Figure::MemoryPeak) {
+        return usage;
+    }
+
+    let presence = Presence::of(reading);
+    memory::measure_peak(reading, &presence, &mut usage);
+    if reading.wants(Figure::Levels) {
+        let lives = Lives::of(reading);
+        let starts = lives.starts(reading, &presence);
+        memory::measure_levels(reading, &presence, &mut usage);
+        cpu::measure_levels(reading, &presence, &starts, &mut usage);
+        throttling::measure(reading, &presence, &starts, &mut usage.summary);
+    }
+    usage
+}
+
+fn add_doubts(usage: &mut WorkloadUsage, target: &UsageTarget, points: &WorkloadPoints) {
+    let incomplete = points.incomplete.as_ref().filter(|incomplete| incomplete.until > usage.period.range().start);
+    usage.incomplete = incomplete.map(|incomplete| incomplete.reason.clone());
+    if let Some(selector) = &points.own_cluster {
+        let reason = format!("the series come from several clusters: select one with --prometheus-label {selector}");
+        usage.incomplete = Some(reason);
+        usage.may_be_foreign = true;
+    }
+
+    let measured = points.measured_pods();
+    let has_running_pod = target.running.iter().any(|(_, name)| measured.contains(&**name));
+    if !measured.is_empty() && !has_running_pod && !target.running.is_empty() {
+        usage.mark_without_running_pods(target);
+    }
+}
