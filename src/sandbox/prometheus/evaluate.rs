@@ -1,4 +1,4 @@
-//! Evaluation of `PromQL` functions, aggregations, operators and subqueries. Times are in milliseconds.
+//! Evaluation of `PromQL` functions, aggregations and operators. Times are in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,30 +27,15 @@ pub(super) fn select(matrix: &Matrix, selector: &Selector, start: i64, end: i64)
 }
 
 /// The points of a range expression for the evaluation times from `first` to `last`, and the length of its range.
-pub(super) fn range(
-    expression: &Expression,
-    first: i64,
-    last: i64,
-    storage: Storage<'_>,
-) -> Result<(Matrix, i64), String> {
-    match expression {
-        Expression::Select(selector) => {
-            let (length, offset) = (selector.window(), millis(selector.offset));
-            let mut matrix = storage(selector, first - length - offset, last - offset);
-            matrix.values_mut().flatten().for_each(|(at, _)| *at += offset);
-            Ok((matrix, length))
-        }
-        Expression::Subquery { inner, range, step } => {
-            let (length, step) = (millis(*range), millis(*step).max(1));
-            let steps = ((first - length).div_euclid(step) + 1..=last.div_euclid(step)).map(|index| index * step);
-            Ok((instant(inner, &steps.collect::<Vec<_>>(), storage)?, length))
-        }
-        _ => Err("expected type range vector".to_owned()),
-    }
+fn range(expression: &Expression, first: i64, last: i64, storage: Storage<'_>) -> Result<(Matrix, i64), String> {
+    let Expression::Select(selector) = expression else { return Err("expected type range vector".to_owned()) };
+    let (length, offset) = (selector.window(), millis(selector.offset));
+    let mut matrix = storage(selector, first - length - offset, last - offset);
+    matrix.values_mut().flatten().for_each(|(at, _)| *at += offset);
+    Ok((matrix, length))
 }
 
 /// The value of an instant expression at each of `times`.
-#[expect(clippy::too_many_lines, reason = "one arm for each function")]
 pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'_>) -> Result<Matrix, String> {
     let over_time = |inner: &Expression, function: RangeFunction<'_>| {
         let (Some(first), Some(last)) = (times.first(), times.last()) else { return Ok(Matrix::new()) };
@@ -73,27 +58,12 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
         Expression::Call { function, arguments } => match (function.as_str(), &arguments[..]) {
             ("increase", [inner]) => over_time(inner, &increase),
             ("rate", [inner]) => over_time(inner, &rate),
-            ("irate", [inner]) => over_time(inner, &|points, _, _| {
-                let last_two = points.last_chunk::<2>()?;
-                rate(last_two, last_two[0].0, last_two[1].0)
-            }),
             ("resets", [inner]) => over_time(inner, &|points, _, _| {
                 (!points.is_empty()).then(|| points.windows(2).map(|pair| f64::from(pair[1].1 < pair[0].1)).sum())
             }),
             ("max_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::max)),
             ("min_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::min)),
-            ("sum_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(|a, b| a + b)),
-            ("avg_over_time", [inner]) => over_time(inner, &|points, _, _| {
-                Some(values(points).reduce(|a, b| a + b)? / points.iter().map(|_| 1.0).sum::<f64>())
-            }),
-            ("ceil", [inner]) => Ok(map_values(instant(inner, times, storage)?, f64::ceil)),
-            ("ln", [inner]) => Ok(map_values(instant(inner, times, storage)?, f64::ln)),
             ("last_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).last()),
-            ("count_over_time", [inner]) => {
-                over_time(inner, &|points, _, _| (!points.is_empty()).then(|| points.iter().map(|_| 1.0).sum()))
-            }
-            ("clamp_max", [inner, Number(max)]) => Ok(map_values(instant(inner, times, storage)?, |v| v.min(*max))),
-            ("quantile_over_time", [Number(rank), inner]) => over_time(inner, &|points, _, _| quantile(*rank, points)),
             ("clamp_min", [inner, Number(min)]) => Ok(map_values(instant(inner, times, storage)?, |v| v.max(*min))),
             ("label_replace", [inner, Text(target), Text(replacement), Text(source), Text(pattern)]) => {
                 label_replace(instant(inner, times, storage)?, [target, replacement, source, pattern])
@@ -105,9 +75,6 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             ("min", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::min)),
             ("sum", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, |a, b| a + b)),
             ("count", [inner]) => Ok(count(instant(inner, times, storage)?, by)),
-            ("avg", [inner]) => Ok(average(instant(inner, times, storage)?, by)),
-            ("count_values", [Text(label), inner]) => Ok(count_values(&instant(inner, times, storage)?, by, label)),
-            ("topk", [Number(1.0), inner]) => Ok(top_one(&instant(inner, times, storage)?, by)),
             _ => Err(format!("the sandbox does not support this use of {operator}")),
         },
         Expression::Binary { operator: operator @ ("or" | "and" | "unless"), on, left, right } => {
@@ -149,20 +116,6 @@ fn rate(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
     Some(increase(points, start, end)? / ((end - start) as f64 / 1e3))
 }
 
-#[expect(
-    clippy::cast_precision_loss,
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "an index into the points"
-)]
-fn quantile(rank: f64, points: &[(i64, f64)]) -> Option<f64> {
-    let mut sorted = values(points).collect::<Vec<_>>();
-    sorted.sort_by(f64::total_cmp);
-    let position = rank.clamp(0.0, 1.0) * sorted.len().checked_sub(1)? as f64;
-    let (lower, upper) = (sorted[position.floor() as usize], sorted[position.ceil() as usize]);
-    Some(lower + (upper - lower) * position.fract())
-}
-
 fn label_replace(matrix: Matrix, [target, replacement, source, pattern]: [&String; 4]) -> Result<Matrix, String> {
     let regex = Regex::new(&format!("^(?s:{pattern})$")).map_err(|error| error.to_string())?;
     let relabel = |(mut labels, points): (Labels, _)| {
@@ -192,45 +145,6 @@ pub(super) fn aggregate(matrix: Matrix, by: &[String], combine: fn(f64, f64) -> 
 fn count(mut matrix: Matrix, by: &[String]) -> Matrix {
     matrix.values_mut().flatten().for_each(|(_, value)| *value = 1.0);
     aggregate(matrix, by, |a, b| a + b)
-}
-
-fn average(matrix: Matrix, by: &[String]) -> Matrix {
-    let counts = count(matrix.clone(), by);
-    let mut sums = aggregate(matrix, by, |a, b| a + b);
-    for (sum, count) in sums.values_mut().flatten().zip(counts.values().flatten()) {
-        sum.1 /= count.1;
-    }
-    sums
-}
-
-fn count_values(matrix: &Matrix, by: &[String], label: &str) -> Matrix {
-    let mut groups = BTreeMap::<Labels, BTreeMap<i64, f64>>::new();
-    for (labels, points) in matrix {
-        for (at, value) in points {
-            let mut key = group_key(labels, by);
-            key.insert(label.to_owned(), value.to_string());
-            *groups.entry(key).or_default().entry(*at).or_default() += 1.0;
-        }
-    }
-    groups.into_iter().map(|(labels, points)| (labels, points.into_iter().collect())).collect()
-}
-
-/// `topk(1, ...)`: keeps, at each time, only the point of the highest series in each group.
-fn top_one(matrix: &Matrix, by: &[String]) -> Matrix {
-    let mut groups = BTreeMap::<Labels, BTreeMap<i64, (f64, usize)>>::new();
-    for (index, (labels, points)) in matrix.iter().enumerate() {
-        let highest = groups.entry(group_key(labels, by)).or_default();
-        for (at, value) in points {
-            if highest.get(at).is_none_or(|(max, _)| value > max) {
-                highest.insert(*at, (*value, index));
-            }
-        }
-    }
-    let mut points = vec![Vec::new(); matrix.len()];
-    for (at, (value, index)) in groups.into_values().flatten() {
-        points[index].push((at, value));
-    }
-    matrix.keys().cloned().zip(points).collect()
 }
 
 /// Applies `or`, `and` or `unless` at each time. Series are matched on the labels in `on`, or else on all.

@@ -1,5 +1,5 @@
 //! A parser for the `PromQL` subset that the sandbox supports: selectors, calls, aggregations with `by`,
-//! subqueries and a few operators.
+//! and a few operators.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -35,11 +35,6 @@ pub(crate) enum Expression {
         on: Option<Vec<String>>,
         left: Box<Self>,
         right: Box<Self>,
-    },
-    Subquery {
-        inner: Box<Self>,
-        range: Duration,
-        step: Duration,
     },
 }
 
@@ -203,7 +198,8 @@ impl<'a> Parser<'a> {
             return self.quoted().map(Expression::Text);
         }
         if self.take("(").is_some() {
-            return self.parenthesized();
+            let inner = self.expression()?;
+            return self.take(")").map(|()| inner);
         }
         let name = self.name();
         if self.take(" by (").is_some() {
@@ -217,16 +213,6 @@ impl<'a> Parser<'a> {
             return Some(Expression::Call { function: name.to_owned(), arguments });
         }
         self.selector(name).map(Expression::Select)
-    }
-
-    /// The rest of `(expression)` or `(expression)[range:step]`.
-    fn parenthesized(&mut self) -> Option<Expression> {
-        let inner = self.expression()?;
-        self.take(")")?;
-        if self.take("[").is_none() {
-            return Some(inner);
-        }
-        Some(Expression::Subquery { inner: Box::new(inner), range: self.duration(":")?, step: self.duration("]")? })
     }
 
     /// Comma-separated items up to the closing parenthesis.
