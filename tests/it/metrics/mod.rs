@@ -1,6 +1,7 @@
 //! The Prometheus client: its transports, error responses, mocks of Prometheus-compatible servers, and a response for
 //! 5,000 pods.
 
+mod history;
 mod large;
 mod responses;
 mod retry_after;
@@ -34,7 +35,7 @@ impl SandboxTransport {
 impl Transport for SandboxTransport {
     fn send(&self, call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
         Box::pin(async move {
-            let request = http::Request::post("/prometheus/api/v1/query").body(call.form.into());
+            let request = http::Request::post(format!("/prometheus{}", call.path)).body(call.form.into());
             let response = self.0.handle(request.expect("a request")).await;
             let response = response.map_err(|lost| MetricsErrorKind::Unreachable(lost.to_string()))?;
             let (head, body) = response.into_parts();
