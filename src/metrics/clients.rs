@@ -10,6 +10,7 @@ use super::queue::QueryQueue;
 use super::service::InClusterTransport;
 use super::validate_address;
 use crate::cluster::client::connection::Connection;
+use crate::core::analysis::metric_names::MetricSet;
 use crate::core::analysis::source::{LabelNames, PrometheusSource};
 
 /// Hands out clients that share what they can, across all runs and contexts.
@@ -65,7 +66,7 @@ impl PrometheusClients {
         });
         let server = &mut servers[index];
         let transport = server.transport(source, connection)?;
-        Ok(Prometheus::shared(name, transport, Arc::clone(&server.queue)).for_namespace(namespace, &source.label_names))
+        Ok(Prometheus::shared(name, transport, Arc::clone(&server.queue)).for_namespace(namespace, &source.naming()))
     }
 }
 
@@ -96,6 +97,7 @@ impl ServerKey {
             url: url.map(|url| url.as_str().trim_end_matches('/').to_owned()),
             labels: BTreeMap::new(),
             label_names: LabelNames::default(),
+            metric_set: MetricSet::default(),
             is_from_environment: false,
             ..source.clone()
         };

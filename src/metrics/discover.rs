@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use super::{Metrics as _, PrometheusClients};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceInfo;
+use crate::core::analysis::metric_names::{CPU, MEMORY};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
@@ -19,9 +20,6 @@ const MAX_CANDIDATES: usize = 32;
 
 /// An unreachable candidate must not delay the others for the whole query timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A server that scrapes the kubelets has at least one of these for every container.
-const PROBE_METRICS: [&str; 2] = ["container_memory_working_set_bytes", "container_cpu_usage_seconds_total"];
 
 /// A kind of server, and how its charts and operators label the Service that answers queries.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -136,7 +134,7 @@ impl PrometheusCandidate {
         selector: &SeriesSelector<'_>,
         now: Timestamp,
     ) -> Result<QueryResult, String> {
-        let queries = PROBE_METRICS.map(|metric| format!("{metric}{{{}}}", selector.matchers()));
+        let queries = [MEMORY, CPU].map(|signal| selector.select(signal));
         let client = clients.connect(&self.source(selector.source), connection, selector.namespace());
         let client = client.map_err(|error| error.kind.to_string())?.with_time_limit(PROBE_TIMEOUT);
         client.query_all(&queries, now).await.map_err(|error| error.kind.to_string())

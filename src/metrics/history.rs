@@ -11,8 +11,8 @@ use serde::de::Error as _;
 use serde_json::value::RawValue;
 
 use super::parse::{Body, TOO_LARGE, into_text};
+use crate::core::analysis::metric_names::Naming;
 use crate::core::analysis::series::{HistorySeries, Labels, QueryResult, Sample};
-use crate::core::analysis::source::LabelNames;
 
 /// After decompression. An hour of raw samples for 10,000 containers has half of this.
 const MAX_BYTES: u64 = 256 << 20;
@@ -45,7 +45,7 @@ struct RawSeries<'a> {
     values: Option<&'a RawValue>,
 }
 
-pub(super) fn parse(reader: impl Read, names: &LabelNames) -> Result<Body, serde_json::Error> {
+pub(super) fn parse(reader: impl Read, names: &Naming) -> Result<Body, serde_json::Error> {
     let mut text = String::new();
     let length = reader.take(MAX_BYTES).read_to_string(&mut text).map_err(serde_json::Error::io)?;
     if length as u64 == MAX_BYTES {
@@ -59,7 +59,7 @@ pub(super) fn parse(reader: impl Read, names: &LabelNames) -> Result<Body, serde
         let samples = samples(series.values.map_or("", RawValue::get));
         let samples = samples.ok_or_else(|| serde_json::Error::custom("a point is not a time and a number"))?;
         if !samples.is_empty() {
-            history.push(HistorySeries { labels: labels(&series.metric, names), samples });
+            history.push(HistorySeries { labels: labels(series.metric, names), samples });
         }
     }
 
@@ -74,11 +74,12 @@ pub(super) fn parse(reader: impl Read, names: &LabelNames) -> Result<Body, serde
     })
 }
 
-fn labels(metric: &BTreeMap<String, String>, names: &LabelNames) -> Labels {
+fn labels(mut metric: BTreeMap<String, String>, names: &Naming) -> Labels {
+    names.translate_back(&mut metric);
     let mut labels = Labels::default();
-    for (name, value) in metric {
-        labels.set(names, name, value);
-        labels.keep(names, name, value);
+    for (name, value) in &metric {
+        labels.set(&names.label_names, name, value);
+        labels.keep(&names.label_names, name, value);
     }
     labels
 }
@@ -148,7 +149,7 @@ mod tests {
     #[case::no_time(r#""values":[[1e300,"1"]]"#, None)]
     fn points_are_parsed(#[case] field: &str, #[case] want: Option<Vec<(i64, f64)>>) {
         let text = r#"{"status":"success","data":{"result":[{"metric":{"pod":"a"},FIELD}]}}"#.replace("FIELD", field);
-        let series = parse(text.as_bytes(), &LabelNames::default()).ok().map(|body| body.history);
+        let series = parse(text.as_bytes(), &Naming::default()).ok().map(|body| body.history);
         let samples = series.map(|series| series.into_iter().flat_map(|one| one.samples));
         assert_eq!(samples.map(|all| all.map(|sample| (sample.millis, sample.value)).collect()), want);
     }

@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
+use crate::core::analysis::metric_names::Naming;
 use crate::core::analysis::series::{HistorySeries, Labels, Point, QueryResult, Series, SeriesSummary};
-use crate::core::analysis::source::LabelNames;
 
 /// Limit on the series in one response. 5,000 pods with two containers and three metrics have 30,000.
 pub(super) const MAX_SERIES: usize = 400_000;
@@ -39,14 +39,14 @@ pub(super) struct Body {
 }
 
 /// Parses a complete response.
-pub(super) fn parse(reader: impl Read, names: &LabelNames) -> Result<Body, serde_json::Error> {
+pub(super) fn parse(reader: impl Read, names: &Naming) -> Result<Body, serde_json::Error> {
     let mut deserializer = serde_json::Deserializer::from_reader(reader);
     let body = deserializer.deserialize_map(BodyVisitor(names))?;
     deserializer.end()?;
     Ok(body)
 }
 
-struct BodyVisitor<'a>(&'a LabelNames);
+struct BodyVisitor<'a>(&'a Naming);
 
 impl<'de> Visitor<'de> for BodyVisitor<'_> {
     type Value = Body;
@@ -88,7 +88,7 @@ pub(super) fn into_text(mut value: serde_json::Value) -> String {
 }
 
 /// `data`: an object with `result`, or null.
-struct DataVisitor<'a>(&'a mut QueryResult, &'a LabelNames);
+struct DataVisitor<'a>(&'a mut QueryResult, &'a Naming);
 
 impl<'de> DeserializeSeed<'de> for DataVisitor<'_> {
     type Value = ();
@@ -122,7 +122,7 @@ impl<'de> Visitor<'de> for DataVisitor<'_> {
 }
 
 /// `result`: a list of series, or a scalar's timestamp and value.
-struct ResultVisitor<'a>(&'a mut QueryResult, &'a LabelNames);
+struct ResultVisitor<'a>(&'a mut QueryResult, &'a Naming);
 
 impl<'de> DeserializeSeed<'de> for ResultVisitor<'_> {
     type Value = ();
@@ -218,12 +218,13 @@ struct RawSeries {
 
 impl RawSeries {
     /// Summarizes the series, and drops it if it has no finite point.
-    fn add_to(self, result: &mut QueryResult, names: &LabelNames) {
+    fn add_to(mut self, result: &mut QueryResult, names: &Naming) {
         let points = self.values.iter().chain(&self.value).map(|point| point.0);
         let Some(summary) = SeriesSummary::of(points) else { return };
+        names.translate_back(&mut self.metric);
         let mut labels = Labels::default();
         for (name, value) in &self.metric {
-            labels.set(names, name, value);
+            labels.set(&names.label_names, name, value);
         }
         result.series.push(Series { labels, summary });
     }
@@ -254,7 +255,7 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> Body {
-        parse(text.as_bytes(), &LabelNames::default()).unwrap()
+        parse(text.as_bytes(), &Naming::default()).unwrap()
     }
 
     #[test]
@@ -302,7 +303,7 @@ mod tests {
     fn a_renamed_pod_label_and_the_partial_flag_are_parsed() {
         let text = r#"{"status":"success","isPartial":true,"data":{"result":[
             {"metric":{"pod":"agent","exported_pod":"web-0"},"value":[1.5,"1"]}]}}"#;
-        let names = "pod=exported_pod".parse().unwrap();
+        let names = Naming { label_names: "pod=exported_pod".parse().unwrap(), ..Naming::default() };
         let body = parse(text.as_bytes(), &names).unwrap();
         assert_eq!((&*body.result.series[0].labels.pod, body.is_partial), ("web-0", true));
     }
@@ -311,13 +312,13 @@ mod tests {
     fn a_malformed_point_is_an_error() {
         for point in [r#"[1.5,"x"]"#, "[1.5,1]", "[1.5]", "[]", r#"[1e300,"1"]"#] {
             let text = r#"{"status":"success","data":{"result":[{"values":[POINT]}]}}"#.replace("POINT", point);
-            assert!(parse(text.as_bytes(), &LabelNames::default()).is_err(), "{point}");
+            assert!(parse(text.as_bytes(), &Naming::default()).is_err(), "{point}");
         }
     }
 
     #[test]
     fn truncated_or_non_json_input_is_an_error() {
-        let parse = |text: &str| super::parse(text.as_bytes(), &LabelNames::default());
+        let parse = |text: &str| super::parse(text.as_bytes(), &Naming::default());
         assert!(parse(r#"{"status":"success","data":{"result":[{"metric":{"pod":"w"#).unwrap_err().is_eof());
         assert!(parse("<html>").is_err());
         assert!(parse("{} trailing").is_err());

@@ -17,8 +17,8 @@ use super::error::{MetricsError, MetricsErrorKind, redact};
 use super::parse::Body;
 use super::queue::QueryQueue;
 use super::response::{Keep, QueryResponse, read_error, read_success};
+use crate::core::analysis::metric_names::Naming;
 use crate::core::analysis::series::{Evaluation, HistoryQuery, HistoryResult, QueryResult};
-use crate::core::analysis::source::LabelNames;
 use crate::core::base::time::elapsed;
 
 const QUERY_PATH: &str = "/api/v1/query";
@@ -98,7 +98,7 @@ pub struct Prometheus {
     queue: Arc<QueryQueue>,
     /// Limits a query with all its retries. Like every timeout, it starts when the query leaves the queue.
     time_limit: Option<Duration>,
-    label_names: LabelNames,
+    naming: Naming,
     lacks_range_queries: AtomicBool,
     /// The namespace being queried. Multi-tenant proxies require it as a parameter.
     namespace: String,
@@ -116,7 +116,7 @@ impl Prometheus {
             transport,
             queue,
             time_limit: None,
-            label_names: LabelNames::default(),
+            naming: Naming::default(),
             lacks_range_queries: AtomicBool::new(false),
             namespace: String::new(),
         }
@@ -128,10 +128,10 @@ impl Prometheus {
         self
     }
 
-    /// Sets the namespace and label names.
+    /// Sets the namespace and the names of metrics and labels.
     #[must_use]
-    pub fn for_namespace(mut self, namespace: &str, label_names: &LabelNames) -> Self {
-        self.label_names = label_names.clone();
+    pub fn for_namespace(mut self, namespace: &str, naming: &Naming) -> Self {
+        self.naming = naming.clone();
         Self { namespace: namespace.to_owned(), ..self }
     }
 
@@ -227,7 +227,7 @@ impl Prometheus {
     async fn exchange(&self, mut request: QueryRequest, keep: Keep) -> Result<Body, MetricsErrorKind> {
         let response = self.transport.send(request.clone()).await?;
         if response.status == 200 {
-            return read_success(response, keep, &self.label_names).await;
+            return read_success(response, keep, &self.naming).await;
         }
         let first_status = response.status;
         let error_kind = read_error(response).await;
@@ -244,7 +244,7 @@ impl Prometheus {
         }
         let retry = self.transport.send(QueryRequest { method: Method::Get, ..request }).await?;
         match retry.status {
-            200 => read_success(retry, keep, &self.label_names).await,
+            200 => read_success(retry, keep, &self.naming).await,
             // GET is not supported either, so report the first error, except a 403, which may only reject POST.
             400 | 404 | 405 | 501 if first_status != 403 => Err(error_kind),
             _ => Err(read_error(retry).await),

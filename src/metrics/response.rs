@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::error::{MetricsErrorKind, without_query};
 use super::history;
 use super::parse::{self, Body};
-use crate::core::analysis::source::LabelNames;
+use crate::core::analysis::metric_names::Naming;
 use crate::core::base::time::elapsed;
 
 /// Thanos sends the informational notes of `PromQL` as warnings, although nothing is missing from the result.
@@ -73,7 +73,7 @@ fn decompressed<'a>(mut body: impl BufRead + 'a) -> Box<dyn Read + 'a> {
 pub(super) async fn read_success(
     response: QueryResponse,
     keep: Keep,
-    names: &LabelNames,
+    names: &Naming,
 ) -> Result<Body, MetricsErrorKind> {
     if response.is_html() {
         return Err(MetricsErrorKind::NotPrometheus("a web page".to_owned()));
@@ -126,7 +126,7 @@ fn query_result(mut body: Body) -> Result<Body, MetricsErrorKind> {
 pub(super) async fn read_error(response: QueryResponse) -> MetricsErrorKind {
     let (status, is_html, retry_after) = (response.status, response.is_html(), response.retry_after());
     let text = start_of(response.body).await;
-    let parsed = parse::parse(text.as_slice(), &LabelNames::default()).unwrap_or_default();
+    let parsed = parse::parse(text.as_slice(), &Naming::default()).unwrap_or_default();
     let first_line = || {
         let line = without_query(String::from_utf8_lossy(&text).lines().next().unwrap_or_default().trim());
         if line.is_empty() || line.starts_with('<') {

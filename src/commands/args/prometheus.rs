@@ -143,7 +143,7 @@ impl PrometheusFlags {
             header_files: self.prometheus_header_file.iter().cloned().collect(),
             labels: self.prometheus_label.iter().cloned().collect(),
             label_names: self.prometheus_label_names.clone().unwrap_or_default(),
-            is_from_environment: false,
+            ..PrometheusSource::default()
         };
         (source != PrometheusSource::default()).then_some(source)
     }

@@ -6,6 +6,8 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::metric_names::OOM_EVENTS;
+
 /// The parts of a check that share a reason, such as `latency or errors`. Empty for the whole check.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GapSubject(Vec<String>);
@@ -146,9 +148,9 @@ impl fmt::Display for Remark {
         match self {
             Self::QuietNodes => GapReason::QuietNodes.fmt(f),
             Self::UnknownContention => GapReason::UnknownContention.fmt(f),
-            Self::NoChildKillCounter => f.write_str(
-                "cannot check for OOM-killed child processes: Prometheus has no container_oom_events_total series",
-            ),
+            Self::NoChildKillCounter => {
+                write!(f, "cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series")
+            }
             Self::KillsOnly => f.write_str("memory-headroom checked only for OOM kills"),
             Self::Other(text) => f.write_str(text),
         }

@@ -23,6 +23,7 @@ pub(crate) mod histogram;
 pub(crate) mod http;
 pub mod measurement;
 pub(crate) mod message;
+pub mod metric_names;
 pub(crate) mod oom;
 pub(crate) mod pod_names;
 pub mod policy;

@@ -191,7 +191,7 @@ impl PrometheusSource {
         }
         if is_other_server {
             let (labels, label_names) = (self.labels.clone(), self.label_names.clone());
-            return Self { labels, label_names, ..given.clone() };
+            return Self { labels, label_names, metric_set: self.metric_set, ..given.clone() };
         }
         let mut url = given.url.clone().or_else(|| self.url.clone());
         let is_authorization = |name: &String| name.eq_ignore_ascii_case("authorization");
@@ -233,6 +233,7 @@ impl PrometheusSource {
             header_files,
             labels: self.labels.clone(),
             label_names: self.label_names.clone(),
+            metric_set: self.metric_set,
             is_from_environment: false,
         }
     }

@@ -44,10 +44,11 @@ impl SeriesSelector<'_> {
         }
     }
 
-    /// The matchers, without braces. `container!=""` excludes the pod-level cgroup, which sums its containers.
-    pub fn matchers(&self) -> String {
-        let names = &self.source.label_names;
-        self.pod_matchers(&names.namespace, &names.pod, Some(&format!("{}!=\"\"", label(&names.container))))
+    /// The containers' series of a signal.
+    pub fn select(&self, signal: &str) -> String {
+        let metric = self.source.naming().of(signal);
+        let names = &metric.label_names;
+        metric.select(&self.pod_matchers(&names.namespace, &names.pod, Some(&metric.container_matcher())))
     }
 
     /// The namespace and pod matchers with these label names, followed by `filter` and the user's matchers.
@@ -66,8 +67,8 @@ impl SeriesSelector<'_> {
 
     /// One range query per metric: `a{…}[300s]`. Some servers only accept exact metric names.
     pub fn range_queries(&self, metrics: &[&str]) -> Vec<String> {
-        let (matchers, window) = (self.matchers(), self.lookback_text());
-        metrics.iter().map(|metric| format!("{metric}{{{matchers}}}[{window}]")).collect()
+        let window = self.lookback_text();
+        metrics.iter().map(|metric| format!("{}[{window}]", self.select(metric))).collect()
     }
 }
 
@@ -78,7 +79,7 @@ pub(crate) fn extra_matchers(source: &PrometheusSource) -> String {
 
 /// A label name in a query. Only Prometheus 3 accepts quoted names, so a name is quoted only if it has to be.
 pub(crate) fn label(name: &str) -> String {
-    if name.contains('.') { quoted(name) } else { name.to_owned() }
+    if name.contains(['.', '@']) { quoted(name) } else { name.to_owned() }
 }
 
 /// A `PromQL` string literal.
@@ -118,8 +119,8 @@ mod tests {
         let label_names = "pod=k8s.pod.name".parse().unwrap();
         let source = PrometheusSource { labels, label_names, ..PrometheusSource::default() };
         assert_eq!(
-            selector(&workload(WorkloadKind::StatefulSet, "db"), &source).matchers(),
-            r#"namespace="shop","k8s.pod.name"=~"db-[0-9]+",container!="","k8s.cluster.name"="prod""#
+            selector(&workload(WorkloadKind::StatefulSet, "db"), &source).select("a"),
+            r#"a{namespace="shop","k8s.pod.name"=~"db-[0-9]+",container!="","k8s.cluster.name"="prod"}"#
         );
     }
 }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::metric_names::{MetricSet, Naming};
 use super::secrets::display_url;
 use crate::core::base::quote::quote;
 
@@ -52,6 +53,9 @@ pub struct PrometheusSource {
     pub labels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "LabelNames::is_default")]
     pub label_names: LabelNames,
+    /// Only detection sets it, and a record has it beside the policy.
+    #[serde(skip)]
+    pub metric_set: MetricSet,
     /// The settings come from `KAPR_PROMETHEUS_*` variables, which yield to the server that a record names.
     #[serde(skip)]
     pub is_from_environment: bool,
@@ -62,8 +66,12 @@ impl PrometheusSource {
     pub(crate) fn as_url_flag(&self) -> Option<String> {
         let url = self.url.as_ref()?;
         let is_plain = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/.-_".contains(c));
-        let is_only_setting = *self == Self { url: self.url.clone(), ..Self::default() };
+        let is_only_setting = *self == Self { url: self.url.clone(), metric_set: self.metric_set, ..Self::default() };
         (is_plain && is_only_setting).then(|| format!(" --prometheus-url {url}"))
+    }
+
+    pub fn naming(&self) -> Naming {
+        Naming { set: self.metric_set, label_names: self.label_names.clone() }
     }
 
     /// Whether a URL or Service is set.
@@ -123,7 +131,7 @@ impl LabelNames {
     pub(crate) fn validation_error(&self) -> Option<String> {
         let is_label = |name: &str| {
             let mut bytes = name.bytes();
-            let has_valid_start = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || byte == b'_');
+            let has_valid_start = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || b"_@".contains(&byte));
             has_valid_start && bytes.all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte))
         };
         let invalid = [&self.namespace, &self.pod, &self.container].into_iter().find(|name| !is_label(name))?;

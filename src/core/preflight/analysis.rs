@@ -82,6 +82,7 @@ impl PreflightReport {
         if !requested.prometheus.is_configured() {
             requested.prometheus = recorded.prometheus.merged_for_resume(&requested.prometheus);
         }
+        requested.prometheus.metric_set = recorded.prometheus.metric_set;
         AnalysisPolicy { http_metrics: recorded.http_metrics.clone(), chosen: recorded.chosen.clone(), ..requested }
     }
 

@@ -5,6 +5,7 @@ use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use super::{ContainerRecommendation, Note, NoteKind};
+use crate::core::analysis::metric_names::RSS;
 use crate::core::analysis::usage::risks::{Risk, RiskKind, display_usage, is_notably_above};
 use crate::core::analysis::usage::{DailyThrottling, HotPod, Patterns, is_fully_covered, short_duration};
 use crate::core::model::pod::PodView;
@@ -228,8 +229,7 @@ impl Sizing<'_> {
         let is_raised = after.get(demand.limit_key) > self.current.get(demand.limit_key);
         let may_be_cache = self.usage.uncached_peak.is_none() && demand.starvation.is_none();
         (is_raised && may_be_cache && self.is_near_limit(demand)).then(|| {
-            "may fill its limit with page cache, which needs no higher limit: Prometheus has no container_memory_rss to tell"
-                .to_owned()
+            format!("may fill its limit with page cache, which needs no higher limit: Prometheus has no {RSS} to tell")
         })
     }
 }

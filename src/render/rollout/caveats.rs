@@ -2,6 +2,7 @@
 
 use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck, Remark};
 use crate::core::analysis::evaluators::cpu_starvation;
+use crate::core::analysis::metric_names::{CPU_WAITING, MEMORY_STALLED};
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::evidence::{CheckResult, Checks};
 use crate::render::term::text;
@@ -41,7 +42,7 @@ fn cause_of(reason: &GapReason) -> &str {
     const MAX_WIDTH: usize = 30;
     match reason {
         GapReason::NoRequestMetrics => "no request metrics",
-        GapReason::NoSeries(metric) if metric.starts_with("container_pressure_") => "no PSI",
+        GapReason::NoSeries(metric) if metric == CPU_WAITING || metric == MEMORY_STALLED => "no PSI",
         GapReason::NoPsi | GapReason::UnknownContention => "no PSI",
         GapReason::QuietNodes => "quiet nodes",
         GapReason::NoPrometheus(_) => "no Prometheus",

@@ -135,7 +135,7 @@ async fn query_throttling(url: &str, change: impl FnOnce(&mut PrometheusSource))
         source: &policy.prometheus,
         lookback: policy.lookback,
     };
-    let prometheus = prometheus_client(url, change).for_namespace("shop", &policy.prometheus.label_names);
+    let prometheus = prometheus_client(url, change).for_namespace("shop", &policy.prometheus.naming());
     let result = prometheus.query_all(&evaluators(&policy)[0].queries(&selector), Timestamp::UNIX_EPOCH).await?;
     Ok(result.series.iter().map(|series| series.labels.metric.to_string()).collect())
 }

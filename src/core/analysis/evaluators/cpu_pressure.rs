@@ -3,12 +3,13 @@
 //! Works without a CPU limit and detects contention caused by a low request. A noisy neighbor raises it too, so it is
 //! compared with the control group.
 
-use super::psi::{self, CPU_WAITING, MIN_CONTENTION};
-use super::{MAX_IDLE_MILLICORES, USAGE};
+use super::MAX_IDLE_MILLICORES;
+use super::psi::{self, MIN_CONTENTION};
 use crate::core::analysis::caveat::Remark;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::metric_names::{CPU, CPU_WAITING};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState};
 use crate::core::analysis::selector::SeriesSelector;
@@ -39,7 +40,7 @@ impl Evaluator for CpuPressure {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range_queries(&[CPU_WAITING, USAGE])
+        selector.range_queries(&[CPU_WAITING, CPU])
     }
 
     fn rules(&self) -> EvaluatorRules {
@@ -60,7 +61,7 @@ impl Evaluator for CpuPressure {
             if !psi::is_placeholder(series) {
                 return Ok(value);
             }
-            let usage = series.metric(USAGE).and_then(|usage| usage.summary.thousandths_per_second());
+            let usage = series.metric(CPU).and_then(|usage| usage.summary.thousandths_per_second());
             Err(if usage.is_some_and(|usage| usage <= MAX_IDLE_MILLICORES) {
                 SampleState::Idle
             } else {

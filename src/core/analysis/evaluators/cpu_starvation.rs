@@ -7,12 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::psi::{self, CPU_WAITING, MIN_CONTENTION};
-use super::{IDLE_PODS, USAGE};
+use super::IDLE_PODS;
+use super::psi::{self, MIN_CONTENTION};
 use crate::core::analysis::caveat::{GapReason, Remark};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::metric_names::{CPU, CPU_WAITING};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
@@ -60,7 +61,7 @@ fn waiting(value: &SampleValue) -> Option<Decimal> {
 }
 
 fn total_usage(pod: &ExpectedPod, index: &SeriesIndex<'_>) -> Option<u64> {
-    let usage = |name: &str| index.of_container(pod, name).metric(USAGE)?.summary.thousandths_per_second();
+    let usage = |name: &str| index.of_container(pod, name).metric(CPU)?.summary.thousandths_per_second();
     pod.containers.keys().map(|name| usage(name)).sum()
 }
 
@@ -102,7 +103,7 @@ impl Evaluator for CpuStarvation {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range_queries(&[USAGE, CPU_WAITING])
+        selector.range_queries(&[CPU, CPU_WAITING])
     }
 
     fn rules(&self) -> EvaluatorRules {
@@ -110,7 +111,7 @@ impl Evaluator for CpuStarvation {
     }
 
     fn required_metrics(&self) -> &'static [&'static str] {
-        &[USAGE]
+        &[CPU]
     }
 
     fn needs_baseline(&self) -> bool {
@@ -121,7 +122,7 @@ impl Evaluator for CpuStarvation {
     /// and denominator are those of the longest wait.
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         let mut sample = index.sample_containers(pod, |container, series| {
-            let samples = series.counter(USAGE, container, window)?.summary.samples;
+            let samples = series.counter(CPU, container, window)?.summary.samples;
             let waiting = psi::share_of_time(CPU_WAITING, container, series, window).ok();
             Ok(waiting.filter(|_| !psi::is_placeholder(series)).unwrap_or(SampleValue::plain(Decimal::ZERO, samples)))
         });

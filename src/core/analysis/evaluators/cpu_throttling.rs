@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
-use super::{MAX_IDLE_MILLICORES, USAGE};
+use super::MAX_IDLE_MILLICORES;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
+use crate::core::analysis::metric_names::{CFS_PERIODS, CPU, THROTTLED_CFS_PERIODS};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
@@ -16,9 +17,6 @@ use crate::core::analysis::series::SeriesSummary;
 use crate::core::analysis::window::{ContainerSeries, MIN_REFRESHES, SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "cpu-throttling";
-
-const PERIODS: &str = "container_cpu_cfs_periods_total";
-const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
 
 /// Ten seconds of work at 100 ms per period. With fewer active periods, a single burst dominates the ratio.
 const MIN_PERIODS: u64 = 100;
@@ -50,7 +48,7 @@ impl Evaluator for CpuThrottling {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range_queries(&[PERIODS, THROTTLED, USAGE])
+        selector.range_queries(&[CFS_PERIODS, THROTTLED_CFS_PERIODS, CPU])
     }
 
     fn rules(&self) -> EvaluatorRules {
@@ -58,7 +56,7 @@ impl Evaluator for CpuThrottling {
     }
 
     fn required_metrics(&self) -> &'static [&'static str] {
-        &[PERIODS, THROTTLED]
+        &[CFS_PERIODS, THROTTLED_CFS_PERIODS]
     }
 
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
@@ -73,8 +71,8 @@ impl Evaluator for CpuThrottling {
             // With half as much again, so that the next window does not fall just short.
             let has_few_periods = |periods: u64| periods.saturating_mul(lookback.as_secs()) < MIN_PERIODS * 1500;
             // A lower limit spreads the same work over more periods, so their number alone says too little.
-            rate(&series, USAGE).is_some_and(|usage| usage <= MAX_IDLE_MILLICORES)
-                && rate(&series, PERIODS).is_none_or(has_few_periods)
+            rate(&series, CPU).is_some_and(|usage| usage <= MAX_IDLE_MILLICORES)
+                && rate(&series, CFS_PERIODS).is_none_or(has_few_periods)
         })
     }
 
@@ -96,9 +94,9 @@ fn throttled_share(
         CpuLimit::Millicores(limit) => Some(limit),
         CpuLimit::PodLevel => None,
     };
-    let periods = series.counter(PERIODS, container, window)?;
-    let throttled = series.paired_metric(THROTTLED, periods).ok_or(SampleState::NoNumerator)?;
-    let cpu_time = series.paired_metric(USAGE, periods).map(|cpu_time| &cpu_time.summary);
+    let periods = series.counter(CFS_PERIODS, container, window)?;
+    let throttled = series.paired_metric(THROTTLED_CFS_PERIODS, periods).ok_or(SampleState::NoNumerator)?;
+    let cpu_time = series.paired_metric(CPU, periods).map(|cpu_time| &cpu_time.summary);
     let millicores = cpu_time.and_then(SeriesSummary::thousandths_per_second);
     let (period_count, throttled_count) = (periods.summary.rounded_increase(), throttled.summary.rounded_increase());
     // The state for counters that did not advance for most of the window.

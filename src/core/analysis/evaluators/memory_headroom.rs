@@ -7,6 +7,7 @@ use crate::core::analysis::caveat::Remark;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::metric_names::{MEMORY, OOM_EVENTS};
 use crate::core::analysis::oom::OomCounter;
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
@@ -16,9 +17,6 @@ use crate::core::analysis::window::{SeriesIndex, Window};
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "memory-headroom";
-
-pub(super) const WORKING_SET: &str = "container_memory_working_set_bytes";
-const OOM_EVENTS: &str = "container_oom_events_total";
 
 /// Above this share of the limit, the next burst risks an OOM kill.
 const THRESHOLD: Decimal = Decimal::percent(95);
@@ -51,7 +49,7 @@ impl Evaluator for MemoryHeadroom {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range_queries(&[WORKING_SET, OOM_EVENTS])
+        selector.range_queries(&[MEMORY, OOM_EVENTS])
     }
 
     fn rules(&self) -> EvaluatorRules {
@@ -59,13 +57,13 @@ impl Evaluator for MemoryHeadroom {
     }
 
     fn required_metrics(&self) -> &'static [&'static str] {
-        if self.checks_only_kills() { &[WORKING_SET, OOM_EVENTS] } else { &[WORKING_SET] }
+        if self.checks_only_kills() { &[MEMORY, OOM_EVENTS] } else { &[MEMORY] }
     }
 
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         let mut sample = index.sample_containers(pod, |container, series| {
             let limit = container.memory_limit.ok_or(SampleState::NotApplicable)?;
-            let working_set = &series.gauge(WORKING_SET, container, window)?.summary;
+            let working_set = &series.gauge(MEMORY, container, window)?.summary;
             // Validates the kill counter, which is read below. It may be absent, unless only kills are checked.
             if self.checks_only_kills() || series.metric(OOM_EVENTS).is_some() {
                 series.counter(OOM_EVENTS, container, window)?;
@@ -105,8 +103,7 @@ impl Evaluator for MemoryHeadroom {
         let has_metric = |metric| {
             pods().any(|pod| pod.containers.keys().any(|name| index.of_container(pod, name).metric(metric).is_some()))
         };
-        let no_kill_counter =
-            (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS)).then_some(Remark::NoChildKillCounter);
+        let no_kill_counter = (has_metric(MEMORY) && !has_metric(OOM_EVENTS)).then_some(Remark::NoChildKillCounter);
         let usage = super::current_usage(expected.in_group(AnalysisGroup::Canary), index);
         let above_request =
             expected.new_values(ResourceKey::RequestsMemory).filter_map(|request| usage.excess(&request));

@@ -3,10 +3,11 @@
 //! A limit that is too low for the page cache makes a container read the same files again and again. That causes no OOM
 //! kill, and the working set stays small.
 
-use super::psi::{self, CPU_WAITING};
+use super::psi;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::ExpectedPod;
+use crate::core::analysis::metric_names::{CPU_WAITING, MEMORY_STALLED};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState};
 use crate::core::analysis::selector::SeriesSelector;
@@ -14,8 +15,6 @@ use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "memory-pressure";
-
-const STALLED: &str = "container_pressure_memory_stalled_seconds_total";
 
 /// The default threshold and the smallest margin. A pod with enough memory measured 0, and a thrashing one 0.15.
 const MARGIN: Decimal = Decimal::percent(1);
@@ -43,7 +42,7 @@ impl Evaluator for MemoryPressure {
 
     /// No memory pressure is normal, so only CPU pressure shows whether the node has PSI.
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range_queries(&[STALLED, CPU_WAITING])
+        selector.range_queries(&[MEMORY_STALLED, CPU_WAITING])
     }
 
     fn rules(&self) -> EvaluatorRules {
@@ -51,7 +50,7 @@ impl Evaluator for MemoryPressure {
     }
 
     fn required_metrics(&self) -> &'static [&'static str] {
-        &[STALLED]
+        &[MEMORY_STALLED]
     }
 
     fn has_only_placeholders(&self, result: &QueryResult) -> bool {
@@ -60,7 +59,7 @@ impl Evaluator for MemoryPressure {
 
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         index.sample_containers(pod, |container, series| {
-            let value = psi::share_of_time(STALLED, container, series, window)?;
+            let value = psi::share_of_time(MEMORY_STALLED, container, series, window)?;
             if value.part == 0 && psi::is_placeholder(series) { Err(SampleState::NoSeries) } else { Ok(value) }
         })
     }

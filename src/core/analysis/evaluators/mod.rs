@@ -11,13 +11,12 @@ mod psi;
 pub(crate) mod restarts;
 
 use crate::core::analysis::expected::ExpectedPod;
+use crate::core::analysis::metric_names::{CPU, MEMORY};
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::window::SeriesIndex;
 use crate::core::model::current_usage::CurrentUsage;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::Amounts;
-
-const USAGE: &str = "container_cpu_usage_seconds_total";
 
 /// Up to this usage, a container is idle. Above it, CPU counters that do not advance are broken.
 const MAX_IDLE_MILLICORES: u64 = 5;
@@ -31,8 +30,8 @@ pub(super) fn current_usage<'a>(pods: impl Iterator<Item = &'a ExpectedPod>, ind
     for pod in pods {
         for container in pod.containers.keys() {
             let series = index.of_container(pod, container);
-            let cpu = series.metric(USAGE).and_then(|series| series.summary.thousandths_per_second());
-            let memory = series.metric(memory_headroom::WORKING_SET).map(|series| round_to_u64(series.summary.max));
+            let cpu = series.metric(CPU).and_then(|series| series.summary.thousandths_per_second());
+            let memory = series.metric(MEMORY).map(|series| round_to_u64(series.summary.max));
             usage.add(container, &pod.name, Amounts { cpu: cpu.map(Millicores::new), memory: memory.map(Bytes::new) });
         }
     }

@@ -2,11 +2,10 @@
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::expected::{ExpectedContainer, ExpectedPod};
+use crate::core::analysis::metric_names::CPU_WAITING;
 use crate::core::analysis::sample::{SampleState, SampleValue};
 use crate::core::analysis::series::{QueryResult, SeriesSummary};
 use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
-
-pub(super) const CPU_WAITING: &str = "container_pressure_cpu_waiting_seconds_total";
 
 /// Below this share of waiting, a container does not compete for CPU. Workers waited 0.03 to 0.06 of the time on a quiet
 /// node, and 0.22 or more beside a busy neighbor.

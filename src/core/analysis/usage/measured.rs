@@ -163,8 +163,7 @@ impl WorkloadUsage {
             memory: usage.memory_peak.clone(),
             memory_line: self.or_empty(usage.memory_chart.as_ref()),
             restarts: usage.restarts,
-            // Restart counts show that kube-state-metrics is present, so a missing OOM series means no OOM kills.
-            oom_kills: summary.oom_kills.or(usage.restarts.map(|_| 0)),
+            oom_kills: summary.oom_kills,
             wanted: *target,
         }
     }

@@ -15,7 +15,6 @@ mod group;
 mod history;
 mod levels;
 mod measured;
-pub(crate) mod metrics;
 mod patterns;
 mod peaks;
 mod period;

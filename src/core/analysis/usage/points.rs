@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bursts::{self, BurstPeaks};
-use super::metrics::MEMORY;
 use super::period::STEP;
 use super::query_kind::{Need, PodSeries, UsageQuery};
 use super::track::{Track, step_at_or_after};
+use crate::core::analysis::metric_names::MEMORY;
 use crate::core::analysis::series::{HistorySeries, Sample};
 
 /// A pod's tracks by [`instance`].

@@ -8,10 +8,12 @@ mod incidents;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::metrics::{CACHE, CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED, THROTTLED_CFS_PERIODS};
 use super::period::{STEP, TimeRange, seconds, timestamp};
 use super::query_kind::{PodSeries, UsageQuery};
 use super::{STARTUP, Signal, UsageTarget};
+use crate::core::analysis::metric_names::{
+    CACHE, CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED, THROTTLED_CFS_PERIODS,
+};
 use crate::core::analysis::pod_names::escape_regex;
 use crate::core::analysis::selector::{extra_matchers, label, quoted};
 use crate::core::analysis::series::{Evaluation, HistoryQuery, WORKLOAD_LABEL};
@@ -21,14 +23,17 @@ use crate::core::analysis::source::{LabelNames, PrometheusSource};
 pub(super) struct QueryWriter<'a> {
     query: &'a UsageQuery,
     range: TimeRange,
+    workloads: &'a [&'a UsageTarget],
+    source: &'a PrometheusSource,
     /// As they are written in a query.
     label_names: LabelNames,
+    cluster_label: String,
     /// The pod label as a function's argument.
     pod_label: String,
     /// Matches the pods, and captures the prefix of each name that identifies its workload.
     pod_regex: String,
     pod_matchers: String,
-    /// `pod_matchers`, plus a matcher that excludes the pod-level cgroup, which sums its containers.
+    /// `pod_matchers`, without the pod-level cgroup.
     matchers: String,
 }
 
@@ -40,8 +45,18 @@ impl<'a> QueryWriter<'a> {
     pub(super) fn new(
         query: &'a UsageQuery,
         range: TimeRange,
-        workloads: &[&UsageTarget],
-        source: &PrometheusSource,
+        workloads: &'a [&'a UsageTarget],
+        source: &'a PrometheusSource,
+    ) -> Self {
+        Self::with_labels_of(query.signal(), query, range, workloads, source)
+    }
+
+    fn with_labels_of(
+        signal: &str,
+        query: &'a UsageQuery,
+        range: TimeRange,
+        workloads: &'a [&'a UsageTarget],
+        source: &'a PrometheusSource,
     ) -> Self {
         let suffix = workloads.first().map_or("", |workload| &workload.names.suffix);
         let stems = workloads.iter().map(|workload| &*workload.names.stem).collect();
@@ -51,13 +66,27 @@ impl<'a> QueryWriter<'a> {
         let operator = if namespaces.len() == 1 { "=" } else { "=~" };
         let namespaces = quoted(&any_of(&namespaces));
 
-        let LabelNames { namespace, pod, container } = &source.label_names;
+        let metric = source.naming().of(signal);
+        let LabelNames { namespace, pod, container } = &metric.label_names;
         let pod_label = quoted(pod);
+        let cluster_label = label(metric.cluster_label);
         let label_names = LabelNames { namespace: label(namespace), pod: label(pod), container: label(container) };
-        let LabelNames { namespace, pod, container } = &label_names;
+
+        let LabelNames { namespace, pod, .. } = &label_names;
         let pod_matchers = format!("{namespace}{operator}{namespaces},{pod}=~{pod_regex}{}", extra_matchers(source));
-        let matchers = format!("{pod_matchers},{container}!=\"\"");
-        Self { query, range, label_names, pod_label, pod_regex, pod_matchers, matchers }
+        let matchers = format!("{pod_matchers},{}", metric.container_matcher());
+        Self {
+            query,
+            range,
+            workloads,
+            source,
+            label_names,
+            cluster_label,
+            pod_label,
+            pod_regex,
+            pod_matchers,
+            matchers,
+        }
     }
 
     pub(super) fn write(&self) -> HistoryQuery {
@@ -79,7 +108,10 @@ impl<'a> QueryWriter<'a> {
             UsageQuery::OpenStep(series) => self.pod_series(*series, length),
             UsageQuery::CpuBursts | UsageQuery::CpuOfShortRuns => format!("{}[{length}s]", self.select(CPU)),
             UsageQuery::MemorySamples { pod } => {
-                format!("{MEMORY}{{{},{}={}}}[{length}s]", self.matchers, self.label_names.pod, quoted(pod))
+                format!(
+                    "{}[{length}s]",
+                    self.select_with(MEMORY, &format!(",{}={}", self.label_names.pod, quoted(pod)))
+                )
             }
             UsageQuery::CurrentSeries => self.select(MEMORY),
             UsageQuery::PageCache => self.by_workload("max", &self.over("max_over_time", CACHE, length)),
@@ -112,7 +144,8 @@ impl<'a> QueryWriter<'a> {
             PodSeries::LimitSinceChildKill => return self.limit_since_child_kill(),
         };
         // Replicated servers and scrape jobs give a container several series.
-        format!("max by ({},cluster,id,name,cpu) ({expression})", self.pod_labels())
+        let clusters = Vec::from_iter(BTreeSet::from(["cluster", &self.cluster_label])).join(",");
+        format!("max by ({},{clusters},id,name,cpu) ({expression})", self.pod_labels())
     }
 
     const fn length(&self) -> i64 {
@@ -120,7 +153,12 @@ impl<'a> QueryWriter<'a> {
     }
 
     fn select(&self, metric: &str) -> String {
-        format!("{metric}{{{}}}", self.matchers)
+        self.select_with(metric, "")
+    }
+
+    /// Each of `matchers` has a leading comma.
+    fn select_with(&self, metric: &str, matchers: &str) -> String {
+        self.source.naming().of(metric).select(&format!("{}{matchers}", self.matchers))
     }
 
     fn over(&self, function: &str, metric: &str, window: i64) -> String {
@@ -130,7 +168,7 @@ impl<'a> QueryWriter<'a> {
     /// Applies `rate` to the counters of whole containers, and to those that cAdvisor exports per CPU, which are summed.
     fn cpu(&self, rate: impl Fn(&str) -> String) -> String {
         let [whole, parts] =
-            ["=~", "!~"].map(|operator| rate(&format!("{CPU}{{{},cpu{operator}\"total|\"}}", self.matchers)));
+            ["=~", "!~"].map(|operator| rate(&self.select_with(CPU, &format!(",cpu{operator}\"total|\""))));
         let by = self.pod_labels();
         format!("({whole}) or sum by ({by},cluster) (max by ({by},cluster,cpu) ({parts}))")
     }

@@ -1,8 +1,10 @@
 //! The kinds of usage queries.
 
-use super::metrics::{CPU, MEMORY};
 use super::period::{STEP, TimeRange};
 use super::{Incident, Signal};
+use crate::core::analysis::metric_names::{
+    CACHE, CFS_PERIODS, CPU, CPU_WAITING, LAST_TERMINATION, MEMORY, MEMORY_STALLED, OOM_EVENTS,
+};
 
 /// The step at which restarts are matched with their termination reason.
 const RESTART_STEP: i64 = 120;
@@ -25,6 +27,14 @@ pub(super) enum PodSeries {
 impl PodSeries {
     pub(super) const CPU: Self = Self::Rate { metric: CPU, step: STEP };
     pub(super) const WORKING_SET: Self = Self::Value { metric: MEMORY, step: STEP };
+
+    const fn signal(self) -> &'static str {
+        match self {
+            Self::Value { metric, .. } | Self::Peak(metric) | Self::Rate { metric, .. } => metric,
+            Self::CpuResets => CPU,
+            Self::LimitSinceChildKill => OOM_EVENTS,
+        }
+    }
 
     /// In seconds.
     pub(super) const fn step(self) -> i64 {
@@ -115,6 +125,33 @@ impl UsageQuery {
             | Self::BeforeFirstRestart
             | Self::HasChildKills
             | Self::ChildKills => None,
+        }
+    }
+
+    /// The signal whose labels the query has.
+    pub(super) const fn signal(&self) -> &'static str {
+        match self {
+            Self::Points(series) | Self::OpenStep(series) => series.signal(),
+            Self::CpuBursts
+            | Self::CpuOfShortRuns
+            | Self::CpuStartup
+            | Self::Minutes(Signal::CpuMean | Signal::CpuPeak | Signal::SteadyCpuPeak) => CPU,
+            Self::Minutes(Signal::CpuPressure) => CPU_WAITING,
+            Self::Minutes(Signal::MemoryPressure) => MEMORY_STALLED,
+            Self::Minutes(Signal::Throttling) | Self::ThrottledShare | Self::ThrottledLimit { .. } => CFS_PERIODS,
+            Self::MemorySamples { .. } | Self::CurrentSeries | Self::Minutes(_) => MEMORY,
+            Self::PageCache => CACHE,
+            Self::HasChildKills | Self::ChildKills | Self::ChildOomLimit => OOM_EVENTS,
+            Self::HasState
+            | Self::LowestRestartCount
+            | Self::HighestRestartCount
+            | Self::HasRestarted
+            | Self::WasEvicted
+            | Self::OomReason
+            | Self::RestartedAfterOom
+            | Self::BeforeFirstRestart
+            | Self::OomLimit
+            | Self::Incidents(_) => LAST_TERMINATION,
         }
     }
 

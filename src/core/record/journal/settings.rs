@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::core::analysis::metric_names::MetricSet;
 use crate::core::analysis::policy::{Chosen, ExplicitDefaults};
 use crate::core::analysis::secrets::REDACTED;
 use crate::core::analysis::source::LabelNames;
@@ -19,6 +20,8 @@ struct Settings {
     header_files: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "LabelNames::is_default")]
     label_names: LabelNames,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    metric_set: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     allow_unhealthy: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -40,6 +43,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let prometheus = &mut policy.analysis.prometheus;
     let header_files = std::mem::take(&mut prometheus.header_files);
     let label_names = std::mem::take(&mut prometheus.label_names);
+    let metric_set = (!prometheus.metric_set.is_default()).then(|| prometheus.metric_set.name().to_owned());
     let needs_token_command = prometheus.token_command.is_some();
     let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
     let verify = std::mem::take(&mut policy.verify);
@@ -50,6 +54,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         policy,
         header_files,
         label_names,
+        metric_set,
         allow_unhealthy,
         verify,
         verify_startup,
@@ -65,6 +70,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         mut policy,
         header_files,
         label_names,
+        metric_set,
         allow_unhealthy,
         verify,
         verify_startup,
@@ -78,6 +84,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     (policy.verify, policy.verify_startup) = (verify, verify_startup);
     policy.analysis.prometheus.token_command = needs_token_command.then(|| REDACTED.to_owned());
     policy.analysis.prometheus.header_files.extend(header_files);
+    policy.analysis.prometheus.metric_set = metric_set.as_deref().and_then(MetricSet::named).unwrap_or_default();
     if !label_names.is_default() {
         policy.analysis.prometheus.label_names = label_names;
     }

@@ -9,7 +9,7 @@ use super::case::Case;
 use super::cause::{AT_REQUEST, NEAR_WHILE_THRASHING};
 use super::windows::{Sample, Sides, length, worst};
 use super::{BASELINE, Finding, HoursAbove, Missing};
-use crate::core::analysis::usage::metrics::{CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED};
+use crate::core::analysis::metric_names::{CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED, RESTARTS};
 use crate::core::analysis::usage::{MIN_HISTORY, Signal};
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::ContainerState;
@@ -33,8 +33,6 @@ const MIN_WEEK_COVERAGE: u64 = 90;
 
 /// A container that has run for this long has an hour in any timeline.
 const MAX_SILENCE: Duration = Duration::from_hours(2);
-
-const RESTARTS: &str = "kube_pod_container_status_restarts_total";
 
 pub(super) fn percent(part: u64, whole: u64) -> u64 {
     part.saturating_mul(100) / whole.max(1)

@@ -25,6 +25,10 @@ fn restarts(reading: &Reading<'_>) -> Option<u64> {
     for found in reading.find(UsageQuery::LowestRestartCount).chain(reading.find(UsageQuery::HighestRestartCount)) {
         by_pod.entry((found.pod, found.uid)).or_default().insert(round_to_u64(found.sample.value));
     }
+
+    // Where two exporters count them, only that of kube-state-metrics has UIDs.
+    let with_uid = by_pod.keys().filter(|(_, uid)| !uid.is_empty()).map(|(pod, _)| *pod).collect::<BTreeSet<_>>();
+    by_pod.retain(|(pod, uid), _| !uid.is_empty() || !with_uid.contains(pod));
     by_pod.values().filter_map(|counts| Some(counts.last()? - counts.first()?)).reduce(u64::saturating_add)
 }
 

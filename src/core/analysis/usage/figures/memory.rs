@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::weeks::{Presence, Units, interval_peaks};
+use crate::core::analysis::metric_names::{ACTIVE_FILE, CACHE, MEMORY, RSS};
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::usage::measured::ContainerUsage;
-use crate::core::analysis::usage::metrics::{ACTIVE_FILE, CACHE, MEMORY, RSS};
 use crate::core::analysis::usage::period::{STEP, TimeRange};
 use crate::core::analysis::usage::query_kind::{PodSeries, UsageQuery};
 use crate::core::analysis::usage::reading::{ByPod, Reading, map_pods};

@@ -3,20 +3,13 @@
 //! Most join several metrics at every step, so they are sent only after a guard has found something.
 
 use super::{QueryWriter, STEP};
+use crate::core::analysis::metric_names::{
+    LAST_TERMINATION, LIMITS, OOM_EVENTS, POD_START_TIMES, POD_STATUS_REASON, RESTARTS, TERMINATION, of_sidecars,
+};
 use crate::core::analysis::source::LabelNames;
-use crate::core::analysis::usage::metrics::{OOM_EVENTS, POD_STATUS_REASON};
 use crate::core::analysis::usage::{CPU_RATE_WINDOW, HEAVY_THROTTLING, Incident};
 
-/// The prefixes of the container metrics of kube-state-metrics. A native sidecar is an init container.
-const STATE_FAMILIES: [&str; 2] = ["kube_pod_container", "kube_pod_init_container"];
-const RESTARTS: &str = "status_restarts_total";
-const TERMINATION: &str = "status_terminated_reason";
-const LAST_TERMINATION: &str = "status_last_terminated_reason";
-const LIMITS: &str = "resource_limits";
 const OOM_KILLED: &str = ",reason=\"OOMKilled\"";
-
-/// Stacks keep one of these, or neither.
-const POD_START_TIMES: [&str; 2] = ["kube_pod_created", "kube_pod_start_time"];
 
 /// How far to look for a counter's last sample before a gap, in seconds: at each step, and at the start of a range.
 const GAP: i64 = 3600;
@@ -25,9 +18,19 @@ const GAP_AT_START: i64 = 24 * 3600;
 impl QueryWriter<'_> {
     /// Applies `function` to a container metric of kube-state-metrics, for containers and for sidecars.
     fn state(&self, metric: &str, matchers: &str, function: impl Fn(&str) -> String) -> String {
-        let of_family =
-            |family| format!("({})", function(&format!("{family}_{metric}{{{}{matchers}}}", self.matchers)));
-        STATE_FAMILIES.map(of_family).join(" or ")
+        let names = [metric.to_owned(), of_sidecars(metric)];
+        names.map(|name| format!("({})", function(&format!("{name}{{{}{matchers}}}", self.matchers)))).join(" or ")
+    }
+
+    /// Applies `function` and then `reduce` to the restart counts of kube-state-metrics, and to those of the metric set.
+    fn restarts(&self, function: impl Fn(&str) -> String, reduce: impl Fn(&Self, &str) -> String) -> String {
+        let of_state = reduce(self, &self.state(RESTARTS, "", &function));
+        if self.source.metric_set.is_default() {
+            return of_state;
+        }
+
+        let own = Self::with_labels_of(RESTARTS, self.query, self.range, self.workloads, self.source);
+        format!("{of_state} or {}", reduce(&own, &function(&own.select(RESTARTS))))
     }
 
     /// A series for each pod that has just had the incident.
@@ -36,11 +39,8 @@ impl QueryWriter<'_> {
             Incident::OomKill => self.oom_kill(),
             Incident::ChildOomKill => self.merged(&self.child_kill()),
             // The count falls when a StatefulSet's new pod continues the series.
-            Incident::Restart => {
-                self.merged(&self.state(RESTARTS, "", |series| {
-                    format!("{series} > last_over_time({series}[{GAP}s] offset {STEP}s)")
-                }))
-            }
+            Incident::Restart => self
+                .restarts(|series| format!("{series} > last_over_time({series}[{GAP}s] offset {STEP}s)"), Self::merged),
             // The pod keeps the reason until it is deleted.
             Incident::Eviction => {
                 let now = self.was_evicted(&format!("[{STEP}s]"));
@@ -58,12 +58,14 @@ impl QueryWriter<'_> {
     }
 
     pub(super) fn has_restarted(&self) -> String {
-        self.by_workload("max", &self.state(RESTARTS, "", |series| format!("{series} > 0")))
+        self.restarts(|series| format!("{series} > 0"), |writer, counts| writer.by_workload("max", counts))
     }
 
     pub(super) fn restart_count(&self, operator: &str) -> String {
-        let counts = self.state(RESTARTS, "", |series| format!("{operator}_over_time({series}[{}s])", self.length()));
-        format!("{operator} by ({},uid) ({counts})", self.pod_labels())
+        self.restarts(
+            |series| format!("{operator}_over_time({series}[{}s])", self.length()),
+            |writer, counts| format!("{operator} by ({},uid) ({counts})", writer.pod_labels()),
+        )
     }
 
     pub(super) fn has_state(&self) -> String {
