@@ -10,20 +10,23 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Semaphore;
 
 use super::preflight::PreflightRunner;
-use crate::core::analysis::selector::SelectorScope;
-use crate::core::analysis::series::{HistoryQuery, HistoryResult};
+use crate::core::analysis::coverage::{Coverage, Detected};
+use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{Figure, Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
-use crate::metrics::{MetricsError, MetricsErrorKind, Prometheus};
+use crate::metrics::{MetricsError, MetricsErrorKind, Prometheus, detect};
 
 /// The limit on concurrent history queries, each of which may scan weeks of data.
 const CONCURRENCY: usize = 4;
 
 /// The limit on concurrent reads of workloads.
 const CONCURRENT_READS: usize = 16;
+
+/// How far back the metric set is looked for, if no pod has series now.
+const MAX_PROBED_SPAN: Duration = Duration::from_hours(5 * 24);
 
 /// The permits that apply the limit across the concurrent runs of a fleet.
 pub const fn query_permits() -> Semaphore {
@@ -100,12 +103,44 @@ impl PreflightRunner<'_> {
 
         // With several targets, discovery probes the whole namespace, because the first may have no series.
         let scope = only.map_or(SelectorScope::Namespace(&first.namespace), SelectorScope::Workload);
-        let source = &self.find_prometheus(source, scope, "usage history", notices).await?;
-        let reader = UsageReader::new(targets, source, now);
-        let connect = |namespace: &str| self.prometheus.connect(source, self.connection, namespace);
-        let usage = Box::pin(read_usage(reader, connect, self.query_permits, progress, consume)).await;
-        usage.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))
+        let mut source = self.find_prometheus(source, scope, "usage history", notices).await?;
+        let detected = Box::pin(self.detect_for_history(&source, scope, first.span)).await.map_err(unavailable)?;
+        source.metric_set = detected.set;
+
+        let reader = UsageReader::new(targets, &source, now);
+        let connect = |namespace: &str| self.prometheus.connect(&source, self.connection, namespace);
+        let mut has_data = false;
+        Box::pin(read_usage(reader, connect, self.query_permits, progress, &mut |index, mut usage| {
+            has_data |= usage.coverage == Coverage::ThesePods;
+            if usage.coverage != Coverage::ThesePods && detected.coverage == Coverage::NoKnownMetrics {
+                usage.coverage = Coverage::NoKnownMetrics;
+            }
+            consume(index, usage);
+        }))
+        .await
+        .map_err(unavailable)?;
+
+        // The probe has seen only one namespace, and only its last days.
+        let coverage = if has_data { Coverage::ThesePods } else { detected.coverage };
+        notices.extend(Detected { coverage, ..detected }.notice().filter(|notice| !notices.contains(notice)));
+        Ok(())
     }
+
+    async fn detect_for_history(
+        &self,
+        source: &PrometheusSource,
+        scope: SelectorScope<'_>,
+        span: Duration,
+    ) -> Result<Detected, MetricsError> {
+        let selector = SeriesSelector { scope, source, lookback: span.min(MAX_PROBED_SPAN) };
+        let client = self.prometheus.connect(source, self.connection, selector.namespace())?;
+        with_retries(|| detect(&client, &selector, self.clock.now())).await
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn unavailable(error: MetricsError) -> PreflightError {
+    PreflightError::MetricsUnavailable(error.to_string())
 }
 
 /// Sends the reader's queries. `connect` gets the namespace of a query, or an empty string if it spans several.
@@ -132,7 +167,7 @@ pub async fn read_usage(
             in_flight.push(async move {
                 // Held during the pause before a retry, so that a server that throttles gets fewer queries.
                 let _permit = permits.acquire().await;
-                (batch, query_with_retries(&client, &query).await)
+                (batch, with_retries(|| client.history_query(&query)).await)
             });
         }
         progress(finished, finished + in_flight.len() + reader.remaining());
@@ -165,10 +200,12 @@ pub async fn read_usage(
     }
 }
 
-async fn query_with_retries(client: &Prometheus, query: &HistoryQuery) -> Result<HistoryResult, MetricsError> {
+async fn with_retries<T, F: Future<Output = Result<T, MetricsError>>>(
+    query: impl Fn() -> F,
+) -> Result<T, MetricsError> {
     let mut retries = 0;
     loop {
-        let result = client.history_query(query).await;
+        let result = query().await;
         let Some(delay) = result.as_ref().err().and_then(|error| error.retry_delay(retries)) else { return result };
         tokio::time::sleep(delay).await;
         retries += 1;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 
+use super::detect::current_set;
 use super::{Metrics as _, PrometheusClients};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceInfo;
@@ -87,6 +88,8 @@ struct PrometheusCandidate {
     rank: usize,
     service: ServiceRef,
     via: ServiceTransport,
+    /// Its metrics are not cAdvisor's.
+    has_other_set: bool,
 }
 
 /// Why discovery chose no server.
@@ -115,7 +118,7 @@ impl PrometheusCandidate {
         let port = Some(if port_name.is_empty() { number.to_string() } else { port_name.clone() });
         let (namespace, name) = (service.namespace.clone(), service.name.clone());
         let service = ServiceRef { https: port_name.contains("https"), namespace, name, port };
-        Some(Self { product, rank, service, via: ServiceTransport::Proxy })
+        Some(Self { product, rank, service, via: ServiceTransport::Proxy, has_other_set: false })
     }
 
     /// The flags that name this candidate.
@@ -128,15 +131,20 @@ impl PrometheusCandidate {
     }
 
     async fn query(
-        &self,
+        &mut self,
         clients: &PrometheusClients,
         connection: &Connection,
         selector: &SeriesSelector<'_>,
         now: Timestamp,
     ) -> Result<QueryResult, String> {
-        let queries = [MEMORY, CPU].map(|signal| selector.select(signal));
         let client = clients.connect(&self.source(selector.source), connection, selector.namespace());
         let client = client.map_err(|error| error.kind.to_string())?.with_time_limit(PROBE_TIMEOUT);
+        let set = current_set(&client, selector, now).await.map_err(|error| error.kind.to_string())?;
+        let Some(metric_set) = set else { return Ok(QueryResult::default()) };
+
+        self.has_other_set = !metric_set.is_default();
+        let source = &PrometheusSource { metric_set, ..selector.source.clone() };
+        let queries = [MEMORY, CPU].map(|signal| SeriesSelector { source, ..*selector }.select(signal));
         client.query_all(&queries, now).await.map_err(|error| error.kind.to_string())
     }
 
@@ -153,7 +161,7 @@ impl PrometheusCandidate {
         if response.is_ok() {
             return response;
         }
-        let forwarded = Self { via: ServiceTransport::PortForward, ..self.clone() };
+        let mut forwarded = Self { via: ServiceTransport::PortForward, ..self.clone() };
         let Ok(result) = forwarded.query(clients, connection, selector, now).await else { return response };
         *self = forwarded;
         Ok(result)
@@ -210,7 +218,7 @@ pub(crate) async fn discover(
 }
 
 /// Returns the only server that has series. Services count as one server if they have the same product and namespace,
-/// and return a series in common.
+/// and return a series in common. One with cAdvisor's metrics comes first.
 fn choose<'a>(
     candidates: &'a [PrometheusCandidate],
     responses: &[Result<QueryResult, String>],
@@ -236,6 +244,9 @@ fn choose<'a>(
         if !is_replica {
             servers.push((candidate, series));
         }
+    }
+    if servers.iter().any(|(server, _)| !server.has_other_set) {
+        servers.retain(|(server, _)| !server.has_other_set);
     }
     match servers[..] {
         [(server, _)] => Ok(server),

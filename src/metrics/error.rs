@@ -105,6 +105,11 @@ pub(super) fn without_query(message: &str) -> String {
     cause.map_or(&*message, |(_, cause)| cause).to_owned()
 }
 
+fn names_a_limit(message: &str) -> bool {
+    const KEYWORDS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
+    KEYWORDS.iter().any(|keyword| message.contains(keyword))
+}
+
 impl MetricsError {
     pub fn new(server: &str, kind: MetricsErrorKind) -> Self {
         Self { server: server.to_owned(), kind }
@@ -112,7 +117,6 @@ impl MetricsError {
 
     /// Whether a smaller query may succeed: this one could not be evaluated, or hit a size limit or a timeout.
     pub(crate) fn is_too_expensive(&self) -> bool {
-        const KEYWORDS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
         match &self.kind {
             MetricsErrorKind::Timeout(_)
             | MetricsErrorKind::Execution(_)
@@ -121,8 +125,26 @@ impl MetricsError {
             | MetricsErrorKind::Unavailable { status: 504, .. } => true,
             // Servers agree on neither the status nor the wording.
             MetricsErrorKind::BadQuery(message) | MetricsErrorKind::Unavailable { status: 500.., message, .. } => {
-                KEYWORDS.iter().any(|keyword| message.contains(keyword))
+                names_a_limit(message)
             }
+            _ => false,
+        }
+    }
+
+    /// Whether the server may have been unable to parse the query.
+    pub(super) fn may_be_syntax(&self) -> bool {
+        match &self.kind {
+            MetricsErrorKind::BadQuery(_) | MetricsErrorKind::Forbidden { status: 400, .. } => true,
+            MetricsErrorKind::Execution(message) => !names_a_limit(message),
+            _ => false,
+        }
+    }
+
+    /// Whether the query has failed on the series that it selects.
+    pub(super) fn suggests_series(&self) -> bool {
+        match &self.kind {
+            MetricsErrorKind::Partial | MetricsErrorKind::Execution(_) => true,
+            MetricsErrorKind::BadQuery(message) => names_a_limit(message),
             _ => false,
         }
     }

@@ -1,6 +1,7 @@
 //! The metrics client and its transports. Sends queries and parses results; `core` judges them.
 
 mod clients;
+mod detect;
 mod discover;
 mod error;
 mod history;
@@ -19,6 +20,7 @@ use futures::future::{BoxFuture, try_join_all};
 use jiff::Timestamp;
 
 pub use self::clients::PrometheusClients;
+pub(crate) use self::detect::detect;
 pub(crate) use self::discover::{DiscoveryFailure, discover};
 pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;

@@ -15,7 +15,7 @@ use crate::core::analysis::preflight::query_range;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::PrometheusSource;
 use crate::engine::preflight::{find_http_source, skew};
-use crate::metrics::{Metrics as _, MetricsError, Prometheus, discover};
+use crate::metrics::{Metrics as _, MetricsError, Prometheus, detect, discover};
 use crate::render::term::text::sanitize;
 
 /// With a larger skew, samples would be attributed to the wrong phase of a resize.
@@ -58,13 +58,13 @@ async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -
     } else {
         Check::pass(ID, sanitize(&format!("{source} is reachable")).into_owned())
     };
-    vec![reachability, available_metrics_check(connection, &server, source, now).await]
+    vec![reachability, available_metrics_check(connection, server, source, now).await]
 }
 
 /// Checks which evaluators have the metrics they need for the namespace's pods.
 async fn available_metrics_check(
     connection: &Connection,
-    server: &Prometheus,
+    server: Prometheus,
     source: &PrometheusSource,
     now: Timestamp,
 ) -> Check {
@@ -72,12 +72,20 @@ async fn available_metrics_check(
     let namespace = &connection.namespace;
     let selected = NAMES.iter().map(|name| EvaluatorSpec { name: (*name).to_owned(), threshold: None });
     let policy = AnalysisPolicy { evaluators: selected.collect(), ..AnalysisPolicy::default() };
-    let selector =
-        SeriesSelector { scope: SelectorScope::Namespace(namespace), source, lookback: query_range(&policy) };
     let query_failed = |error: &MetricsError| {
         let hint = "a rollout with --analyze runs the same query and would be refused";
         Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)
     };
+
+    let scope = SelectorScope::Namespace(namespace);
+    let detected = match detect(&server, &SeriesSelector { scope, source, lookback: Duration::ZERO }, now).await {
+        Ok(detected) => detected,
+        Err(error) => return query_failed(&error),
+    };
+    let source = &PrometheusSource { metric_set: detected.set, ..source.clone() };
+    let server = server.for_namespace(namespace, &source.naming());
+    let selector = SeriesSelector { scope, source, lookback: query_range(&policy) };
+
     let (mut available, mut unavailable) = (Vec::new(), Vec::new());
     // Evaluators without fixed metric names are skipped. HTTP metrics are checked below.
     for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.required_metrics().is_empty()) {
@@ -95,19 +103,21 @@ async fn available_metrics_check(
         names.push(evaluator.name());
     }
     let is_any_pod = |pod_name: &str| !pod_name.is_empty();
-    match find_http_source(server, &selector, now, is_any_pod).await {
+    match find_http_source(&server, &selector, now, is_any_pod).await {
         Ok(Some(http_source)) => available.push(format!("latency and errors ({})", http_source.preset.name)),
         Ok(None) => unavailable.push("latency and errors".to_owned()),
         Err(error) => return query_failed(&error),
     }
     if available.is_empty() {
         let text = format!("Prometheus has no pod metrics in namespace {namespace} for {}", unavailable.join(", "));
-        let hint = "verify that Prometheus scrapes this cluster, does not drop these metrics, and uses the labels in --prometheus-label-names";
-        return Check::warn(ID, sanitize(&text).into_owned(), hint);
+        let hint = format!("it {}: {}", detected.coverage.cause(), detected.coverage.next_step());
+        return Check::warn(ID, sanitize(&text).into_owned(), &hint);
     }
     let missing =
         if unavailable.is_empty() { String::new() } else { format!("; missing for {}", unavailable.join(", ")) };
-    let text = format!("Prometheus has pod metrics in namespace {namespace} for {}{missing}", available.join(", "));
+    let set = if detected.set.is_default() { String::new() } else { format!(" ({})", detected.set.name()) };
+    let text =
+        format!("Prometheus has pod metrics{set} in namespace {namespace} for {}{missing}", available.join(", "));
     Check::pass(ID, sanitize(&text).into_owned())
 }
 

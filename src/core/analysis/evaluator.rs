@@ -229,6 +229,12 @@ pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
     policy.evaluators.iter().flat_map(make).collect()
 }
 
+/// Whether the policy may need more than request metrics, custom queries and pod status.
+pub(crate) fn reads_container_metrics(policy: &AnalysisPolicy) -> bool {
+    let others = [http_requests::LATENCY, http_requests::ERRORS, restarts::NAME, promql::NAME];
+    policy.evaluators.iter().any(|spec| !others.contains(&spec.name.as_str()))
+}
+
 /// One sample for each expected pod, canary pods first. Control pods that are gone are skipped.
 pub fn read_samples(
     evaluator: &dyn Evaluator,

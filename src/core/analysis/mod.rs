@@ -12,6 +12,7 @@ mod baseline;
 pub(crate) mod blame;
 pub mod caveat;
 pub(crate) mod compare;
+pub mod coverage;
 pub mod decimal;
 pub(crate) mod early;
 pub mod evaluator;

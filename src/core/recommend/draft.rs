@@ -13,6 +13,7 @@ use super::{
     Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, Note, NoteKind, SkipReason, WorkloadRecommendation,
     autoscaler,
 };
+use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
 use crate::core::model::pod::ContainerView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
@@ -62,6 +63,11 @@ impl Candidate {
                     |request| Overcommit { above_request_permille: own.memory_above(&container.name, request) };
                 container.overcommit = container.overcommitted_request().map(share_above);
             }
+        }
+        if let Some(SkipReason::NoHistory(span)) = draft.skipped
+            && usage.coverage != Coverage::ThesePods
+        {
+            draft.skipped = Some(SkipReason::NotInStore { span, coverage: usage.coverage });
         }
         if let Some(reason) = &usage.incomplete {
             draft.skip(SkipReason::IncompleteHistory(reason.clone()));

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::MIN_HISTORY;
+use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::usage::short_duration;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::{InvalidAnnotation, Origin};
@@ -20,6 +21,11 @@ pub enum SkipReason {
     IncompleteHistory(String),
     /// Prometheus has no data for this period.
     NoHistory(Duration),
+    /// It has none for any container of the workload.
+    NotInStore {
+        span: Duration,
+        coverage: Coverage,
+    },
     /// The history is shorter than [`MIN_HISTORY`].
     ShortHistory,
     /// The run with this number is still active.
@@ -45,6 +51,7 @@ impl fmt::Display for SkipReason {
             ),
             Self::IncompleteHistory(reason) | Self::UnreadableRecord(reason) | Self::TooLarge(reason) => f.write_str(reason),
             Self::NoHistory(span) => write!(f, "Prometheus has no data for the last {}", short_duration(*span)),
+            Self::NotInStore { span, coverage } => write!(f, "{}: it {}", Self::NoHistory(*span), coverage.cause()),
             Self::ShortHistory => write!(f, "Prometheus has less than {} of data", short_duration(MIN_HISTORY)),
             Self::RunUnfinished(run) => write!(f, "run {run} has not finished"),
             Self::LimitRange(key) => write!(f, "a LimitRange would reject or change {key} in a resize of its pods"),

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::PreflightRunner;
 use crate::core::analysis::auto::{self, Availability};
 use crate::core::analysis::caveat::GapReason;
-use crate::core::analysis::evaluator::evaluators;
+use crate::core::analysis::evaluator::{evaluators, reads_container_metrics};
 use crate::core::analysis::evaluators::IDLE_PODS;
 use crate::core::analysis::expected::ExpectedPods;
 use crate::core::analysis::gate::ServerTiming;
@@ -21,7 +21,7 @@ use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::metrics::{ClockReading, DiscoveryFailure, Metrics, MetricsError, discover};
+use crate::metrics::{ClockReading, DiscoveryFailure, Metrics, MetricsError, Prometheus, detect, discover};
 
 /// Who asked for `auto`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,8 +122,9 @@ impl PreflightRunner<'_> {
         let now = self.clock.now();
         timing.skew = skew(reading, now);
         check_skew(timing.skew).map_err(unusable)?;
-        let probe =
-            SeriesProbe { metrics: &metrics, expected: &expected_pods(report, spec, pods), now, skew: timing.skew };
+        let expected = &expected_pods(report, spec, pods);
+        let metrics = Box::pin(with_metric_set(metrics, &mut policy, expected, now, &mut report.notices)).await?;
+        let probe = SeriesProbe { metrics: &metrics, expected, now, skew: timing.skew };
         // Only the probe below may set this.
         policy.http_metrics = None;
         if policy.selects(auto::NAME) || policy.uses_request_metrics() {
@@ -166,6 +167,27 @@ impl PreflightRunner<'_> {
         report.resolved_analysis = Some(policy);
         Ok(Some(timing))
     }
+}
+
+/// Detects the names of the pods' container metrics, and gives them to the policy and the client.
+async fn with_metric_set(
+    metrics: Prometheus,
+    policy: &mut AnalysisPolicy,
+    expected: &ExpectedPods,
+    now: Timestamp,
+    notices: &mut Vec<String>,
+) -> Result<Prometheus, PreflightError> {
+    if !reads_container_metrics(policy) {
+        return Ok(metrics);
+    }
+
+    let scope = SelectorScope::Workload(&expected.workload);
+    let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: Duration::ZERO };
+    let detected = detect(&metrics, &selector, now).await;
+    let detected = detected.map_err(|error| PreflightError::AnalysisUnusable(error.to_string()))?;
+    notices.extend(detected.notice());
+    policy.prometheus.metric_set = detected.set;
+    Ok(metrics.for_namespace(&expected.workload.namespace, &policy.prometheus.naming()))
 }
 
 /// Keeps the longest interval and delay, and adds the usage and the warnings that are new.

@@ -158,18 +158,26 @@ pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
     page.into_text()
 }
 
+/// Only a history that has begun is worth waiting for.
+fn steps_without_history(view: &RecommendView) -> Vec<Hint> {
+    let found = view.workloads.iter().find_map(|workload| match workload.skipped {
+        Some(SkipReason::NoHistory(_) | SkipReason::ShortHistory) => Some((workload, "wait for a day of data")),
+        Some(SkipReason::NotInStore { coverage, .. }) => Some((workload, coverage.next_step())),
+        _ => None,
+    });
+    let Some((first, step)) = found else { return Vec::new() };
+
+    let status = Suggestion::kapr("status");
+    let status =
+        if view.all_namespaces { status.with_flags(" -A") } else { status.in_namespace(&first.workload.namespace) };
+    vec![format!("{step}, or choose values from the current usage:").into(), status.into()]
+}
+
 fn next_steps(view: &RecommendView) -> Vec<Hint> {
     let changed = || view.workloads.iter().filter(|workload| workload.recommendation().is_some());
     let needs_new_pods = view.workloads.iter().any(|workload| workload.inclusion_of_all() == Inclusion::InFile);
     if changed().next().is_none() && !needs_new_pods {
-        let lacks_history = |workload: &WorkloadRecommendation| {
-            matches!(workload.skipped, Some(SkipReason::NoHistory(_) | SkipReason::ShortHistory))
-        };
-        let Some(first) = view.workloads.iter().find(|workload| lacks_history(workload)) else { return Vec::new() };
-        let status = Suggestion::kapr("status");
-        let status =
-            if view.all_namespaces { status.with_flags(" -A") } else { status.in_namespace(&first.workload.namespace) };
-        return vec!["wait for a day of data, or choose values from the current usage:".into(), status.into()];
+        return steps_without_history(view);
     }
     let lacks_flags = view.has_prometheus_flags && view.prometheus_flags.is_empty();
     let flags = if lacks_flags { ", with the same Prometheus flags" } else { "" };

@@ -10,6 +10,7 @@ use super::peaks::IntervalPeaks;
 use super::risks::UsageShape;
 use super::timeline::Timelines;
 use super::{Patterns, Peak, PeakSeries, Period, UsageHistory, UsageSummary, UsageTarget};
+use crate::core::analysis::coverage::Coverage;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A pod that has run for this long is in any store that has its cluster.
@@ -18,6 +19,7 @@ const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadUsage {
     pub period: Period,
+    pub(crate) coverage: Coverage,
     /// Why data may be missing, such as a server's warning about a partial result.
     pub incomplete: Option<String>,
     /// A doubt about the data that does not rule out its use.
@@ -54,6 +56,7 @@ impl WorkloadUsage {
     pub const fn new(period: Period) -> Self {
         Self {
             period,
+            coverage: Coverage::OtherPods,
             incomplete: None,
             warning: None,
             may_be_foreign: false,

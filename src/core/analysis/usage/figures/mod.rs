@@ -21,6 +21,7 @@ use super::points::{ContainerPoints, WorkloadPoints};
 use super::query_kind::{Need, UsageQuery};
 use super::reading::Reading;
 use super::{Figure, Period, Signal, UsageTarget, WorkloadUsage};
+use crate::core::analysis::coverage::Coverage;
 
 pub(super) struct Measured {
     /// It holds only if all of `needs` had been fetched.
@@ -88,8 +89,12 @@ fn add_doubts(usage: &mut WorkloadUsage, target: &UsageTarget, points: &Workload
     }
 
     let measured = points.measured_pods();
+    if measured.is_empty() {
+        return;
+    }
+    usage.coverage = Coverage::ThesePods;
     let has_running_pod = target.running.iter().any(|(_, name)| measured.contains(&**name));
-    if !measured.is_empty() && !has_running_pod && !target.running.is_empty() {
+    if !has_running_pod && !target.running.is_empty() {
         usage.mark_without_running_pods(target);
     }
 }
