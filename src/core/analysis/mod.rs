@@ -11,6 +11,7 @@ pub(crate) mod auto;
 mod baseline;
 pub(crate) mod blame;
 pub mod caveat;
+pub(crate) mod clusters;
 pub(crate) mod compare;
 pub mod coverage;
 pub mod decimal;

@@ -128,7 +128,7 @@ impl<'a> SeriesIndex<'a> {
 }
 
 /// Whether a cgroup path has this pod's UID (with dashes, or underscores under systemd) or no UID at all.
-fn cgroup_matches_pod(path: &str, uid: &str) -> bool {
+pub(super) fn cgroup_matches_pod(path: &str, uid: &str) -> bool {
     uid == ANY_UID || pod_uid_in(path).is_none_or(|path_uid| path_uid == uid)
 }
 

@@ -8,14 +8,17 @@ use jiff::Timestamp;
 use super::PreflightRunner;
 use crate::core::analysis::auto::{self, Availability};
 use crate::core::analysis::caveat::GapReason;
+use crate::core::analysis::clusters::MixedClusters;
 use crate::core::analysis::evaluator::{evaluators, reads_container_metrics};
 use crate::core::analysis::evaluators::IDLE_PODS;
 use crate::core::analysis::expected::ExpectedPods;
 use crate::core::analysis::gate::ServerTiming;
 use crate::core::analysis::http::HttpSource;
+use crate::core::analysis::metric_names::{CPU, MEMORY};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::preflight::{self, MetricsPreflight, check_lookback, check_skew, query_range};
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::series::{Evaluation, HistoryQuery};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodView;
@@ -187,7 +190,29 @@ async fn with_metric_set(
     let detected = detected.map_err(|error| PreflightError::AnalysisUnusable(error.to_string()))?;
     notices.extend(detected.notice());
     policy.prometheus.metric_set = detected.set;
-    Ok(metrics.for_namespace(&expected.workload.namespace, &policy.prometheus.naming()))
+
+    let metrics = metrics.for_namespace(&expected.workload.namespace, &policy.prometheus.naming());
+    check_one_cluster(&metrics, &policy.prometheus, expected, now).await.map_err(PreflightError::AnalysisUnusable)?;
+    Ok(metrics)
+}
+
+/// With namesakes in another cluster, no measurement of the pods can be trusted.
+async fn check_one_cluster(
+    metrics: &Prometheus,
+    source: &PrometheusSource,
+    expected: &ExpectedPods,
+    now: Timestamp,
+) -> Result<(), String> {
+    let selector =
+        SeriesSelector { scope: SelectorScope::Workload(&expected.workload), source, lookback: Duration::ZERO };
+    for signal in [MEMORY, CPU] {
+        let query = HistoryQuery { expression: selector.select(signal), evaluation: Evaluation::At(now) };
+        let series = metrics.history_query(&query).await.map_err(|error| error.to_string())?.series;
+        if !series.is_empty() {
+            return MixedClusters::for_canary(&series, expected).map_or(Ok(()), |mixed| Err(mixed.to_string()));
+        }
+    }
+    Ok(())
 }
 
 /// Keeps the longest interval and delay, and adds the usage and the warnings that are new.

@@ -6,12 +6,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use regex::Regex;
 
-use super::clusters::selector_of_own;
 use super::figures::measure;
 use super::period::TimeRange;
 use super::points::WorkloadPoints;
 use super::query_kind::{Need, UsageQuery};
 use super::{UsageTarget, WorkloadUsage};
+use crate::core::analysis::clusters::MixedClusters;
 use crate::core::analysis::series::{HistorySeries, Labels};
 
 /// For `FULL_SPAN`. Groups shrink in proportion for a longer one. A larger workload is a group of its own.
@@ -99,13 +99,14 @@ impl Group<'_> {
 
         let points = &mut member.points;
         let labels = own.iter().map(|one| &one.labels).collect::<Vec<_>>();
-        let are_current = need.query == UsageQuery::CurrentSeries;
-        // Only the current series tell the label's value.
-        if let Some(selector) = selector_of_own(target, &labels, are_current)
-            && (are_current || points.own_cluster.is_none())
-        {
-            points.own_cluster = Some(selector);
-        }
+        let running = target.running.iter().map(|(_, name)| &**name).collect();
+        let mixed = if need.query == UsageQuery::CurrentSeries {
+            MixedClusters::now(&labels, &running)
+        } else {
+            MixedClusters::in_history(&labels, &running)
+        };
+        points.mixed_clusters =
+            points.mixed_clusters.take().into_iter().chain(mixed).min_by_key(|mixed| mixed.values.len());
         points.add(need, own);
     }
 }

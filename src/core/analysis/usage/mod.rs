@@ -9,7 +9,6 @@
 //! the `PromQL` of `queries`, and derives the figures again until none is. Then it drops the points.
 
 mod bursts;
-mod clusters;
 mod figures;
 mod group;
 mod history;

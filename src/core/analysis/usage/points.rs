@@ -6,6 +6,7 @@ use super::bursts::{self, BurstPeaks};
 use super::period::STEP;
 use super::query_kind::{Need, PodSeries, UsageQuery};
 use super::track::{Track, step_at_or_after};
+use crate::core::analysis::clusters::MixedClusters;
 use crate::core::analysis::metric_names::MEMORY;
 use crate::core::analysis::series::{HistorySeries, Sample};
 
@@ -16,8 +17,7 @@ pub(super) type Instances = BTreeMap<Box<str>, Track>;
 pub(super) struct WorkloadPoints {
     pub containers: BTreeMap<Box<str>, ContainerPoints>,
     pub incomplete: Option<Incomplete>,
-    /// The `NAME=VALUE` that selects this cluster, if the series are of several.
-    pub own_cluster: Option<String>,
+    pub mixed_clusters: Option<MixedClusters>,
 }
 
 /// Points may be missing up to this second.

@@ -185,11 +185,11 @@ fn only_repeated_failures_end_the_read() {
 #[case::complete(&["eu"], &[], None)]
 #[case::warning(&["eu"], &["store is down"], Some("partial result: store is down"))]
 #[case::always_truncated(&["eu"], &["Truncated"], Some("partial result: Truncated"))]
-#[case::two_clusters(&["eu", "us"], &[], Some("several clusters"))]
+#[case::two_clusters(&["eu", "us"], &[], Some("--prometheus-label cluster=eu or --prometheus-label cluster=us"))]
 fn unreliable_results_are_marked(#[case] clusters: &[&str], #[case] warnings: &[&str], #[case] reason: Option<&str>) {
     let mut store = vec![stored(WORKING_SET, "w0-0", ALWAYS, |_| 1.0); clusters.len()];
     for (one, cluster) in store.iter_mut().zip(clusters) {
-        one.series.labels.cluster = (*cluster).into();
+        one.series.labels.all.insert("cluster".into(), (*cluster).into());
     }
     let warnings = warnings.iter().map(|warning| (*warning).to_owned()).collect::<Vec<_>>();
     let mut read =

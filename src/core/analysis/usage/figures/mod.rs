@@ -82,9 +82,8 @@ fn of_container(reading: &Reading<'_>) -> ContainerUsage {
 fn add_doubts(usage: &mut WorkloadUsage, target: &UsageTarget, points: &WorkloadPoints) {
     let incomplete = points.incomplete.as_ref().filter(|incomplete| incomplete.until > usage.period.range().start);
     usage.incomplete = incomplete.map(|incomplete| incomplete.reason.clone());
-    if let Some(selector) = &points.own_cluster {
-        let reason = format!("the series come from several clusters: select one with --prometheus-label {selector}");
-        usage.incomplete = Some(reason);
+    if let Some(mixed) = &points.mixed_clusters {
+        usage.incomplete = Some(mixed.to_string());
         usage.may_be_foreign = true;
     }
 
