@@ -175,6 +175,12 @@ async fn discover_prometheus(session: &Session, specs: &mut [RunSpec]) -> Comman
 /// A Recommendation document with all of its settings.
 fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
     let (policy, workload) = (&spec.policy, &spec.recommendation.workload);
+    if policy.queries_prometheus() && policy.analysis.prometheus.sigv4.is_some() {
+        return Err(CommandError::refused(format!(
+            "{workload}: --prometheus-sigv4 uses your AWS keys, which a Job does not have"
+        ))
+        .hint("run aws-sigv4-proxy in the cluster, and pass its URL with /workspaces/ID as --prometheus-url"));
+    }
     if policy.queries_prometheus() && policy.analysis.prometheus.needs_local_credentials() {
         let message =
             format!("{workload}: the Prometheus settings use local files or passwords, which a Job does not have");

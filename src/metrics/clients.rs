@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::aws::AwsKeys;
 use super::error::{MetricsError, MetricsErrorKind};
 use super::http::{HttpTransport, parse_url};
 use super::prometheus::{Prometheus, Transport};
@@ -17,6 +18,7 @@ use crate::core::analysis::source::{LabelNames, PrometheusSource};
 #[derive(Default)]
 pub struct PrometheusClients {
     servers: Mutex<Vec<Server>>,
+    aws_keys: Arc<AwsKeys>,
 }
 
 struct Server {
@@ -44,6 +46,10 @@ struct TransportKey {
 }
 
 impl PrometheusClients {
+    pub(crate) fn new(aws_keys: AwsKeys) -> Self {
+        Self { servers: Mutex::default(), aws_keys: Arc::new(aws_keys) }
+    }
+
     /// A client for the configured server and transport, scoped to a namespace. Credential files are read on use.
     pub fn connect(
         &self,
@@ -65,7 +71,7 @@ impl PrometheusClients {
             servers.len() - 1
         });
         let server = &mut servers[index];
-        let transport = server.transport(source, connection)?;
+        let transport = server.transport(source, connection, &self.aws_keys)?;
         Ok(Prometheus::shared(name, transport, Arc::clone(&server.queue)).for_namespace(namespace, &source.naming()))
     }
 }
@@ -75,13 +81,14 @@ impl Server {
         &mut self,
         source: &PrometheusSource,
         connection: &Connection,
+        aws_keys: &Arc<AwsKeys>,
     ) -> Result<Arc<dyn Transport>, MetricsError> {
         let key = TransportKey::new(source, connection);
         if let Some(transport) = self.transports.get(&key) {
             return Ok(Arc::clone(transport));
         }
         let transport: Arc<dyn Transport> = match (&source.url, &source.service) {
-            (Some(url), _) => Arc::new(HttpTransport::new(url, source)?),
+            (Some(url), _) => Arc::new(HttpTransport::new(url, source)?.with_aws_keys(Arc::clone(aws_keys))),
             (None, Some(service)) => Arc::new(InClusterTransport::new(connection, service, source)),
             (None, None) => return Err(MetricsError::new(&source.to_string(), MetricsErrorKind::NotConfigured)),
         };

@@ -6,6 +6,9 @@ use regex::{Captures, Regex};
 
 use crate::core::analysis::secrets::REDACTED;
 
+/// Fewer characters of a secret would match unrelated text.
+const MIN_SECRET_START: usize = 8;
+
 /// A failed query and its server.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{server}: {kind}")]
@@ -46,6 +49,10 @@ pub enum MetricsErrorKind {
     TokenRejected(String),
     #[error("the command of --prometheus-token-command {0}: run it in a shell to see why")]
     TokenCommand(String),
+    #[error(
+        "found no AWS keys: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set, and `aws configure export-credentials` {0}: run it in a shell to see why; it needs version 2 of the AWS CLI"
+    )]
+    AwsKeys(String),
     /// 400 `bad_data`.
     #[error("rejected the query: {0}")]
     BadQuery(String),
@@ -78,6 +85,7 @@ impl MetricsErrorKind {
             | Self::Forbidden { message: text, .. }
             | Self::TokenRejected(text)
             | Self::TokenCommand(text)
+            | Self::AwsKeys(text)
             | Self::BadQuery(text)
             | Self::Execution(text)
             | Self::Unavailable { message: text, .. }
@@ -92,6 +100,12 @@ impl MetricsErrorKind {
 pub(super) fn redact(text: &mut String, secrets: &[String]) {
     for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
         *text = text.replace(secret.as_str(), REDACTED);
+
+        // A long message may have been cut off within a secret.
+        let mut starts = (MIN_SECRET_START..secret.len()).rev().filter_map(|length| secret.get(..length));
+        if let Some(rest) = starts.find_map(|start| text.strip_suffix(start)) {
+            *text = format!("{rest}{REDACTED}");
+        }
     }
 }
 
@@ -192,6 +206,7 @@ impl MetricsError {
             | MetricsErrorKind::Partial
             | MetricsErrorKind::TokenRejected(_)
             | MetricsErrorKind::TokenCommand(_)
+            | MetricsErrorKind::AwsKeys(_)
             | MetricsErrorKind::Execution(_)
             | MetricsErrorKind::Unavailable { .. }
             | MetricsErrorKind::Malformed(_) => false,
@@ -228,6 +243,13 @@ mod tests {
     #[case::no_query(r#"invalid parameter "query": bad"#, r#"invalid parameter "query": bad"#)]
     fn a_message_has_the_cause_without_the_query(#[case] message: &str, #[case] want: &str) {
         assert_eq!(without_query(message), want);
+    }
+
+    #[test]
+    fn a_secret_that_was_cut_off_is_redacted() {
+        let mut text = "bad token: dummy-session".to_owned();
+        redact(&mut text, &["dummy-session-token".to_owned()]);
+        assert_eq!(text, "bad token: REDACTED");
     }
 
     #[test]

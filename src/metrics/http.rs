@@ -1,6 +1,7 @@
 //! Direct HTTP transport, with bearer token, basic authentication, client certificate, custom CA and headers. Token,
 //! password and header files are reread for each request, because tokens rotate during a run.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -9,13 +10,15 @@ use futures::future::BoxFuture;
 use futures::stream;
 use percent_encoding::percent_decode_str;
 use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, Identity, Url, redirect};
+use reqwest::{Client, Identity, Response, Url, redirect};
 
+use super::aws::{AwsKeys, Keys};
 use super::error::{MetricsError, MetricsErrorKind};
 use super::prometheus::{Method, QueryRequest, Transport};
 use super::queue::MAX_IN_FLIGHT;
 use super::response::QueryResponse;
 use super::{tls, token_command};
+use crate::core::analysis::sigv4::{FLAG, SigningScope};
 use crate::core::analysis::source::PrometheusSource;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,6 +27,8 @@ pub struct HttpTransport {
     base: Url,
     source: PrometheusSource,
     client: Client,
+    signing_scope: Option<SigningScope>,
+    aws_keys: Arc<AwsKeys>,
 }
 
 impl HttpTransport {
@@ -31,7 +36,13 @@ impl HttpTransport {
     pub fn new(url: &str, source: &PrometheusSource) -> Result<Self, MetricsError> {
         let error = |kind| MetricsError::new(&source.to_string(), kind);
         let base = parse_url(url).map_err(error)?;
-        Ok(Self { base, source: source.clone(), client: client(source).map_err(error)? })
+        let signing_scope = signing_scope(&base, source).map_err(error)?;
+        let client = client(source).map_err(error)?;
+        Ok(Self { base, source: source.clone(), client, signing_scope, aws_keys: Arc::default() })
+    }
+
+    pub(super) fn with_aws_keys(self, aws_keys: Arc<AwsKeys>) -> Self {
+        Self { aws_keys, ..self }
     }
 
     fn url(&self, query: &QueryRequest) -> Url {
@@ -42,18 +53,49 @@ impl HttpTransport {
         url
     }
 
-    async fn exchange(&self, query: QueryRequest) -> Result<QueryResponse, MetricsErrorKind> {
-        let url = self.url(&query);
-        let mut request = match query.method {
+    async fn send_once(
+        &self,
+        query: &QueryRequest,
+        authorization: &HeaderMap,
+        keys: Option<&Keys>,
+    ) -> Result<Response, MetricsErrorKind> {
+        let url = self.url(query);
+        let request = match query.method {
             Method::Get => self.client.get(url),
             Method::Post => {
-                self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(query.form)
+                self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(query.form.clone())
             }
         };
-        request = request.header(ACCEPT_ENCODING, "gzip").headers(headers(&self.source)?);
+        let request =
+            request.header(ACCEPT_ENCODING, "gzip").headers(headers(&self.source)?).headers(authorization.clone());
+        let mut request = request.build().map_err(|error| MetricsErrorKind::Settings(root_cause(&error)))?;
+
+        if let Some((keys, scope)) = keys.zip(self.signing_scope.as_ref()) {
+            keys.sign(&mut request, scope)?;
+        }
+        self.client.execute(request).await.map_err(|error| MetricsErrorKind::Unreachable(root_cause(&error)))
+    }
+
+    /// Amazon answers expired and revoked keys with 403.
+    async fn send_signed(&self, query: &QueryRequest) -> Result<Response, MetricsErrorKind> {
+        let keys = self.aws_keys.current(None).await?;
+        let response = self.send_once(query, &HeaderMap::new(), Some(&keys)).await?;
+        if !matches!(response.status().as_u16(), 401 | 403) {
+            return Ok(response);
+        }
+
+        let renewed = self.aws_keys.current(Some(&keys)).await?;
+        if renewed == keys { Ok(response) } else { self.send_once(query, &HeaderMap::new(), Some(&renewed)).await }
+    }
+
+    async fn exchange(&self, query: QueryRequest) -> Result<QueryResponse, MetricsErrorKind> {
         let authorization = authorization(&self.source).await?;
-        request = request.headers(authorization.clone());
-        let response = request.send().await.map_err(|error| MetricsErrorKind::Unreachable(root_cause(&error)))?;
+        let response = if self.signing_scope.is_some() {
+            Box::pin(self.send_signed(&query)).await?
+        } else {
+            self.send_once(&query, &authorization, None).await?
+        };
+
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         discard_if_rejected(&self.source, &authorization, status);
         let body = stream::try_unfold(response, |mut response| async move {
@@ -70,7 +112,16 @@ impl Transport for HttpTransport {
     }
 
     fn secrets(&self) -> Vec<String> {
-        secrets(&self.source)
+        [secrets(&self.source), self.aws_keys.secrets()].concat()
+    }
+
+    fn hint_if_forbidden(&self) -> Option<String> {
+        if let Some(SigningScope { region, service }) = &self.signing_scope {
+            return Some(format!(
+                "it was signed as with {FLAG}={region}/{service}: check that, and that your AWS keys are valid and may query it"
+            ));
+        }
+        SigningScope::of_host(self.base.host_str()?).map(|_| format!("Amazon requires signed requests: pass {FLAG}"))
     }
 
     fn renews_token(&self) -> bool {
@@ -84,6 +135,11 @@ pub(super) fn parse_url(url: &str) -> Result<Url, MetricsErrorKind> {
         return Err(MetricsErrorKind::Settings("the URL must start with http:// or https://".to_owned()));
     }
     Ok(url)
+}
+
+pub(super) fn signing_scope(url: &Url, source: &PrometheusSource) -> Result<Option<SigningScope>, MetricsErrorKind> {
+    let scope = source.sigv4.as_ref().map(|sigv4| sigv4.scope(url.host_str().unwrap_or_default()));
+    scope.transpose().map_err(MetricsErrorKind::Settings)
 }
 
 /// The request headers, including those read from files.

@@ -1,5 +1,6 @@
 //! The metrics client and its transports. Sends queries and parses results; `core` judges them.
 
+mod aws;
 mod clients;
 mod detect;
 mod discover;
@@ -19,6 +20,7 @@ use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use jiff::Timestamp;
 
+pub(crate) use self::aws::AwsKeys;
 pub use self::clients::PrometheusClients;
 pub(crate) use self::detect::detect;
 pub(crate) use self::discover::{DiscoveryFailure, discover};
@@ -53,7 +55,10 @@ pub trait Metrics: Send + Sync {
 pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsError> {
     let has_trust = source.ca_file.is_some() || source.insecure_skip_tls_verify;
     let result = match (&source.url, &source.service) {
-        (Some(url), _) => http::parse_url(url).map(drop),
+        (Some(url), _) => http::parse_url(url).and_then(|url| http::signing_scope(&url, source)).map(drop),
+        (None, Some(_)) if source.sigv4.is_some() => {
+            Err(MetricsErrorKind::Settings("--prometheus-sigv4 needs --prometheus-url".to_owned()))
+        }
         (None, Some(service)) if service.https && source.via == ServiceTransport::PortForward && !has_trust => {
             let message =
                 "no public CA signs the certificate of a Service: pass --prometheus-ca-file with the CA that does";

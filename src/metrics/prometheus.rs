@@ -72,6 +72,11 @@ pub trait Transport: Send + Sync {
         Vec::new()
     }
 
+    /// What to do about a 403.
+    fn hint_if_forbidden(&self) -> Option<String> {
+        None
+    }
+
     /// Whether the request after a 401 may have another token.
     fn renews_token(&self) -> bool {
         false
@@ -183,14 +188,24 @@ impl Prometheus {
     }
 
     async fn query(&self, request: &QueryRequest, keep: Keep) -> Result<Answer, MetricsError> {
-        let mut answer = (self.queue.run(self.exchange_within_limit(request, keep)).await)
-            .map_err(|error_kind| MetricsError::new(&self.name, error_kind.redacted(&self.transport.secrets())))?;
+        let mut answer =
+            (self.queue.run(self.exchange_within_limit(request, keep)).await).map_err(|kind| self.error(kind))?;
         // Read the secret files only if there are warnings to redact.
         if !answer.body.result.warnings.is_empty() {
             let secrets = self.transport.secrets();
             answer.body.result.warnings.iter_mut().for_each(|text| redact(text, &secrets));
         }
         Ok(answer)
+    }
+
+    fn error(&self, kind: MetricsErrorKind) -> MetricsError {
+        let mut kind = kind.redacted(&self.transport.secrets());
+        if let MetricsErrorKind::Forbidden { status: 403, message } = &mut kind
+            && let Some(hint) = self.transport.hint_if_forbidden()
+        {
+            *message = format!("{message}; {hint}");
+        }
+        MetricsError::new(&self.name, kind)
     }
 
     async fn exchange_within_limit(&self, request: &QueryRequest, keep: Keep) -> Result<Answer, MetricsErrorKind> {

@@ -70,6 +70,7 @@ const fn is_unanswered(error: &MetricsErrorKind) -> bool {
         MetricsErrorKind::Timeout(_)
             | MetricsErrorKind::Unreachable(_)
             | MetricsErrorKind::TokenCommand(_)
+            | MetricsErrorKind::AwsKeys(_)
             | MetricsErrorKind::Unavailable { .. }
     )
 }

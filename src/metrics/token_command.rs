@@ -64,8 +64,8 @@ pub(super) fn secrets(command: &str) -> Vec<String> {
 }
 
 /// An error has neither the command nor its output, because each may contain a secret.
-async fn run(command: &str) -> Result<String, String> {
-    let mut process = tokio::process::Command::from(crate::program::shell(command));
+pub(super) async fn output_of(command: std::process::Command) -> Result<Vec<u8>, String> {
+    let mut process = tokio::process::Command::from(command);
     process.stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(TIMEOUT, process.output()).await;
     let output = output.map_err(|_| format!("did not finish in {}s", TIMEOUT.as_secs()))?;
@@ -73,7 +73,12 @@ async fn run(command: &str) -> Result<String, String> {
     if !output.status.success() {
         return Err(format!("failed ({})", output.status));
     }
-    let token = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    Ok(output.stdout)
+}
+
+async fn run(command: &str) -> Result<String, String> {
+    let output = output_of(crate::program::shell(command)).await?;
+    let token = String::from_utf8_lossy(&output).trim().to_owned();
     let is_token = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
     if is_token { Ok(token) } else { Err("must print one token and nothing else".to_owned()) }
 }

@@ -50,7 +50,8 @@ pub(crate) fn credential_uses(
         .token_command
         .iter()
         .map(|command| ("the token of --prometheus-token-command".to_owned(), format!("command {command}")));
-    let uses = files.chain(headers).chain(command).map(|(credential, key)| {
+    let signature = source.sigv4.iter().map(|_| ("a signature with your AWS keys".to_owned(), "sigv4".to_owned()));
+    let uses = files.chain(headers).chain(command).chain(signature).map(|(credential, key)| {
         let digest = hex_digest(format!("{route} {key:?}"), 64);
         CredentialUse { credential, destination: destination.clone(), digest }
     });
@@ -88,6 +89,7 @@ pub(crate) fn flags(source: &PrometheusSource) -> Vec<String> {
         url.set_path(&url.path().replace('@', "%40"));
         String::from(url)
     });
+    let signature = source.sigv4.as_ref().map(ToString::to_string);
     let source = PrometheusSource { url, ..source.clone() }.redacted();
     let flag = |name: &str, value: &str| format!("--prometheus-{name}={value}");
     let mut flags = Vec::new();
@@ -101,6 +103,7 @@ pub(crate) fn flags(source: &PrometheusSource) -> Vec<String> {
     flags.extend(source.basic_user.iter().map(|user| flag("user", user)));
     flags.extend(credential_files(&source).map(|(flag, file)| flag + file));
     flags.extend(source.token_command.iter().map(|_| flag("token-command", "COMMAND")));
+    flags.extend(signature);
     flags.extend(source.ca_file.iter().map(|file| flag("ca-file", file)));
     flags.extend(source.insecure_skip_tls_verify.then(|| "--prometheus-insecure-skip-tls-verify".to_owned()));
     flags.extend(source.headers.iter().map(|(name, value)| flag("header", &format!("{name}={value}"))));

@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction, Args, Command, FromArgMatches as _};
 
 use super::global::choice;
 use crate::commands::environment;
+use crate::core::analysis::sigv4::SigV4;
 use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
@@ -38,6 +39,18 @@ pub struct PrometheusFlags {
     /// Shell command that prints a bearer token, run again when the token expires; never stored with a run
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["prometheus_token_file", "prometheus_user"])]
     pub prometheus_token_command: Option<String>,
+    /// Sign requests for Amazon's stores; the region and service default from the URL; never stored with a run
+    ///
+    /// The keys come from the `AWS_*` variables, or else from `aws configure export-credentials`.
+    #[arg(
+        long,
+        value_name = "REGION[/SERVICE]",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        conflicts_with_all = ["prometheus_service", "prometheus_token_file", "prometheus_token_command", "prometheus_user"]
+    )]
+    pub prometheus_sigv4: Option<SigV4>,
     /// Username for basic authentication
     #[arg(long, value_name = "USER", requires = "prometheus_password_file")]
     pub prometheus_user: Option<String>,
@@ -133,6 +146,7 @@ impl PrometheusFlags {
             path_prefix: self.prometheus_path.clone().unwrap_or_default(),
             bearer_token_file: self.prometheus_token_file.clone(),
             token_command: self.prometheus_token_command.clone(),
+            sigv4: self.prometheus_sigv4.clone(),
             basic_user: self.prometheus_user.clone(),
             basic_password_file: self.prometheus_password_file.clone(),
             ca_file: self.prometheus_ca_file.clone(),
@@ -183,9 +197,11 @@ fn read_variables(variable: impl Fn(&str) -> Option<OsString>) -> CommandResult<
         let Some(flag) = argument.get_long() else { continue };
         let name = variable_name(flag);
         let value = variable(&name).unwrap_or_default().to_string_lossy().trim().to_owned();
+        let is_switch = matches!(argument.get_action(), ArgAction::SetTrue) || argument.is_require_equals_set();
         match (argument.get_action(), value.as_str()) {
-            (_, "") | (ArgAction::SetTrue, "false" | "0") => {}
-            (ArgAction::SetTrue, "true" | "1") => words.push(format!("--{flag}")),
+            (_, "") => {}
+            (_, "false" | "0") if is_switch => {}
+            (_, "true" | "1") if is_switch => words.push(format!("--{flag}")),
             (ArgAction::SetTrue, _) => return Err(CommandError::usage(format!("{name}: expected true or false"))),
             (ArgAction::Append, _) => words.extend(value.lines().map(|line| format!("--{flag}={}", line.trim()))),
             _ => words.push(format!("--{flag}={value}")),

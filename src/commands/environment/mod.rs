@@ -24,8 +24,8 @@ use super::ui::signals::Signals;
 use crate::clock::Clock;
 use crate::cluster::client::environment::{self as client, Transport};
 use crate::engine::{ProcessIdentity, query_permits};
-use crate::metrics::PrometheusClients;
 use crate::metrics::trust::TrustStore;
+use crate::metrics::{AwsKeys, PrometheusClients};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stream {
@@ -100,7 +100,8 @@ impl Scope {
     fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
         let (stdin, signals, tasks) = Default::default();
         let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
-        Arc::new(Self { environment, stdin, signals, query_permits, prometheus: Arc::default(), trusted, tasks })
+        let prometheus = Arc::new(PrometheusClients::new(AwsKeys::new(|name| environment.variable(name))));
+        Arc::new(Self { environment, stdin, signals, query_permits, prometheus, trusted, tasks })
     }
 
     /// The scope of the running command line. Outside of one, as in shell completion, that of the process.

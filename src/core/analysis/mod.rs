@@ -34,6 +34,7 @@ pub mod sample;
 pub(crate) mod secrets;
 pub mod selector;
 pub mod series;
+pub mod sigv4;
 pub mod source;
 pub mod state;
 pub(crate) mod traffic;

@@ -3,6 +3,7 @@
 //! Only the current process uses the secrets. Stored and printed settings have [`REDACTED`] instead, which also tells
 //! `resume` what is missing.
 
+use super::sigv4::SigV4;
 use super::source::PrometheusSource;
 use crate::core::base::url::split_scheme;
 
@@ -114,6 +115,7 @@ impl PrometheusSource {
             url: self.url.as_deref().map(redact_url),
             headers: headers.collect(),
             token_command: self.token_command.as_ref().map(|_| REDACTED.to_owned()),
+            sigv4: self.sigv4.as_ref().map(|_| SigV4::NotStored),
             is_from_environment: false,
             ..self.clone()
         }
@@ -162,6 +164,7 @@ impl PrometheusSource {
         let mut flags = self.replacement_flags("--prometheus-url with its full query string");
         let lacks_command = self.token_command.as_deref() == Some(REDACTED);
         flags.extend(lacks_command.then(|| "--prometheus-token-command COMMAND".to_owned()));
+        flags.extend(self.sigv4.iter().filter(|sigv4| **sigv4 == SigV4::NotStored).map(ToString::to_string));
         flags
     }
 
@@ -199,6 +202,7 @@ impl PrometheusSource {
         let has_new_credentials = given.basic_user.is_some()
             || given.bearer_token_file.is_some()
             || given.token_command.is_some()
+            || given.sigv4.is_some()
             || given_headers().any(is_authorization);
         if given.url.is_none() && has_new_credentials {
             // The new credentials replace the URL's user info, but not its redacted query values.
@@ -223,6 +227,7 @@ impl PrometheusSource {
             path_prefix: route.path_prefix.clone(),
             bearer_token_file: credentials.bearer_token_file.clone(),
             token_command: credentials.token_command.clone(),
+            sigv4: credentials.sigv4.clone(),
             basic_user: credentials.basic_user.clone(),
             basic_password_file: credentials.basic_password_file.clone(),
             ca_file: prefer_given(&given.ca_file, &self.ca_file),

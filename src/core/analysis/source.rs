@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::metric_names::{MetricSet, Naming};
 use super::secrets::display_url;
+use super::sigv4::SigV4;
 use crate::core::base::quote::quote;
 
 /// How to reach Prometheus or a compatible server (Thanos, Mimir, `VictoriaMetrics`).
@@ -30,6 +31,9 @@ pub struct PrometheusSource {
     /// A shell command that prints a bearer token. It is code, so no file or record may supply it.
     #[serde(skip)]
     pub token_command: Option<String>,
+    /// It uses the user's AWS keys, so no file or record may supply it either.
+    #[serde(skip)]
+    pub sigv4: Option<SigV4>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub basic_user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -102,6 +106,7 @@ impl PrometheusSource {
         ];
         files.iter().any(|file| file.is_some())
             || self.token_command.is_some()
+            || self.sigv4.is_some()
             || !self.header_files.is_empty()
             || !self.secrets().is_empty()
     }
@@ -266,6 +271,7 @@ mod tests {
     #[test]
     fn a_file_cannot_supply_a_token_command() {
         assert!(serde_json::from_str::<PrometheusSource>(r#"{"tokenCommand": "id"}"#).is_err());
+        assert!(serde_json::from_str::<PrometheusSource>(r#"{"sigv4": "true"}"#).is_err());
     }
 
     #[test]

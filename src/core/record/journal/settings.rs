@@ -8,12 +8,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::core::analysis::metric_names::MetricSet;
 use crate::core::analysis::policy::{Chosen, ExplicitDefaults};
 use crate::core::analysis::secrets::REDACTED;
+use crate::core::analysis::sigv4::SigV4;
 use crate::core::analysis::source::LabelNames;
 use crate::core::record::run::policy::{Policy, is_default};
 use crate::core::record::startup::StartupMode;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "independent stored fields")]
 struct Settings {
     policy: Policy,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -31,6 +33,8 @@ struct Settings {
     /// The run got its Prometheus token from a command, which is never stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     needs_token_command: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    needs_signature: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     explicit: ExplicitDefaults,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -45,6 +49,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let label_names = std::mem::take(&mut prometheus.label_names);
     let metric_set = (!prometheus.metric_set.is_default()).then(|| prometheus.metric_set.name().to_owned());
     let needs_token_command = prometheus.token_command.is_some();
+    let needs_signature = prometheus.sigv4.is_some();
     let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
     let verify = std::mem::take(&mut policy.verify);
     let verify_startup = policy.verify_startup.take();
@@ -59,6 +64,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         verify,
         verify_startup,
         needs_token_command,
+        needs_signature,
         explicit,
         chosen,
     }
@@ -75,6 +81,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         verify,
         verify_startup,
         needs_token_command,
+        needs_signature,
         explicit,
         chosen,
     } = Settings::deserialize(deserializer)?;
@@ -83,6 +90,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     policy.analysis.chosen = chosen;
     (policy.verify, policy.verify_startup) = (verify, verify_startup);
     policy.analysis.prometheus.token_command = needs_token_command.then(|| REDACTED.to_owned());
+    policy.analysis.prometheus.sigv4 = needs_signature.then_some(SigV4::NotStored);
     policy.analysis.prometheus.header_files.extend(header_files);
     policy.analysis.prometheus.metric_set = metric_set.as_deref().and_then(MetricSet::named).unwrap_or_default();
     if !label_names.is_default() {
