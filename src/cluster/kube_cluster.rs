@@ -28,6 +28,7 @@ use super::resources::limit_ranges;
 use super::resources::mutators::resize_mutators;
 use super::resources::nodes::NodeCapacityCache;
 use super::resources::preemptions;
+use super::resources::provider;
 use super::resources::workloads;
 use super::service_client::{ServiceClient, ServiceInfo};
 use super::trial_room::TrialNamespaces;
@@ -65,6 +66,7 @@ pub struct KubeCluster {
     /// Preemption events. Watched from first use, if the node informer is enabled.
     preemptions: Arc<OnceLock<Reflector<Event>>>,
     services: Arc<TtlCache<(), Arc<[ServiceInfo]>>>,
+    prometheus_hint: Arc<tokio::sync::OnceCell<Option<String>>>,
     /// By namespace, for a fleet.
     usage: Arc<TtlCache<String, SharedUsage>>,
     /// Informers by namespace.
@@ -92,6 +94,7 @@ impl KubeCluster {
             capacity: NodeCapacityCache::default(),
             preemptions: Arc::default(),
             services: Arc::default(),
+            prometheus_hint: Arc::default(),
             usage: Arc::default(),
             informers: Arc::default(),
             trial_namespaces: TrialNamespaces::default(),
@@ -102,6 +105,11 @@ impl KubeCluster {
     pub async fn services(&self, connection: &Connection) -> Result<Arc<[ServiceInfo]>, ClusterError> {
         let list = async { ServiceClient::new(connection).services().await.map(Arc::from) };
         self.services.get_or_load((), SERVICES_TTL, |services| Some(Arc::clone(services)), list).await
+    }
+
+    /// Cached for the same reason.
+    pub(crate) async fn prometheus_hint(&self, connection: &Connection) -> Option<String> {
+        self.prometheus_hint.get_or_init(|| Box::pin(provider::prometheus_hint(connection))).await.clone()
     }
 
     /// Enables shared informers for nodes and preemption events, for a fleet.

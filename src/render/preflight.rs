@@ -138,7 +138,9 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::HistoryRisk { .. } => {
             vec![format!("choose a period with complete data, or {OMIT_HISTORY} to test the values on a canary").into()]
         }
-        E::PrometheusNotConfigured { candidates, .. } => prometheus_hints(candidates),
+        E::PrometheusNotConfigured { candidates, provider_hint, .. } => {
+            prometheus_hints(candidates, provider_hint.as_deref())
+        }
         E::AnalysisUnusable(_) => single("nothing was changed"),
         E::PersistUnsupported { workload, .. } => {
             vec![OMIT_PERSIST.into(), hint!["then put them into your manifest: ", command("export", workload)]]
@@ -380,10 +382,10 @@ fn heap_hint(check: &runtime::HeapCheck) -> Option<String> {
     Some(format!("set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"))
 }
 
-fn prometheus_hints(candidates: &[String]) -> Vec<Hint> {
+fn prometheus_hints(candidates: &[String], provider_hint: Option<&str>) -> Vec<Hint> {
     let flags = "pass --prometheus-url URL or --prometheus-service NAMESPACE/NAME:PORT".into();
     let candidates = candidates.iter().take(MAX_LISTED).map(|candidate| hint!["candidate: ", candidate.as_str()]);
-    std::iter::once(flags).chain(candidates).collect()
+    std::iter::once(flags).chain(provider_hint.map(|text| hint![text])).chain(candidates).collect()
 }
 
 /// Why the workload does not roll out its template, and a hint with the command that unblocks or inspects it.

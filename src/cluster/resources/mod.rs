@@ -18,6 +18,7 @@ pub(crate) mod pdbs;
 pub(crate) mod pod_config;
 pub(crate) mod pod_metrics;
 pub(crate) mod preemptions;
+pub(crate) mod provider;
 pub(crate) mod quotas;
 pub(crate) mod releases;
 mod revisions;

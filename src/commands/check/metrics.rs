@@ -6,6 +6,7 @@ use jiff::Timestamp;
 
 use super::{Check, Group};
 use crate::cluster::client::connection::Connection;
+use crate::cluster::resources::provider;
 use crate::cluster::service_client::ServiceClient;
 use crate::commands::args::prometheus::PrometheusFlags;
 use crate::commands::environment::{self, Scope};
@@ -111,7 +112,7 @@ async fn available_metrics_check(
     if available.is_empty() {
         let text = format!("Prometheus has no pod metrics in namespace {namespace} for {}", unavailable.join(", "));
         let hint = format!("it {}: {}", detected.coverage.cause(), detected.coverage.next_step());
-        return Check::warn(ID, sanitize(&text).into_owned(), &hint);
+        return Check::warn(ID, sanitize(&text).into_owned(), hint);
     }
     let missing =
         if unavailable.is_empty() { String::new() } else { format!("; missing for {}", unavailable.join(", ")) };
@@ -121,12 +122,20 @@ async fn available_metrics_check(
     Check::pass(ID, sanitize(&text).into_owned())
 }
 
+async fn naming_hint(connection: &Connection) -> String {
+    let of_provider = provider::prometheus_hint(connection).await;
+    of_provider.unwrap_or_else(|| "for rollout --analyze, pass --prometheus-url or --prometheus-service".to_owned())
+}
+
 /// Discovers Prometheus as a rollout would, for all pods of the namespace.
 async fn discovery_checks(connection: &Connection, settings: &PrometheusSource) -> Vec<Check> {
     const ID: &str = "prometheus-named";
-    let hint = "for rollout --analyze, pass --prometheus-url or --prometheus-service";
     let Ok(services) = ServiceClient::new(connection).services().await else {
-        return vec![Check::warn(ID, "cannot list Services in all namespaces to find Prometheus", hint)];
+        return vec![Check::warn(
+            ID,
+            "cannot list Services in all namespaces to find Prometheus",
+            naming_hint(connection).await,
+        )];
     };
     let scope = SelectorScope::Namespace(&connection.namespace);
     // Discovery sends only instant selectors, so the lookback is unused.
@@ -141,7 +150,7 @@ async fn discovery_checks(connection: &Connection, settings: &PrometheusSource) 
         Err(failure) => {
             let details = std::iter::once(&failure.reason).chain(failure.candidates.iter().take(MAX_LISTED_CANDIDATES));
             let text = details.map(String::as_str).collect::<Vec<_>>().join("; ");
-            vec![Check::warn(ID, sanitize(&text).into_owned(), hint)]
+            vec![Check::warn(ID, sanitize(&text).into_owned(), naming_hint(connection).await)]
         }
     }
 }

@@ -30,6 +30,7 @@ pub(crate) mod oom;
 pub(crate) mod pod_names;
 pub mod policy;
 pub(crate) mod preflight;
+pub(crate) mod provider;
 pub mod sample;
 pub(crate) mod secrets;
 pub mod selector;

@@ -53,7 +53,12 @@ pub enum PreflightError {
     HistoryRisk { workload: WorkloadRef, container: String, finding: String, exceeds_memory_limit: bool },
     /// The feature `needed_by` requires Prometheus, but none is configured, and `reason` says why discovery chose none.
     /// `candidates` has, for each discovered Service, the flags that would select it.
-    PrometheusNotConfigured { needed_by: String, reason: String, candidates: Vec<String> },
+    PrometheusNotConfigured {
+        needed_by: String,
+        reason: String,
+        candidates: Vec<String>,
+        provider_hint: Option<String>,
+    },
     /// Prometheus cannot be reached or queried, for this reason.
     MetricsUnavailable(String),
     /// The analysis could not reach a verdict: a query error, or a reason from `core/analysis/`, most of which are also

@@ -75,9 +75,14 @@ impl PreflightRunner<'_> {
                 Err(DiscoveryFailure { reason: format!("discovery failed: {error}"), candidates: Vec::new() })
             }
         };
-        let source = discovered.map_err(|DiscoveryFailure { reason, candidates }| {
-            PreflightError::PrometheusNotConfigured { needed_by: needed_by.to_owned(), reason, candidates }
-        })?;
+        let source = match discovered {
+            Ok(source) => source,
+            Err(DiscoveryFailure { reason, candidates }) => {
+                let needed_by = needed_by.to_owned();
+                let provider_hint = self.cluster.prometheus_hint(self.connection).await;
+                return Err(PreflightError::PrometheusNotConfigured { needed_by, reason, candidates, provider_hint });
+            }
+        };
         let notice = format!("Using the discovered Prometheus: {source}");
         if !notices.contains(&notice) {
             notices.push(notice);

@@ -51,7 +51,8 @@ impl PreflightRunner<'_> {
         let mut spec = spec.clone();
         spec.policy.analysis.evaluators = vec![EvaluatorSpec { name: auto::NAME.to_owned(), threshold: None }];
         match Box::pin(self.check_analysis(report, &spec, pods.to_vec(), Strictness::BestEffort)).await {
-            Err(PreflightError::PrometheusNotConfigured { reason, .. }) => {
+            Err(PreflightError::PrometheusNotConfigured { reason, provider_hint, .. }) => {
+                report.notices.extend(provider_hint.map(|hint| format!("To check metrics, pass these flags {hint}")));
                 report.not_checked.push(Gap::whole(OptionalCheck::Metrics, GapReason::NoPrometheus(reason)));
             }
             // Any other error is a mistake to correct or an outage, not a reason to go on without metrics.
