@@ -3,13 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 
 use super::diagnostic::InputError;
 use super::text::Document;
 use super::{LoadedRecommendation, Origin, UnusableEntry, quantity};
+use crate::core::analysis::usage::MIN_HISTORY;
 use crate::core::base::quote::quote;
+use crate::core::base::time::after;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
@@ -29,7 +32,9 @@ pub(crate) struct VpaObject {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Metadata {
+    creation_timestamp: Option<String>,
     namespace: Option<String>,
 }
 
@@ -79,6 +84,7 @@ struct VpaRecommendation {
 struct VpaContainerRecommendation {
     container_name: String,
     target: Amounts,
+    upper_bound: Option<Amounts>,
 }
 
 #[derive(Deserialize)]
@@ -96,6 +102,8 @@ impl VpaObject {
     ) -> Result<LoadedRecommendation, UnusableEntry> {
         let Target { api_version, kind, name } = self.spec.target_ref;
         let workload_label = format!("{}/{name}", kind.to_lowercase());
+        let created =
+            self.metadata.as_ref().and_then(|metadata| metadata.creation_timestamp.as_ref()?.parse::<Timestamp>().ok());
         let namespace = self.metadata.and_then(|metadata| metadata.namespace);
         let has_namespace = namespace.is_some();
         let namespace = namespace.unwrap_or_else(|| default_namespace.to_owned());
@@ -112,7 +120,8 @@ impl VpaObject {
             recommended.ok_or_else(|| invalid(format!("its {KIND} has no recommendation in its status yet")))?;
         let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
         let (mut containers, mut proportional_limits) = (ContainerResources::new(), BTreeSet::new());
-        for VpaContainerRecommendation { container_name, target } in recommended {
+        let mut is_unsure = false;
+        for VpaContainerRecommendation { container_name, target, upper_bound } in recommended {
             let policy_for =
                 |name: &str| policies.iter().find(|policy| policy.container_name.as_deref().unwrap_or("*") == name);
             let policy = policy_for(&container_name).or_else(|| policy_for("*"));
@@ -122,10 +131,14 @@ impl VpaObject {
             if policy.and_then(|policy| policy.controlled_values.as_deref()) != Some("RequestsOnly") {
                 proportional_limits.insert(container_name.clone());
             }
-            containers.insert(container_name, target.requests(document).map_err(unusable)?);
+            let requests = target.requests(document).map_err(unusable)?;
+            is_unsure |= upper_bound.is_some_and(|bound| bound.is_over_twice(&requests, document));
+            containers.insert(container_name, requests);
         }
         let recommendation = Recommendation::new(workload, containers).map_err(|error| invalid(error.to_string()))?;
-        let recommender_options = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });
+        let unsure_until = created.filter(|_| is_unsure).map(|created| after(created, MIN_HISTORY));
+        let recommender_options =
+            Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true, unsure_until });
         Ok(LoadedRecommendation {
             comments: Vec::new(),
             recommendation,
@@ -138,6 +151,12 @@ impl VpaObject {
 }
 
 impl Amounts {
+    /// The VPA multiplies its upper bound by 1 + 1 / days of data. At first, that gives more than any request can have.
+    fn is_over_twice(&self, target: &Resources, document: &Document<'_>) -> bool {
+        let Ok(bounds) = self.requests(document) else { return true };
+        target.present().any(|(key, amount)| bounds.get(key) > Some(amount.saturating_mul(2)))
+    }
+
     fn requests(&self, document: &Document<'_>) -> Result<Resources, InputError> {
         let mut requests = Resources::default();
         for (name, key, given) in

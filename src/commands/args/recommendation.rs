@@ -415,6 +415,8 @@ pub(crate) async fn fit_to_workload(
         min: settings.min,
         max: settings.max,
         denied_cuts,
+        now: session.clock.now(),
+        own_run: own,
     };
     let fitted = inputs.fit(recommended, &options, &mut notices);
     for notice in &notices {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
+
 use super::in_place::InPlace;
 use super::limit_range::LimitRange;
 use crate::core::model::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
@@ -14,6 +16,7 @@ use crate::core::model::resources::{
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Maximums, Minimums};
 use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::Run;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::Hold;
 
@@ -25,6 +28,8 @@ pub struct RecommenderOptions {
     pub proportional_limits: BTreeSet<String>,
     /// The recommender expects its requests to be capped to the namespace's `LimitRange`.
     pub caps_to_limit_range: bool,
+    /// Before this time, the recommender has too little data for a cut.
+    pub unsure_until: Option<Timestamp>,
 }
 
 impl RecommenderOptions {
@@ -80,6 +85,9 @@ pub(crate) struct FitInputs<'a> {
     pub max: Option<Maximums>,
     /// The holds of the cuts that were denied.
     pub denied_cuts: Vec<(Slot, Hold)>,
+    pub now: Timestamp,
+    /// The run that these values may repeat or resume.
+    pub own_run: Option<&'a Run>,
 }
 
 /// Why no valid recommendation remains after fitting.
@@ -140,6 +148,9 @@ impl FitInputs<'_> {
                 ));
             }
         }
+        if let Some(until) = options.unsure_until {
+            self.skip_early_cuts(until, &mut recommended, &current, notices)?;
+        }
         self.skip_denied_cuts(&mut recommended, &current, notices)?;
         self.skip_hpa_requests(&mut recommended, notices)?;
         self.skip_unresizable(&mut recommended, notices)?;
@@ -198,6 +209,32 @@ impl FitInputs<'_> {
             return Err(FitError { message, hint: Some(hint!["to apply the others, omit --strict"]) });
         }
         notices.push(format!("skipped from {}: values of {reference}: {reasons}", self.origin));
+        Ok(())
+    }
+
+    /// Drops and reports the cuts of a recommender that is too new. Fails if nothing remains.
+    fn skip_early_cuts(
+        &self,
+        until: Timestamp,
+        recommended: &mut ContainerResources,
+        current: &ContainerResources,
+        notices: &mut Vec<String>,
+    ) -> Result<(), FitError> {
+        let on_pods = self.pods.iter().map(|pod| pod.desired_of(recommended.keys())).collect::<Vec<_>>();
+        let cuts = lowered(recommended, on_pods.iter().chain([current]));
+        let has_started = self.own_run.is_some_and(|run| cuts.settings().any(|cut| run.started.target.has(&cut)));
+        if cuts.is_empty() || has_started || self.own_run.map_or(self.now, |run| run.at) >= until {
+            return Ok(());
+        }
+
+        *recommended = recommended.settings().filter(|setting| !cuts.has(setting)).collect();
+        let reference = &self.workload.reference;
+        let reason = format!("{}, because its VPA is less than a day old, and still unsure", format_values(&cuts));
+        let hint = hint![format!("for its cuts, read the VPA again after {until:.0}")];
+        if recommended.is_empty() {
+            return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });
+        }
+        notices.push(format!("skipped from {}: values of {reference}: {reason}; {hint}", self.origin));
         Ok(())
     }
 
@@ -298,141 +335,4 @@ fn scaled_limits(recommended: &Resources, template: &Resources) -> Resources {
 }
 
 #[cfg(test)]
-mod tests {
-    use rstest::rstest;
-
-    use super::*;
-    use crate::core::model::hpa::UtilizationTarget;
-    use crate::core::model::team_settings::Holder;
-    use crate::core::testing::{annotations, containers, parse_resources, pod, workload};
-
-    fn inputs(workload: &WorkloadView) -> FitInputs<'_> {
-        FitInputs {
-            origin: "vpa.yaml",
-            workload,
-            pods: &[],
-            delivery: Delivery::Resize,
-            strict: false,
-            limit_range: LimitRange::default(),
-            hpas: Ok(Vec::new()),
-            min: None,
-            max: None,
-            denied_cuts: Vec::new(),
-        }
-    }
-
-    #[rstest::rstest]
-    #[case::the_same("fail 200, days 89", 200, false)]
-    #[case::deeper("fail 200", 150, false)]
-    #[case::above_it("fail 200", 201, true)]
-    #[case::expired("fail 200, days 90", 200, true)]
-    #[case::allowed("fail 200, allow 1", 150, true)]
-    #[case::a_denied_raise("fail 2000", 150, true)]
-    fn a_cut_as_deep_as_a_denied_one_is_left_out(#[case] events: &str, #[case] millicores: u64, #[case] is_kept: bool) {
-        let story = crate::core::record::standing::timeline::story::Story::of(events);
-        let inputs = FitInputs { denied_cuts: story.timelines().denied_cuts(story.now), ..inputs(&story.workload) };
-        let recommended = containers(&[("app", &format!("requests.cpu={millicores}m,requests.memory=1Gi"))]);
-        let mut notices = Vec::new();
-        let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut notices).unwrap();
-        assert_eq!(*fitted.containers() == recommended, is_kept);
-        assert_eq!(notices.concat().contains("the cut to 200m in run 1 was denied"), !is_kept);
-    }
-
-    fn cpu_hpa() -> Hpa {
-        let key = ResourceKey::RequestsCpu;
-        let target = UtilizationTarget { key, container: None, percent: 80, current_percent: None };
-        Hpa { name: "api".to_owned(), targets: vec![target], ..Hpa::default() }
-    }
-
-    #[test]
-    fn missing_containers_are_skipped_and_injected_ones_kept() {
-        let (workload, mut notices) = (workload("requests.cpu=100m"), Vec::new());
-        let pods = [pod(&[("app", "requests.cpu=100m"), ("mesh", "requests.cpu=15m")])];
-        let inputs = FitInputs { pods: &pods, hpas: Err("forbidden".to_owned()), ..inputs(&workload) };
-        let recommended = containers(&[("gone", "requests.cpu=1"), ("mesh", "requests.cpu=20m")]);
-        let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut notices).unwrap();
-        assert_eq!(fitted.containers(), &containers(&[("mesh", "requests.cpu=20m")]));
-        assert_eq!(
-            notices,
-            [
-                "skipped from vpa.yaml: containers not found in deployment/api: gone",
-                "mesh is injected into the pods of deployment/api: new pods get its values from the injector, not the template",
-                "cannot check vpa.yaml for conflicts with an HPA of deployment/api: forbidden",
-            ]
-        );
-    }
-
-    #[test]
-    fn requests_are_capped_before_limits_are_scaled_and_autoscaled_values_dropped() {
-        let workload = workload("requests.cpu=100m,limits.cpu=200m,requests.memory=64Mi,limits.memory=128Mi");
-        let limit_range = LimitRange { max: parse_resources("limits.memory=512Mi").limits, ..LimitRange::default() };
-        let inputs = FitInputs { limit_range, hpas: Ok(vec![cpu_hpa()]), ..inputs(&workload) };
-        let options = RecommenderOptions { proportional_limits: ["app".to_owned()].into(), caps_to_limit_range: true };
-        let (recommended, mut notices) = (containers(&[("app", "requests.cpu=250m,requests.memory=1Gi")]), Vec::new());
-        let fitted = inputs.fit(&recommended, &options, &mut notices).unwrap();
-        assert_eq!(fitted.containers(), &containers(&[("app", "requests.memory=256Mi,limits.memory=512Mi")]));
-        assert_eq!(notices.len(), 2, "{notices:?}");
-        assert!(notices[0].starts_with("vpa.yaml adjusted to the LimitRange of namespace shop"), "{notices:?}");
-        assert!(
-            notices[1].starts_with("skipped from vpa.yaml: app: requests.cpu 250m, limits.cpu 500m"),
-            "{notices:?}"
-        );
-    }
-
-    #[test]
-    fn a_recommendation_of_only_autoscaled_values_is_refused() {
-        let workload = workload("requests.cpu=100m");
-        let inputs = FitInputs { hpas: Ok(vec![cpu_hpa()]), ..inputs(&workload) };
-        let recommended = containers(&[("app", "requests.cpu=250m")]);
-        let error = inputs.fit(&recommended, &RecommenderOptions::default(), &mut Vec::new()).unwrap_err();
-        assert_eq!(
-            error.message,
-            "HorizontalPodAutoscaler \"api\" scales deployment/api on every value that vpa.yaml recommends: app: requests.cpu 250m"
-        );
-        let hint = "to change it anyway: kubectl kapr plan deployment/api -n shop --set app=requests.cpu=250m";
-        assert_eq!(error.hint.unwrap().to_string(), hint);
-    }
-
-    #[test]
-    fn a_minimum_raises_a_request_and_makes_room_for_it() {
-        let workload = workload("requests.cpu=1,limits.cpu=2,requests.memory=2Gi,limits.memory=2Gi");
-        let recommended = containers(&[("app", "requests.cpu=10m,requests.memory=100Mi,limits.memory=100Mi")]);
-        let fit = |name, text| {
-            let settings = annotations(Holder::Namespace, &[(name, text)]).parse(&workload.template).unwrap();
-            FitInputs { min: settings.min, ..inputs(&workload) }.fit(
-                &recommended,
-                &RecommenderOptions::default(),
-                &mut Vec::new(),
-            )
-        };
-        let want = containers(&[("app", "requests.cpu=10m,requests.memory=1Gi,limits.memory=1Gi")]);
-        assert_eq!(fit("kapr.dev/min", "requests.memory=1Gi").unwrap().containers(), &want);
-        let want = containers(&[("app", "requests.cpu=3,limits.cpu=3001m,requests.memory=100Mi,limits.memory=100Mi")]);
-        assert_eq!(fit("kapr.dev/min", "requests.cpu=3").unwrap().containers(), &want);
-    }
-
-    #[test]
-    fn injected_containers_are_read_from_the_pods() {
-        let mut pod = pod(&[("app", "requests.cpu=100m"), ("mesh", "requests.cpu=15m"), ("setup", "requests.cpu=1")]);
-        pod.containers.get_mut("setup").unwrap().role = ContainerRole::Init;
-        let template = containers(&[("app", "requests.cpu=100m")]);
-        assert_eq!(injected(&template, [pod].iter()), containers(&[("mesh", "requests.cpu=15m")]));
-    }
-
-    #[rstest]
-    #[case::a_limit_of_0_is_none("requests.cpu=0,limits.cpu=0", "requests.cpu=250m")]
-    #[case("requests.cpu=100m,limits.cpu=200m", "requests.cpu=250m,limits.cpu=500m")]
-    #[case("requests.cpu=100m,limits.cpu=100m", "requests.cpu=250m,limits.cpu=250m")]
-    #[case("limits.cpu=100m", "requests.cpu=250m,limits.cpu=250m")]
-    #[case("requests.cpu=100m,limits.memory=1Gi", "requests.cpu=250m")]
-    #[case("requests.cpu=0,limits.cpu=2", "requests.cpu=250m,limits.cpu=250m")]
-    fn limits_keep_their_proportion(#[case] template: &str, #[case] want: &str) {
-        let recommended = containers(&[("app", "requests.cpu=250m"), ("gone", "requests.cpu=1")]);
-        let template = containers(&[("app", template), ("log", "")]);
-        let options =
-            RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
-        assert_eq!(options.adapt(&recommended, &template), containers(&[("app", want)]));
-        let requests_only = RecommenderOptions::default().adapt(&recommended, &template);
-        assert_eq!(requests_only["app"], parse_resources("requests.cpu=250m"));
-    }
-}
+mod tests;
