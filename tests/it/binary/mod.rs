@@ -50,4 +50,5 @@ mod signals;
 mod sources;
 mod startup;
 mod status;
+mod stores;
 mod usability;
