@@ -44,7 +44,15 @@ pub(crate) async fn get_custom_resource(
 /// The chart and values of a deployed Helm release. They may contain secrets: never show or store them.
 pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
     let mut release = deployed_release(&connection.read, namespace, name).await?;
-    Some(json!({"chart": release.get_mut("chart")?.take(), "config": release["config"]}))
+    let chart = release.get_mut("chart")?.take();
+    // A reader of a branch removes values from `config`, but never from this.
+    let installed = json!({
+        "name": name,
+        "namespace": release["namespace"],
+        "values": release["config"],
+        "manifest": release["manifest"],
+    });
+    Some(json!({"chart": chart, "config": release["config"], "installed": installed}))
 }
 
 /// A deployed Helm release with what it has rendered. It may contain secrets: never show or store it.

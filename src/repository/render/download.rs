@@ -24,7 +24,11 @@ const UNKNOWN_REPOSITORY: &str = "helm does not know its repository; add that wi
 
 /// The downloads of a command, or why they have failed. Dropping it removes them.
 #[derive(Debug, Default)]
-pub struct Downloads(Memo<ChartSource, Result<Arc<Kept>, String>>);
+pub struct Downloads {
+    charts: Memo<ChartSource, Result<Arc<Kept>, String>>,
+    /// By the name of a chart.
+    repositories: Memo<String, Vec<String>>,
+}
 
 #[derive(Debug)]
 struct Kept {
@@ -64,13 +68,31 @@ impl Tools {
         }
     }
 
+    /// The names of the user's repositories whose cached index has any version of a chart. If none has a cached index, as
+    /// in a new container, all may have it.
+    pub(super) fn repositories_with(&self, directory: &Path, chart: &str) -> Vec<String> {
+        self.downloads.repositories.get_or_compute(chart.to_owned(), || {
+            let found = self.listed_names(directory, &["search", "repo", "--devel", "--output=json"]);
+            if found.is_empty() {
+                return self.listed_names(directory, &["repo", "list", "--output=json"]);
+            }
+            let suffix = format!("/{chart}");
+            found.iter().filter_map(|name| name.strip_suffix(&suffix)).map(str::to_owned).collect()
+        })
+    }
+
+    fn listed_names(&self, directory: &Path, args: &[&str]) -> Vec<String> {
+        let listed = serde_json::from_str::<Value>(&self.helm(directory, args).unwrap_or_default()).unwrap_or_default();
+        items(&listed).iter().map(|entry| string(&entry["name"]).to_owned()).collect()
+    }
+
     /// Runs a download in a new directory, unless its result is known.
     fn once(
         &self,
         source: &ChartSource,
         download: impl FnOnce(&Path) -> Result<Download, String>,
     ) -> Result<Download, String> {
-        let kept = self.downloads.0.get_or_compute(source.clone(), || {
+        let kept = self.downloads.charts.get_or_compute(source.clone(), || {
             let directory = private_directory().map_err(|error| format!("cannot download: {error}"))?;
             let download = download(directory.path())?;
             Ok(Arc::new(Kept { download, _directory: directory }))

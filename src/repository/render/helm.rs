@@ -136,7 +136,7 @@ impl Renderer {
 }
 
 /// Sorted so that renders can be compared: a template that ranges over `keys` emits objects in random order.
-fn sorted_objects(text: &str) -> Vec<Value> {
+pub(super) fn sorted_objects(text: &str) -> Vec<Value> {
     let parse = |text| definition_digest(text).map_or_else(|| json_documents(text), |digest| vec![digest]);
     let mut objects = objects(documents(text).iter().flat_map(|document| parse(document.text)));
     objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));

@@ -20,6 +20,7 @@ mod confine;
 mod download;
 pub(crate) mod helm;
 pub(crate) mod schema;
+mod stored;
 pub(crate) mod tool;
 mod unpack;
 

@@ -6,19 +6,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::archive::is_safe_path;
 use super::build::{Build, ChartSource, dependencies};
 use super::chart::{Chart, MAX_DEPTH};
+use super::download::Download;
 use super::helm::is_name_with_version;
 use super::schema::SCHEMA;
+use super::stored::StoredRelease;
 use super::{Output, Renderer, copy, write};
 use crate::repository::files::{Snapshot, child};
-use crate::repository::json::{items, string};
 
 #[derive(Debug)]
 pub(crate) struct Unpacked {
@@ -31,7 +30,29 @@ pub(crate) struct Unpacked {
     /// Why a dependency is missing.
     pub(super) incomplete_reason: Option<String>,
     /// Removes a copy when it is dropped. A download stays for the whole command.
-    _copy: TempDir,
+    _copy: Option<TempDir>,
+}
+
+impl Unpacked {
+    pub(super) fn of_copy(copy: TempDir) -> Result<Self, String> {
+        let unpacked = Self::read(copy.path(), copy.path())?;
+        Ok(Self { _copy: Some(copy), ..unpacked })
+    }
+
+    pub(super) fn of_download(download: &Download) -> Result<Self, String> {
+        Self::read(&download.chart, &download.root)
+    }
+
+    fn read(directory: &Path, root: &Path) -> Result<Self, String> {
+        Ok(Self {
+            chart: Chart::read(directory).map_err(|error| format!("a subchart cannot be read: {error}"))?,
+            directory: directory.to_owned(),
+            root: root.to_owned(),
+            is_stored: false,
+            incomplete_reason: None,
+            _copy: None,
+        })
+    }
 }
 
 impl Renderer {
@@ -42,7 +63,7 @@ impl Renderer {
         source: &ChartSource,
         release: Option<&Value>,
     ) -> Result<Arc<Unpacked>, Output> {
-        let stored = stored_chart(source, release);
+        let stored = StoredRelease::standing_for(source, release);
 
         let mut hasher = DefaultHasher::new();
         (format!("{source:?}"), stored).hash(&mut hasher);
@@ -52,29 +73,27 @@ impl Renderer {
         self.charts.get_or_compute(hasher.finish(), || self.unpack(snapshot, source, stored).map(Arc::new))
     }
 
-    fn unpack(&self, snapshot: Snapshot<'_>, source: &ChartSource, stored: Option<&Value>) -> Result<Unpacked, Output> {
+    fn unpack(
+        &self,
+        snapshot: Snapshot<'_>,
+        source: &ChartSource,
+        stored: Option<StoredRelease<'_>>,
+    ) -> Result<Unpacked, Output> {
+        if let Some(stored) = stored {
+            return self.unpack_release(snapshot, stored).map_err(Output::unavailable);
+        }
+        let ChartSource::Local(path) = source else {
+            let download = self.tools.download(source).map_err(Output::unavailable)?;
+            return Unpacked::of_download(&download).map_err(Output::unavailable);
+        };
+
         let failed = |error: io::Error| Output::failed(&error.into());
         let copy = tempfile::tempdir_in(self.scratch.path()).map_err(failed)?;
-        let mut root = copy.path().to_owned();
-        let mut directory = root.clone();
         let mut incomplete_reasons = Vec::new();
+        self.copy_chart(snapshot, path, copy.path(), 0, &mut incomplete_reasons).map_err(failed)?;
 
-        match (source, stored) {
-            (ChartSource::Local(path), _) => {
-                self.copy_chart(snapshot, path, &directory, 0, &mut incomplete_reasons).map_err(failed)?;
-            }
-            (_, Some(stored)) => write_stored(stored, &directory, !self.tools.is_offline).map_err(failed)?,
-            (_, None) => {
-                let download = self.tools.download(source).map_err(Output::unavailable)?;
-                root = download.root;
-                directory = download.chart;
-            }
-        }
-
-        let chart = Chart::read(&directory);
-        let chart = chart.map_err(|error| Output::unavailable(format!("a subchart cannot be read: {error}")))?;
-        let incomplete_reason = incomplete_reasons.into_iter().next();
-        Ok(Unpacked { chart, directory, root, is_stored: stored.is_some(), incomplete_reason, _copy: copy })
+        let unpacked = Unpacked::of_copy(copy).map_err(Output::unavailable)?;
+        Ok(Unpacked { incomplete_reason: incomplete_reasons.into_iter().next(), ..unpacked })
     }
 
     /// Copies a chart and its dependencies. An unavailable dependency is replaced by an empty chart, and the reason is
@@ -123,30 +142,9 @@ impl Renderer {
     }
 }
 
-/// The chart of the installed release, if it can stand for the source. A release does not store subcharts.
-fn stored_chart<'a>(source: &ChartSource, release: Option<&'a Value>) -> Option<&'a Value> {
-    let chart = &release?["chart"];
-    let is_whole = chart["templates"].is_array() && items(&chart["metadata"]["dependencies"]).is_empty();
-    let is_in_work_tree = matches!(source, ChartSource::Local(_));
-    (is_whole && !is_in_work_tree).then_some(chart)
-}
-
 /// The lowest version that a dependency allows, for its stub. Helm drops an aliased dependency outside its range.
 fn lowest_version(source: &ChartSource) -> String {
     let ChartSource::Remote { version, .. } = source else { return "0.0.0".to_owned() };
     let first = version.trim_start_matches(['^', '~', '>', '=', ' ']).split([' ', ',']).next().unwrap_or_default();
     if first.is_empty() { "0.0.0".to_owned() } else { first.replace(".x", ".0").replace('*', "0") }
-}
-
-/// Writes the chart of a stored release as a directory.
-fn write_stored(chart: &Value, to: &Path, with_schema: bool) -> io::Result<()> {
-    write(&to.join("Chart.yaml"), chart["metadata"].to_string().as_bytes())?;
-    write(&to.join("values.yaml"), chart["values"].to_string().as_bytes())?;
-    let decode = |data: &Value| STANDARD.decode(string(data)).unwrap_or_default();
-    if with_schema && chart["schema"].is_string() {
-        write(&to.join(SCHEMA), &decode(&chart["schema"]))?;
-    }
-    let files = items(&chart["templates"]).iter().chain(items(&chart["files"]));
-    let mut files = files.filter(|file| is_safe_path(string(&file["name"])));
-    files.try_for_each(|file| write(&to.join(string(&file["name"])), &decode(&file["data"])))
 }

@@ -192,3 +192,26 @@ async fn the_label_picks_one_of_several_charts_that_cannot_be_rendered() {
     tree.live.workload["metadata"]["labels"] = json!({"helm.sh/chart": "web-1.0.0"});
     tree.edit(&["web.yaml"]);
 }
+
+/// A release of the chart `shop`, whose workload comes from its dependency `web`. It was installed with this container.
+fn release_with_dependency(server: &MockServer, container: &str) -> WorkTree {
+    let dependencies = json!([{"name": "web", "version": "1.x", "repository": server.uri()}]);
+    let metadata = json!({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies});
+    let manifest = template("{}").replace("{{ .Release.Name }}", "web").replace("name: app", container);
+    let installed = json!({"name": "web", "namespace": "shop", "values": {"zone": "a"}, "manifest": manifest});
+
+    let mut tree = WorkTree::new(&[("prod.yaml", "zone: a\n")]);
+    tree.live.release = Some(json!({"chart": {"metadata": metadata}, "config": {"zone": "a"}, "installed": installed}));
+    tree.tools.is_offline = false;
+    tree
+}
+
+#[tokio::test]
+#[ignore = "needs helm"]
+async fn the_dependency_of_a_release_counts_only_if_it_renders_what_is_installed() {
+    let server = serve(archive(&[("web/templates/web.yaml", &template(BLOCK))])).await;
+    assert_eq!(release_with_dependency(&server, "name: app").edit(&["prod.yaml"]).unverified, None);
+
+    let refusal = release_with_dependency(&server, "name: other").refusal();
+    assert!(refusal.contains("does not render the installed Deployment web"), "{refusal}");
+}
