@@ -34,7 +34,7 @@ const CAUSES: &Causes = &[
     ("yaml: ", "invalid YAML"),
 ];
 
-const NEEDS_LOGIN: &str = "401 Unauthorized; log in with `helm repo add` or `helm registry login`";
+const NEEDS_LOGIN: &str = "401 Unauthorized; log in with `helm repo add --force-update` or `helm registry login`";
 const FORBIDDEN: &str = "403 Forbidden; check its address, and log in with `helm repo add` or `helm registry login`";
 const NOT_FOUND: &str = "404 Not Found; check its repository, name and version";
 const RATE_LIMITED: &str = "429 Too Many Requests; retry later, or log in for a higher rate limit";
@@ -182,17 +182,23 @@ impl Tools {
             }
             std::thread::sleep(POLL_INTERVAL);
         };
-        let mut stream = if status.success() { stdout } else { stderr };
-        let mut bytes = Vec::new();
-        stream.rewind()?;
-        stream.read_to_end(&mut bytes)?;
-        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let output = read_from_start(stdout)?;
         if status.success() {
-            return Ok(text);
+            return Ok(output);
         }
+
+        // `helm repo update` prints the cause to its standard output.
+        let text = output + &read_from_start(stderr)?;
         Err(match causes.iter().find(|(phrase, _)| text.contains(phrase)) {
             Some((_, cause)) => ToolError::InvalidInput(invocation, cause),
             None => ToolError::Failed(invocation, status),
         })
     }
+}
+
+fn read_from_start(mut file: std::fs::File) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    file.rewind()?;
+    file.read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
