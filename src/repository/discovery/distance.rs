@@ -13,9 +13,9 @@ pub(crate) fn is_volatile(path: &[Segment]) -> bool {
     is_resource(path) || mentions(path, &["image", "version", "replica", "checksum", "helm.sh/chart"])
 }
 
-/// Whether a field is named after CPU or memory.
+/// Whether a field is named after a resource. An edit that replaces a preset spells out its ephemeral storage.
 pub(crate) fn is_resource(path: &[Segment]) -> bool {
-    mentions(path, &["cpu", "memory"])
+    mentions(path, &["cpu", "memory", "ephemeral-storage"])
 }
 
 fn mentions(path: &[Segment], keywords: &[&str]) -> bool {

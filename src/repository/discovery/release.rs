@@ -4,14 +4,14 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::distance::{contradictions, is_resource, is_volatile, prefer};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
-use crate::manifest::path::{Segment, json_documents};
-use crate::repository::files::{Snapshot, is_gotmpl};
-use crate::repository::json::{self, JsonPath, differences, last_key, leaves};
+use crate::manifest::path::{Segment, is_well_formed, json_documents};
+use crate::repository::files::{Edits, Snapshot, base_name, is_gotmpl};
+use crate::repository::json::{self, JsonPath, differences, last_key, leaves, merge_maps};
 
 #[derive(Clone, Copy)]
 pub(crate) struct InstalledValues<'a> {
@@ -58,6 +58,42 @@ impl<'a> InstalledValues<'a> {
             }
         }
         documents.into()
+    }
+
+    /// The documents of a values file, merged.
+    pub(crate) fn values_of(&self, file: &str) -> Value {
+        let mut values = json!({});
+        merge_maps(&mut values, &self.documents(file));
+        values
+    }
+
+    /// Whether a file had the installed values before the edits for other workloads. See [`Self::equals`].
+    pub(crate) fn is_equal_file(&self, file: &str, desired: &ContainerResources) -> bool {
+        let snapshot = Snapshot { edits: &Edits::new(), ..self.snapshot };
+        self.equals(&InstalledValues { snapshot, config: self.config }.values_of(file), desired)
+    }
+
+    /// Narrows the matching `files`. Sparse ones look alike, even those of different charts.
+    pub(crate) fn keep_likeliest(&self, files: &mut Vec<&'a str>, release: &str, desired: &ContainerResources) {
+        prefer(files, |file| self.is_equal_file(file, desired) || self.equals(&self.values_of(file), desired));
+
+        let named = files.iter().copied().filter(|file| is_named_after(file, release)).collect::<Vec<_>>();
+        files.retain(|file| named.contains(file) || !named.iter().any(|own| is_counterpart(file, own, release)));
+    }
+
+    /// For a release without values. Any empty file equals those, so it must be named after the release. It may have got
+    /// resources since.
+    pub(crate) fn empty_files(&self, release: &str) -> Vec<&'a str> {
+        let files = self.snapshot.files;
+        let mut empty = Vec::new();
+        for (file, text) in files.texts().filter(|(file, _)| is_named_after(file, release)) {
+            let is_for_values = file.contains("values") || is_named_after(base_name(file), release);
+            let has_only_resources = self.documents(file).iter().flat_map(leaves).all(|(path, _)| is_resource(&path));
+            if is_for_values && has_only_resources && is_well_formed(text) && files.chart_of(file).is_none() {
+                empty.push(file);
+            }
+        }
+        empty
     }
 
     /// The files that may be the release's only values file.
@@ -125,6 +161,21 @@ impl<'a> InstalledValues<'a> {
         let candidates = texts.filter(|(file, text)| !is_manifest(text) && !files.is_default_values(file));
         candidates.map(|(file, _)| file).filter(|file| self.documents(file).iter().any(&is_match)).collect()
     }
+}
+
+/// Whether a path has the name as a whole word.
+fn is_named_after(file: &str, name: &str) -> bool {
+    file.match_indices(name).any(|(start, _)| {
+        !file[..start].ends_with(char::is_alphanumeric)
+            && !file[start + name.len()..].starts_with(char::is_alphanumeric)
+    })
+}
+
+/// Whether `file` has another word where `own` has the name, as `apps/dex/values.yaml` for `apps/kong/values.yaml`.
+fn is_counterpart(file: &str, own: &str, name: &str) -> bool {
+    let before = own.split(name).next().unwrap_or_default();
+    let after = own.rsplit(name).next().unwrap_or_default();
+    file.starts_with(before) && file.ends_with(after) && file.matches('/').count() == own.matches('/').count()
 }
 
 /// Whether a YAML text holds Kubernetes objects, as opposed to Helm values.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::catalog::{Catalog, DeclaredOwner};
 use super::distance::{contradictions, is_closer_to_base};
@@ -17,7 +17,7 @@ use crate::repository::PlacementOptions;
 use crate::repository::edit::forecast::Forecast;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, default_values, is_kustomization};
-use crate::repository::json::{self, JsonPath, leaves, merge_maps, string};
+use crate::repository::json::{self, JsonPath, leaves, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::helm::is_name_with_version;
@@ -207,8 +207,11 @@ impl<'a> Lookup<'a> {
         let (installed, Build::Helm(helm)) = (self.installed_values()?, leaf) else { return None };
         let explicit = self.options.values_file.as_ref().filter(|_| helm.helmfile.is_none());
         let file = explicit.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
-        let mut values = json!({});
-        merge_maps(&mut values, &installed.documents(file));
+        if installed.is_equal_file(file, &ContainerResources::new()) {
+            return None;
+        }
+
+        let values = installed.values_of(file);
         if let Some(other) = installed.other_layer(&values) {
             return Some(format!("the installed release also has values from {other}, so {file} may be shared"));
         }
@@ -381,9 +384,16 @@ impl<'a> Lookup<'a> {
                 .flat_map(|chart| self.catalog.chart_builds(chart, self.release_name(), &self.workload.namespace));
             return builds.collect();
         };
-        if leaves(installed.config).is_empty() {
+        let has_values = !leaves(installed.config).is_empty();
+        if !has_values && !charts.is_empty() {
             return charts.iter().map(|chart| self.helm_build(&default_values(chart))).collect();
         }
-        installed.matching_files().into_iter().map(|file| self.helm_build(file)).collect()
+
+        let mut files =
+            if has_values { installed.matching_files() } else { installed.empty_files(self.release_name()) };
+        if self.options.file.is_none() {
+            installed.keep_likeliest(&mut files, self.release_name(), self.desired);
+        }
+        files.into_iter().map(|file| self.helm_build(file)).collect()
     }
 }

@@ -18,6 +18,7 @@ mod placement;
 mod remote_charts;
 mod render_cache;
 mod shared_paths;
+mod sparse_values;
 mod without_tools;
 
 use std::process::Command;

@@ -1,0 +1,35 @@
+//! Which of many small values files a release was installed with.
+
+use rstest::rstest;
+
+use super::*;
+
+const EMPTY: &str = "# No values yet.\n";
+const OTHER: &str = "resources: {requests: {cpu: 2}}\n";
+
+/// The source of release `web`, or why it has none.
+fn source(installed: &str, files: &[(&str, &str)]) -> String {
+    let mut tree = WorkTree::new(files).without_tools();
+    tree.live.workload["metadata"] = json!({"annotations": {"meta.helm.sh/release-name": "web"}});
+    tree.live.release = Some(json!({"config": json_documents(installed).pop()}));
+
+    let (repository, workload, desired) = tree.request();
+    let selected = repository.lookup(&workload, &tree.live, &desired, &tree.options).select();
+    selected.map_or_else(|error| error.to_string(), |selected| format!("source: {}", selected.pipeline.label()))
+}
+
+#[rstest]
+#[case::equal(RESOURCES, [("v/prod.yaml", RESOURCES), ("v/web.yaml", OTHER)], "source: v/prod.yaml")]
+#[case::named(RESOURCES, [("v/dex.yaml", RESOURCES), ("v/web.yaml", RESOURCES)], "source: v/web.yaml")]
+#[case::environments(RESOURCES, [("a/web.yaml", RESOURCES), ("b/web.yaml", RESOURCES)], "several sources")]
+#[case::unrelated_paths(RESOURCES, [("web/test.yaml", RESOURCES), ("v/prod.yaml", RESOURCES)], "several sources")]
+#[case::empty(EMPTY, [("dex/values.yaml", EMPTY), ("web/values.yaml", EMPTY)], "source: web/values.yaml")]
+#[case::empty_and_unnamed(EMPTY, [("webhook.yaml", EMPTY), ("web/todo.yaml", EMPTY)], "no tracked file")]
+fn equal_values_decide_and_then_the_name(
+    #[case] installed: &str,
+    #[case] files: [(&str, &str); 2],
+    #[case] want: &str,
+) {
+    let found = source(installed, &files);
+    assert!(found.contains(want), "{found}");
+}
