@@ -352,6 +352,9 @@ impl From<SourceError> for CommandError {
 impl From<PlacementError> for CommandError {
     fn from(error: PlacementError) -> Self {
         let hint = match &error {
+            PlacementError::Absent { cause, .. } if cause.is_of_release() => {
+                "check --repo, or repeat the command once with this TYPE/NAME and --values-file FILE, which .kapr.yaml keeps"
+            }
             PlacementError::Absent { .. } => {
                 "check --repo, name the source with --file, or name the chart's last values file with --values-file"
             }

@@ -19,8 +19,8 @@ const HARD_CODED_HINT: &str =
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PlacementError {
-    #[error("no tracked file produces {workload} in namespace {}", workload.namespace)]
-    Absent { workload: WorkloadRef },
+    #[error("no tracked file produces {workload} in namespace {}: {cause}", workload.namespace)]
+    Absent { workload: WorkloadRef, cause: Absence },
     #[error("no single file has all the values of Helm release {release}; some are in {}", list(files))]
     SplitValues { release: String, files: Vec<String> },
     #[error("cannot render {workload}: {reason}")]
@@ -70,6 +70,29 @@ pub enum PlacementError {
     /// The file is valid, but is a template that cannot take the edit.
     #[error(transparent)]
     InTemplate(Box<Diagnostic>),
+}
+
+/// Why a workload has no source.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Absence {
+    #[error("{origin} renders without it")]
+    NotRendered { origin: String },
+    #[error("this repository does not have what {owner} deploys")]
+    OtherRepository { owner: String },
+    #[error("the Secret of Helm release {release} is missing, or you may not list Secrets")]
+    UnreadableRelease { release: String },
+    #[error("Helm release {release} has no values, and no empty values file is named after it")]
+    NoValues { release: String },
+    #[error("no file has the values of Helm release {release}, which may be outdated or come from --set")]
+    OtherValues { release: String },
+    #[error("no manifest has its kind and name")]
+    NoManifest,
+}
+
+impl Absence {
+    pub(crate) const fn is_of_release(&self) -> bool {
+        matches!(self, Self::UnreadableRelease { .. } | Self::NoValues { .. } | Self::OtherValues { .. })
+    }
 }
 
 /// The resources of other containers are all that would change with those of `container`.

@@ -3,7 +3,7 @@
 use super::distance::{build_distance, distance, keep_closest, prefer, workload_distance};
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use super::select::{CandidateSource, Lookup};
-use crate::repository::error::PlacementError;
+use crate::repository::error::{Absence, PlacementError};
 use crate::repository::files::is_kustomization;
 use crate::repository::json;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -38,6 +38,7 @@ fn pulled_name(build: &Build) -> Option<&str> {
 impl Lookup<'_> {
     /// The one pipeline that produces the workload.
     pub(crate) fn select_among(&self, pipelines: Vec<Pipeline>) -> Result<CandidateSource, PlacementError> {
+        let first_origin = pipelines.first().map(Pipeline::label);
         let (mut sources, mut failures) = self.render_candidates(pipelines);
         let workload = self.workload.clone();
         let unrenderable = |failures: &[RenderFailure]| {
@@ -45,7 +46,8 @@ impl Lookup<'_> {
         };
         let Some(origin) = sources.first().map(|source| source.pipeline.label()) else {
             failures.retain(|failure| !failure.is_approximated);
-            return Err(unrenderable(&failures).unwrap_or(PlacementError::Absent { workload }));
+            let cause = first_origin.map_or_else(|| self.why_no_candidate(), |origin| Absence::NotRendered { origin });
+            return Err(unrenderable(&failures).unwrap_or(PlacementError::Absent { workload, cause }));
         };
         if let Some(path) = self.options.named_file() {
             // A directory stands for its kustomization or, without one, for all files below it.
@@ -68,6 +70,18 @@ impl Lookup<'_> {
             }
         }
         self.select_closest(sources, &failures)
+    }
+
+    fn why_no_candidate(&self) -> Absence {
+        if let Some(owner) = self.live.owner() {
+            return Absence::OtherRepository { owner: owner.to_string() };
+        }
+        let Some(release) = self.live.release_name().map(str::to_owned) else { return Absence::NoManifest };
+        match self.installed_values() {
+            None => Absence::UnreadableRelease { release },
+            Some(installed) if json::leaves(installed.config).is_empty() => Absence::NoValues { release },
+            Some(_) => Absence::OtherValues { release },
+        }
     }
 
     /// The candidates that produce the workload or whose chart is unavailable, and those with an incomplete render.

@@ -24,7 +24,8 @@ fn source(installed: &str, files: &[(&str, &str)]) -> String {
 #[case::environments(RESOURCES, [("a/web.yaml", RESOURCES), ("b/web.yaml", RESOURCES)], "several sources")]
 #[case::unrelated_paths(RESOURCES, [("web/test.yaml", RESOURCES), ("v/prod.yaml", RESOURCES)], "several sources")]
 #[case::empty(EMPTY, [("dex/values.yaml", EMPTY), ("web/values.yaml", EMPTY)], "source: web/values.yaml")]
-#[case::empty_and_unnamed(EMPTY, [("webhook.yaml", EMPTY), ("web/todo.yaml", EMPTY)], "no tracked file")]
+#[case::empty_and_unnamed(EMPTY, [("webhook.yaml", EMPTY), ("web/todo.yaml", EMPTY)], "web has no values")]
+#[case::set_flag("zone: a", [("web.yaml", EMPTY), ("dex.yaml", OTHER)], "come from --set")]
 fn equal_values_decide_and_then_the_name(
     #[case] installed: &str,
     #[case] files: [(&str, &str); 2],

@@ -23,7 +23,10 @@ fn a_plain_manifest_is_found_by_kind_name_and_namespace() {
     let placement = tree(&[("a.yaml", &stream), ("b.yaml", &other), ("c.txt", WEB), ("d.yaml", WEB)]).edit(&["a.yaml"]);
     assert_eq!(placement.files["a.yaml"], format!("{decoy}---\n{}", shop.replace("100m", "250m")));
     assert_eq!((placement.changes[0].describe().as_str(), placement.unverified), ("requests.cpu 100m -> 250m", None));
-    assert_eq!(tree(&[("b.yaml", &other)]).refusal(), "no tracked file produces deployment/web in namespace shop");
+    assert_eq!(
+        tree(&[("b.yaml", &other)]).refusal(),
+        "no tracked file produces deployment/web in namespace shop: b.yaml renders without it"
+    );
 }
 
 #[test]
