@@ -260,7 +260,30 @@ async fn check_edit(
     if let Err(refusal) = chooser.reject_overwrite(earlier, &item).await? {
         return Ok(Err(refusal));
     }
+    if let Some(refusal) = Box::pin(blocks_branch(chooser, &item)).await? {
+        return Ok(Err(refusal));
+    }
     Ok(admission::check(chooser, present, item).await)
+}
+
+/// Refuses a proposal that `--from git` could not read back. Whoever names a workload or its file gets the commit.
+async fn blocks_branch(chooser: &Chooser<'_>, item: &CommitItem) -> CommandResult<Option<CommandError>> {
+    let Chooser { args, reader, .. } = *chooser;
+    let placement = &item.placement;
+    let is_guess = placement.is_unrendered && item.evidence.is_proposal() && !placement.changes.is_empty();
+    if !is_guess || args.values_file.is_some() || args.file.is_some() {
+        return Ok(None);
+    }
+
+    let workload = &item.recommendation.workload;
+    let Some(error) = reader.unreadable_after(workload, placement.files.clone()).await? else { return Ok(None) };
+    let message = format!("with its commit, `--from git` refuses the whole branch: {error}");
+    if !args.workloads.is_empty() {
+        warn(&[format!("{}: {message}", workload_label(workload))]);
+        return Ok(None);
+    }
+    let hint = format!("make the chart available, or name {workload} to commit it on a branch of its own");
+    Ok(Some(CommandError::refused(message).hint(hint)))
 }
 
 async fn choose(chooser: &Chooser<'_>, present: &Present, proposed: Option<&Proposed>) -> CommandResult<Choice> {

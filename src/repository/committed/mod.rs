@@ -173,6 +173,20 @@ impl Committed {
         Ok(rendition)
     }
 
+    /// Fails if the workload's source could not be read after a commit of these edits.
+    pub(crate) fn check_readable(&self, query: &SourceQuery, edits: &Edits) -> Result<(), PlacementError> {
+        let earlier = match self.read(query, None) {
+            Err(PlacementError::Absent { .. }) => return Ok(()),
+            earlier => earlier?,
+        };
+
+        let live = self.without_earlier_files(&query.live, &earlier);
+        let live_values = query.live_values();
+        let snapshot = Snapshot { edits, ..self.snapshot() };
+        let lookup = Lookup { live: &live, snapshot, ..self.lookup(query, &live_values) };
+        self.render(lookup, lookup.select_again(&earlier.pipeline)?, Some(&earlier)).map(drop)
+    }
+
     /// Reads the source that this Application or Flux Kustomization syncs, whatever the commit itself declares.
     pub(crate) fn read_as(
         &self,

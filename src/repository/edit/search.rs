@@ -43,6 +43,8 @@ pub struct Placement {
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
     pub unverified: Option<String>,
+    /// The chart was not rendered, so only its values were compared.
+    pub is_unrendered: bool,
     /// Other environments and workloads that change too, which `--allow-shared` permits.
     pub shared_with: BTreeSet<String>,
     /// What follows the values in the workload itself, so that a merge replaces its pods.
@@ -197,6 +199,7 @@ impl Search<'_> {
             current,
             changes,
             unverified: self.risks.unverified,
+            is_unrendered: selected.rendered.is_none(),
             shared_with: &self.risks.shared_with | &self.risks.side_effects,
             followers: self.risks.followers,
             unknown_consumers: self.risks.unknown_consumers,

@@ -3,6 +3,7 @@
 mod others;
 pub(super) mod owners;
 mod proposals;
+mod readable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -42,6 +43,8 @@ pub(crate) struct BranchReader<'a> {
     deployed: Mutex<BTreeMap<Synced, FoundDeployed>>,
     /// The objects that differ from each merge base.
     pairs: Mutex<BTreeMap<String, Arc<[ObjectPair]>>>,
+    /// The workloads of each namespace.
+    neighbors: tokio::sync::Mutex<BTreeMap<String, Vec<Arc<SourceQuery>>>>,
 }
 
 type FoundDeployed = Result<Arc<Deployed>, Problem>;
@@ -96,6 +99,7 @@ impl<'a> BranchReader<'a> {
             commits: Mutex::default(),
             deployed: Mutex::default(),
             pairs: Mutex::default(),
+            neighbors: tokio::sync::Mutex::default(),
         })
     }
 

@@ -1,0 +1,42 @@
+//! Whether the gate could still read a branch after an edit. One workload that it cannot read blocks the merge of all.
+
+use std::sync::Arc;
+
+use super::BranchReader;
+use crate::commands::branch::workloads_in;
+use crate::core::model::workload::WorkloadRef;
+use crate::error::CommandResult;
+use crate::repository::committed::SourceQuery;
+use crate::repository::error::PlacementError;
+use crate::repository::files::Edits;
+
+impl BranchReader<'_> {
+    /// Why the workload, or another one of its release, would be unreadable.
+    pub(crate) async fn unreadable_after(
+        &self,
+        workload: &WorkloadRef,
+        edits: Edits,
+    ) -> CommandResult<Option<PlacementError>> {
+        let Ok(own) = self.query(workload).await? else { return Ok(None) };
+        let mut queries = self.neighbors(&workload.namespace).await?;
+        queries.retain(|other| {
+            other.live.owner() == own.live.owner() && other.live.release_name() == own.live.release_name()
+        });
+
+        self.with(&self.head, move |head| queries.iter().find_map(|query| head.check_readable(query, &edits).err()))
+            .await
+    }
+
+    async fn neighbors(&self, namespace: &str) -> CommandResult<Vec<Arc<SourceQuery>>> {
+        let mut known = self.neighbors.lock().await;
+        if !known.contains_key(namespace) {
+            let mut queries = Vec::new();
+            // A user who may not list them cannot run the gate either.
+            for workload in workloads_in(self.session, namespace).await.unwrap_or_default() {
+                queries.extend(self.query(&workload).await?);
+            }
+            known.insert(namespace.to_owned(), queries);
+        }
+        Ok(known[namespace].clone())
+    }
+}
