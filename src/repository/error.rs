@@ -133,6 +133,16 @@ impl PlacementError {
         Self::InTemplate(Box::new(error.in_source(file, "")))
     }
 
+    /// The container, if the source only has no place for its values.
+    pub(crate) const fn container_without_key(&self) -> Option<&String> {
+        match self {
+            Self::NoBlock { container, .. }
+            | Self::SeveralBlocks { container, .. }
+            | Self::NoEffect { container, .. } => Some(container),
+            _ => None,
+        }
+    }
+
     /// Whether the source was found, has other values, and cannot be edited safely.
     pub(crate) const fn is_about_the_edit(&self) -> bool {
         matches!(

@@ -46,8 +46,8 @@ impl Chooser<'_> {
             let choice = Chooser { planner: &planner, ..*self }.place(present, all, evidence.clone()).await?;
             let Choice::Refused(_, refusal) = &choice else { break choice };
 
-            if let PlacementError::NoBlock { container, .. } | PlacementError::SeveralBlocks { container, .. } =
-                &refusal.error
+            if let Some(container) = refusal.error.container_without_key()
+                && !planner.options().values_paths.contains_key(container)
                 && values.len() > 1
                 && values.remove(container).is_some()
             {
