@@ -17,11 +17,13 @@ static AMOUNT: LazyLock<Regex> =
 /// How much further than any request or limit a derived amount may move, as by rounding or a fixed reserve.
 const LEEWAY: u128 = 4;
 
+const MIN_DIGEST_LENGTH: usize = 16;
+
 /// Names the field at which two renders of a workload differ, if it is a follower. No name has a value, which may be
 /// secret.
 pub(crate) fn name(old: &Value, new: &Value, path: &[Segment]) -> Option<String> {
     let Some((container_path, container)) = json::containers(new).find(|(own, _)| path.starts_with(own)) else {
-        return checksum(path);
+        return checksum(old, new, path);
     };
     let before = json::get(old, &container_path);
     let name = string(&container["name"]);
@@ -46,12 +48,17 @@ pub(crate) fn name(old: &Value, new: &Value, path: &[Segment]) -> Option<String>
 }
 
 /// A chart may hash its values into an annotation, so that any change of them replaces the pods.
-fn checksum(path: &[Segment]) -> Option<String> {
+pub(super) fn checksum(old: &Value, new: &Value, path: &[Segment]) -> Option<String> {
     let (_, parent) = path.split_last()?;
     let annotation = last_key(path);
     let is_of_pods = parent.ends_with(&["template", "metadata", "annotations"].map(json::key));
-    let is_checksum = ["checksum", "hash"].iter().any(|word| annotation.to_lowercase().contains(word));
-    (is_of_pods && is_checksum).then(|| format!("the annotation {annotation}"))
+    let has_name = ["checksum", "hash"].iter().any(|word| annotation.to_lowercase().contains(word));
+    let has_digests = [old, new].iter().all(|workload| is_digest(string(json::get(workload, path))));
+    (is_of_pods && (has_name || has_digests)).then(|| format!("the annotation {annotation}"))
+}
+
+fn is_digest(text: &str) -> bool {
+    text.len() >= MIN_DIGEST_LENGTH && text.chars().all(|digit| digit.is_ascii_hexdigit())
 }
 
 /// The variables that explain a difference at `index`, if they are all derived.

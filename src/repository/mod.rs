@@ -73,7 +73,7 @@ pub struct PlacementOptions {
     pub values_paths: BTreeMap<String, String>,
     /// Accept an edit that also changes other environments, or the resources of other containers.
     pub allow_shared: bool,
-    /// Accept an edit that also changes what follows the values in their own workload, and so replaces its pods.
+    /// Accept an edit that also changes what follows the values in their release, and so may replace pods.
     pub allow_followers: bool,
     /// The containers that are meant to get the same values from the same edit.
     pub sharers: BTreeSet<Sharer>,

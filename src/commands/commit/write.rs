@@ -104,7 +104,7 @@ impl Chooser<'_> {
             // commit.
             let is_outdated = |(file, text): (&String, &String)| git.read(file).as_ref() != Some(text);
             if commits > 0 && item.placement.original_files.iter().any(is_outdated) {
-                let planner = planner.allowing_followers(!item.placement.followers.is_empty());
+                let planner = planner.allowing_followers(!item.placement.also_changes().is_empty());
                 let planner = planner.sharing(item.sharers.clone(), self.args.allow_shared);
                 let placement = planner.place(session, &item.recommendation, signals).await?;
                 item.placement = placement.map_err(|refusal| failed(refusal.error.into()))?;

@@ -108,6 +108,11 @@ impl<'a> Changes<'a> {
         })
     }
 
+    /// Each object before and after.
+    pub(super) fn objects(&self) -> impl Iterator<Item = (&'a Value, &'a Value)> + use<'a> {
+        self.old.iter().zip(self.new)
+    }
+
     /// The fields that differ in the object at a position.
     pub(super) fn paths_in(&self, object: usize) -> impl Iterator<Item = &JsonPath> {
         self.fields.iter().filter(move |change| change.object == object).map(|change| &change.path)

@@ -1,6 +1,7 @@
 //! The search for an edit that gives one workload its values and changes nothing else.
 
 pub(crate) mod changes;
+mod copies;
 mod custom;
 mod flat_keys;
 pub(crate) mod forecast;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::changes::Changes;
+use super::copies;
 use super::helmfile::{Effect, affected_releases};
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
@@ -36,7 +37,7 @@ pub(crate) enum EditVerdict {
     Clean {
         /// Those of each container after the edit.
         resources: ContainerResources,
-        /// The other changes that `--allow-shared` permits.
+        /// The other changes that `--allow-shared` permits, and the copies of the values.
         side_effects: BTreeSet<String>,
         /// What follows the values in the workload itself. The caller decides whether that is acceptable.
         followers: BTreeSet<String>,
@@ -150,6 +151,9 @@ impl Verifier<'_> {
             None => followers::name(before, workload, path),
         };
         let followers = changes.take_named(position, follower);
+        let accepts_copies =
+            self.lookup.options.accepts_followers() && matches!(self.selected.resolved.leaf, Build::Helm(_));
+        let copies = if accepts_copies { copies::take(&mut changes) } else { BTreeSet::new() };
         let sharers = changes.take_sharers(&self.lookup.options.sharers, &self.lookup.workload.namespace);
 
         let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();
@@ -162,7 +166,7 @@ impl Verifier<'_> {
             Some(field) if !is_allowed => EditVerdict::SideEffect { field, blocks, sharers },
             _ => EditVerdict::Clean {
                 resources: self.resources(workload),
-                side_effects: changes.by_workload(),
+                side_effects: &changes.by_workload() | &copies,
                 followers,
             },
         }

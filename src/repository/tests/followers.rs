@@ -37,13 +37,31 @@ fn a_follower_is_named_and_needs_consent(#[case] more: &str, #[case] want: &str)
 #[case("\n      - {name: log, resources: {{ toJson .Values.resources }} }")]
 #[case("\n      nodeSelector: {size: {{ .Values.resources.requests.cpu }} }")]
 #[case(
-    "\n---\n{kind: ConfigMap, apiVersion: v1, metadata: {name: web}, data: {{ toJson .Values.resources.requests }} }"
+    "\n---\n{kind: ConfigMap, apiVersion: v1, metadata: {name: web}, immutable: true, data: {{ toJson .Values.resources.requests }} }"
 )]
 #[ignore = "needs helm"]
 fn any_other_change_is_refused(#[case] more: &str) {
     let mut tree = chart(more);
     tree.options.allow_followers = true;
     assert!(matches!(tree.place(), Err(PlacementError::SideEffect { .. } | PlacementError::Shared { .. })));
+}
+
+#[rstest]
+#[case::checksum("{{ toJson .Values | sha256sum }}")]
+#[case::with_a_generated_password("{{ randAlpha 9 | sha256sum }}")]
+#[ignore = "needs helm"]
+fn a_copy_in_a_secret_follows_and_names_what_restarts(#[case] checksum: &str) {
+    let more = "\n---\n{kind: Secret, apiVersion: v1, metadata: {name: all}, data: {all: {{ toJson .Values | b64enc }} }}\n\
+        ---\n{kind: Deployment, apiVersion: apps/v1, metadata: {name: hub}, spec: {template: {\
+        metadata: {annotations: {config: CHECKSUM }}, spec: {volumes: [{secret: {secretName: all}}]}}}}";
+    let mut tree = chart(&more.replace("CHECKSUM", checksum));
+    assert!(tree.place().is_err());
+
+    tree.options.allow_followers = true;
+    assert_eq!(
+        Vec::from_iter(tree.edit(&["chart/values-prod.yaml"]).also_changes()),
+        ["Secret all", "the pod template of Deployment hub, which restarts as its update strategy allows"]
+    );
 }
 
 #[test]
