@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
 use crate::cluster::ClusterError;
 use crate::cluster::resources::nodes::NodeCapacityCache;
-use crate::cluster::resources::{keda, other_pods, pod_config};
+use crate::cluster::resources::{keda, operators, other_pods, pod_config};
 use crate::core::analysis::usage::WorkloadUsage;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::{PodPhase, PodView};
@@ -16,7 +16,10 @@ use crate::core::model::resources::Amounts;
 use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::capacity::NodeDetail;
-use crate::core::preflight::runtime::{Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes};
+use crate::core::preflight::runtime::{
+    Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes, postgres_cluster_heap,
+    postgres_cluster_of,
+};
 use crate::core::recommend::{
     Candidate, Constraints, NodeFill, NoteKind, Options, SkipReason, WorkloadRecommendation, is_short_lived,
     requests_of,
@@ -182,7 +185,7 @@ impl PreflightRunner<'_> {
         if draft.depends_on_manifests() {
             match self.manifests(candidate).await {
                 Ok(manifests) => {
-                    let heaps = &self.heaps(candidate, &manifests).await;
+                    let heaps = &self.heaps(candidate, &manifests, &mut unread).await;
                     let memory_volumes = &manifests.iter().flat_map(memory_volume_sizes).collect::<Vec<_>>();
                     draft = candidate.recommend(usage, &Constraints { heaps, memory_volumes, ..constraints });
                 }
@@ -218,10 +221,19 @@ impl PreflightRunner<'_> {
         Ok(pods.into_iter().flatten().chain(candidate.pod_template.clone()).collect())
     }
 
-    /// The heap settings by container.
-    async fn heaps(&self, candidate: &Candidate, manifests: &[Value]) -> Vec<(String, Heap)> {
+    /// The heap settings by container. Adds what cannot be read to `unread`.
+    async fn heaps(&self, candidate: &Candidate, manifests: &[Value], unread: &mut Vec<String>) -> Vec<(String, Heap)> {
         let names = manifests.iter().flat_map(containers_of).flat_map(config_map_names).collect();
         let maps = pod_config::config_maps(&self.connection.read, &candidate.subject.namespace, names).await;
-        manifests.iter().flat_map(|manifest| configured_heaps(manifest, &maps)).collect()
+        let mut heaps = manifests.iter().flat_map(|manifest| configured_heaps(manifest, &maps)).collect::<Vec<_>>();
+
+        if let Some(owner) = manifests.iter().find_map(postgres_cluster_of) {
+            match operators::custom_resource(&self.connection.read, &owner).await {
+                Some(cluster) => heaps.extend(postgres_cluster_heap(&cluster)),
+                None => unread
+                    .push(format!("shared_buffers, below which the operator rejects a request: cannot get {owner}")),
+            }
+        }
+        heaps
     }
 }

@@ -106,7 +106,7 @@ pub(crate) async fn top_owner(client: &Client, namespace: &str, metadata: &Value
     Some(TopOwner { reference, object })
 }
 
-async fn custom_resource(client: &Client, reference: &WorkloadRef) -> Option<Value> {
+pub(crate) async fn custom_resource(client: &Client, reference: &WorkloadRef) -> Option<Value> {
     let kind = reference.kind;
     let gvk = GroupVersionKind::gvk(kind.group(), kind.version(), kind.name());
     let (resource, capabilities) = pinned_kind(client, &gvk).await.ok()?;

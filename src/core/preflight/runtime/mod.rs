@@ -7,6 +7,7 @@ mod dotnet;
 mod environment;
 mod heap_check;
 mod node_default;
+mod postgres;
 mod settings;
 mod start_limit;
 mod volumes;
@@ -18,6 +19,7 @@ use serde::Serialize;
 pub(crate) use self::detection::{configured_heaps, detect_heaps, pod_groups};
 pub(crate) use self::heap_check::{HeapCheck, format_safe_limit, heap_errors, heap_gaps, heap_warnings, safe_limit};
 pub(crate) use environment::{ConfigMaps, config_map_names, containers_of};
+pub(crate) use postgres::{postgres_cluster_heap, postgres_cluster_of};
 pub(crate) use volumes::{OversizedVolumes, memory_volume_sizes, oversized_volumes};
 
 use crate::core::model::resources::ResourceKey;
@@ -32,6 +34,8 @@ pub enum Runtime {
     Redis,
     #[serde(rename = ".NET")]
     DotNet,
+    #[serde(rename = "PostgreSQL")]
+    Postgres,
 }
 
 impl fmt::Display for Runtime {
@@ -42,6 +46,7 @@ impl fmt::Display for Runtime {
             Self::Go => "the Go runtime",
             Self::Redis => "Redis",
             Self::DotNet => ".NET",
+            Self::Postgres => "PostgreSQL",
         })
     }
 }
@@ -52,6 +57,7 @@ impl Runtime {
         match self {
             Self::Jvm | Self::Node | Self::DotNet => "the heap",
             Self::Go | Self::Redis => "the memory",
+            Self::Postgres => "the buffer pool",
         }
     }
 }
@@ -80,9 +86,9 @@ impl Heap {
     }
 
     /// Whether the setting is known to be in effect. A start script may ignore a variable such as `JAVA_OPTS`, and
-    /// Redis and .NET can change their maximum while they run.
+    /// Redis and .NET can change their maximum while they run. Postgres may have its buffers in huge pages.
     fn is_certain(&self) -> bool {
-        !matches!(self.runtime, Some(Runtime::Redis | Runtime::DotNet))
+        !matches!(self.runtime, Some(Runtime::Redis | Runtime::DotNet | Runtime::Postgres))
             && self.variable.as_deref().is_none_or(|name| settings::VARIABLES.contains(&name))
     }
 

@@ -8,7 +8,7 @@
 
 use super::commands::{Command, Variables, program, split};
 use super::node_default::default_heap;
-use super::{Heap, MaxHeap, Runtime, UnknownSource, dotnet};
+use super::{Heap, MaxHeap, Runtime, UnknownSource, dotnet, postgres};
 
 /// The variables that the JVM reads before and after its command line.
 const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
@@ -155,7 +155,8 @@ pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
 
     let go = commands.iter().rev().find_map(|command| go(&command.environment));
     let redis = commands.iter().flat_map(redis).max_by_key(|heap| heap.max.bytes());
-    jvm.chain(node).chain(go).chain(redis).chain(dotnet::heap(commands, limit)).collect()
+    let postgres = commands.iter().filter_map(postgres::heap).max_by_key(|heap| heap.max.bytes());
+    jvm.chain(node).chain(go).chain(redis).chain(postgres).chain(dotnet::heap(commands, limit)).collect()
 }
 
 /// An option, and the variable that holds it (`None` on the command line).
@@ -165,7 +166,7 @@ type RuntimeOption<'a> = (String, Option<&'a str>);
 type HeapParser = fn(&Command, &Variables, Vec<RuntimeOption<'_>>, Option<u64>) -> Option<Heap>;
 
 /// The words of a text with unknown syntax.
-fn loose_words(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn loose_words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c.is_whitespace() || "\"',;".contains(c)).filter(|word| !word.is_empty())
 }
 
