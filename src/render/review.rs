@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
 use crate::core::base::name_list::name_list;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::RunSummary;
@@ -108,6 +109,8 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
         if let Decision::Refused(_) | Decision::CannotBeTested(_) = review.decision {
             lines.push(review.decision.to_string());
         }
+        let unusual = review.new_pods().filter(|new_pods| review.needs_new_pods() && *new_pods != NewPods::Replaced);
+        lines.extend(unusual.map(|new_pods| new_pods.to_string()));
         lines.extend(review.not_held.clone());
         lines.extend(review.pin_violations.iter().cloned());
         if !review.other_changes.is_empty() {
@@ -139,6 +142,7 @@ pub(crate) fn json(branch: &BranchReview) -> Value {
             "otherChanges": review.other_changes.iter().map(|change| &change.field).collect::<Vec<_>>(),
             "otherChangeNames": review.other_change_names(),
             "restarts": review.restarts(),
+            "newPods": review.new_pods(),
             "notHeld": review.not_held,
         })
     });

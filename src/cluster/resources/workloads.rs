@@ -252,13 +252,9 @@ fn partition_holds_pods(set: &PartialWorkload) -> bool {
 
 fn update_scope<S: Clone>(workload: &PartialWorkload<S>) -> UpdateScope {
     let strategy = workload.spec.update_strategy.as_ref();
-    let is_on_delete = strategy.is_some_and(|strategy| strategy.kind.as_deref() == Some("OnDelete"));
+    let kind = strategy.and_then(|strategy| strategy.kind.as_deref());
     let partition = strategy.and_then(|strategy| u32::try_from(strategy.rolling_update.as_ref()?.partition?).ok());
-    if is_on_delete || workload.spec.paused == Some(true) {
-        UpdateScope::None
-    } else {
-        partition.filter(|first| *first > 0).map_or(UpdateScope::All, UpdateScope::FromOrdinal)
-    }
+    UpdateScope::new(kind, partition, workload.spec.paused == Some(true))
 }
 
 fn operator_conflicts(meta: &ObjectMeta) -> Vec<ConflictingController> {

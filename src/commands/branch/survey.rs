@@ -12,6 +12,7 @@ use crate::cluster::resources::namespaces;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::next_pod::TemplateChange;
@@ -285,10 +286,14 @@ impl Survey {
                 ObjectChange::Changed(resources) if may_be_selected && !is_resizable => {
                     Review::not_resizable(resources).unwrap_or_else(Review::outside_selection)
                 }
-                ObjectChange::Changed(_) => Review::outside_selection(),
-                ObjectChange::Added | ObjectChange::Removed => Review::outside_selection().without_restart(),
+                ObjectChange::Changed(_) | ObjectChange::Added | ObjectChange::Removed => Review::outside_selection(),
             };
-            let review = if kind == "CronJob" { review.without_restart() } else { review };
+            let new_pods = match kind.as_str() {
+                "CronJob" | "Job" => NewPods::NextJob,
+                _ if is_resizable => NewPods::Replaced,
+                _ => NewPods::ByOperator,
+            };
+            let review = review.with_new_pods(matches!(change, ObjectChange::Changed(_)).then_some(new_pods));
             (ChangedObject { kind, namespace, name, source: Some(source), owner }, review)
         })
     }

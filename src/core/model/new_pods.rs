@@ -6,34 +6,52 @@ use serde::Serialize;
 
 use super::pod::PodView;
 use super::resources::{ContainerResources, ResourceKey, Setting, Slot};
-use super::workload::{WorkloadKind, WorkloadView};
+use super::workload::{UpdateScope, WorkloadKind, WorkloadView};
 
 /// How pods get values that no resize applies.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub(crate) enum NewPods {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
+pub enum NewPods {
+    #[default]
     Replaced,
+    ReplacedFromPartition,
     ByOperator,
     NextJob,
     AfterScaleUp,
+    AfterDeletion,
+    AfterResume,
+    AfterLowerPartition,
 }
 
 impl NewPods {
     /// `None` if a canary can test some of the values.
     pub(crate) fn of(workload: &WorkloadView, pods: &[PodView], values: &ContainerResources) -> Option<Self> {
-        let kind = workload.reference.kind;
-        if kind == WorkloadKind::CronJob {
-            Some(Self::NextJob)
-        } else if kind.is_custom() {
-            Some(Self::ByOperator)
-        } else if workload.replicas == 0 {
-            Some(Self::AfterScaleUp)
-        } else {
-            (!values.is_empty() && added_requests(values, pods) == *values).then_some(Self::Replaced)
+        let new_pods = Self::after_update(workload.reference.kind, workload.update_scope, workload.replicas);
+        let only_adds_requests = !values.is_empty() && added_requests(values, pods) == *values;
+        (!new_pods.has_pods() || new_pods == Self::ByOperator || only_adds_requests).then_some(new_pods)
+    }
+
+    /// What a new template does to the pods.
+    pub(crate) fn after_update(kind: WorkloadKind, scope: UpdateScope, replicas: u64) -> Self {
+        match (kind, scope) {
+            (WorkloadKind::CronJob, _) => Self::NextJob,
+            (WorkloadKind::Custom(_), _) => Self::ByOperator,
+            _ if replicas == 0 => Self::AfterScaleUp,
+            (WorkloadKind::Deployment, UpdateScope::None) => Self::AfterResume,
+            (WorkloadKind::StatefulSet | WorkloadKind::DaemonSet, UpdateScope::None) => Self::AfterDeletion,
+            (_, UpdateScope::FromOrdinal(first)) if u64::from(first) >= replicas => Self::AfterLowerPartition,
+            (_, UpdateScope::FromOrdinal(_)) => Self::ReplacedFromPartition,
+            // The scope of an Argo Rollout is that of its current update.
+            (_, UpdateScope::All | UpdateScope::None) => Self::Replaced,
         }
     }
 
     pub(crate) const fn replaces_pods(self) -> bool {
-        matches!(self, Self::Replaced | Self::ByOperator)
+        matches!(self, Self::Replaced | Self::ReplacedFromPartition | Self::ByOperator)
+    }
+
+    /// Whether pods keep running until something replaces them.
+    pub(crate) const fn has_pods(self) -> bool {
+        !matches!(self, Self::NextJob | Self::AfterScaleUp)
     }
 }
 
@@ -41,6 +59,16 @@ impl fmt::Display for NewPods {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Replaced => "the merge replaces the pods",
+            Self::ReplacedFromPartition => {
+                "the merge replaces the pods from the partition up, and the others get the values when you lower it"
+            }
+            Self::AfterDeletion => {
+                "the merge reaches no running pod: with OnDelete, each gets the values when you delete it"
+            }
+            Self::AfterResume => "the merge reaches no running pod: they get the values after `kubectl rollout resume`",
+            Self::AfterLowerPartition => {
+                "the merge reaches no running pod: they get the values when you lower the partition"
+            }
             Self::ByOperator => "the operator may replace the pods after the merge",
             Self::NextJob => "the next Job gets the values",
             Self::AfterScaleUp => "the pods get the values when it scales up",

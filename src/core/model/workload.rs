@@ -111,6 +111,14 @@ pub enum UpdateScope {
 }
 
 impl UpdateScope {
+    /// `strategy` is the type of an `updateStrategy`.
+    pub(crate) fn new(strategy: Option<&str>, partition: Option<u32>, is_paused: bool) -> Self {
+        if strategy == Some("OnDelete") || is_paused {
+            return Self::None;
+        }
+        partition.filter(|first| *first > 0).map_or(Self::All, Self::FromOrdinal)
+    }
+
     pub(crate) fn includes(self, pod_name: &str) -> bool {
         match self {
             Self::All => true,

@@ -91,7 +91,9 @@ impl Candidate {
         } else if self.pod_template.is_some() {
             NewPods::NextJob
         } else {
-            NewPods::Replaced
+            self.workload().map_or(NewPods::Replaced, |workload| {
+                NewPods::after_update(workload.reference.kind, workload.update_scope, workload.replicas)
+            })
         }
     }
 

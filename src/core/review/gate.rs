@@ -2,6 +2,7 @@
 
 use super::{Decision, Review, Untested};
 use crate::core::base::name_list::name_list;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::Objection;
@@ -76,11 +77,17 @@ impl Gate {
     pub(crate) fn warnings(self, review: &Review) -> Vec<String> {
         let untested =
             |prefix: &str| review.untested.iter().map(|what| format!("{prefix}: {what}")).collect::<Vec<_>>();
+        let effect = match review.new_pods {
+            None | Some(NewPods::Replaced) => "the merge replaces its pods".to_owned(),
+            Some(other) => other.to_string(),
+        };
         let mut warnings = match self {
             Self::Commit => return Vec::new(),
             Self::Deploy if review.checkout.is_deployed_branch() => return Vec::new(),
             Self::Rollout { .. } => untested("not rolled out"),
-            Self::Merge { .. } if review.may_restart => untested("the merge replaces its pods, with untested values"),
+            Self::Merge { .. } if review.new_pods.is_some_and(NewPods::has_pods) => {
+                untested(&format!("{effect}, with untested values"))
+            }
             Self::Merge { .. } | Self::Deploy => untested("the branch has untested values"),
         };
         let is_passed_over = self.action(review) == Action::Pass;
@@ -95,7 +102,7 @@ impl Gate {
             let values = format_values(&review.merged_early);
             warnings.push(format!("the template already has {values}, which no canary has validated"));
         }
-        warnings.extend(review.not_held.iter().map(|reason| format!("the merge replaces its pods: {reason}")));
+        warnings.extend(review.not_held.iter().map(|reason| format!("{effect}: {reason}")));
         if let Some(pinned) = &review.pinned {
             warnings.push(format!("its owner syncs revision {pinned}, so a merge deploys nothing"));
         }
@@ -104,7 +111,7 @@ impl Gate {
             warnings.extend(review.pin_violations.iter().cloned());
             if !review.other_changes.is_empty() && review.pinned.is_none() {
                 let fields = name_list(review.other_change_names(), MAX_FIELDS);
-                warnings.push(format!("the branch also changes {fields}, so the merge replaces its pods"));
+                warnings.push(format!("the branch also changes {fields}, so {effect}"));
             }
         }
         warnings

@@ -26,6 +26,7 @@ use self::facts::{BranchFacts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub(crate) use self::own_runs::{OwnRuns, Undo, may_await_merge};
 pub(crate) use self::retraction::Retraction;
+use super::model::new_pods::NewPods;
 use super::model::pod::PodView;
 use super::model::resources::{ContainerResources, Setting, Slot, contains_values};
 use super::model::workload::WorkloadView;
@@ -65,7 +66,8 @@ pub(crate) struct Review {
     pub not_held: Option<String>,
     checkout: Checkout,
     pinned: Option<String>,
-    may_restart: bool,
+    /// `None` for an object that is new or goes away.
+    new_pods: Option<NewPods>,
     unvalidated: Option<Unvalidated>,
     untested_cut: Option<Untested>,
     rejections: Vec<RejectedValues>,
@@ -113,7 +115,7 @@ impl Review {
             not_held: None,
             checkout: Checkout::default(),
             pinned: None,
-            may_restart: true,
+            new_pods: Some(NewPods::Replaced),
             unvalidated: None,
             untested_cut: None,
             rejections: Vec::new(),
@@ -148,10 +150,10 @@ impl Review {
         Self { pinned: None, ..review }
     }
 
-    /// For an object that is new or goes away, or whose running pods stay as they are.
+    /// `None` for an object that is new or goes away.
     #[must_use]
-    pub(crate) fn without_restart(self) -> Self {
-        Self { may_restart: false, ..self }
+    pub(crate) fn with_new_pods(self, new_pods: Option<NewPods>) -> Self {
+        Self { new_pods, ..self }
     }
 
     pub(crate) fn unreadable(reason: String) -> Self {
@@ -167,6 +169,7 @@ impl Review {
             other_changes,
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
+            new_pods: Some(branch.new_pods),
             ..review
         })
     }
@@ -231,7 +234,7 @@ impl Review {
             other_changes,
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
-            may_restart: workload.replicas > 0 || branch.new_replicas.is_some(),
+            new_pods: Some(if workload.replicas == 0 { NewPods::AfterScaleUp } else { branch.new_pods }),
             changes,
             target,
             untested,
@@ -268,8 +271,8 @@ impl Review {
     }
 
     /// Whether only a hold can keep the pods through the merge, now or after the canary.
-    pub(crate) const fn depends_on_hold(&self) -> bool {
-        self.may_restart
+    pub(crate) fn depends_on_hold(&self) -> bool {
+        self.new_pods.is_some_and(NewPods::has_pods)
             && self.pinned.is_none()
             && matches!(self.decision, Decision::NeedsCanary(_) | Decision::Validated)
     }
@@ -295,12 +298,22 @@ impl Review {
         names
     }
 
-    /// Whether the merge replaces the pods, also under `adopt`.
-    pub(crate) fn restarts(&self) -> bool {
+    /// What a merge without `adopt` does to the pods. `None` if it deploys nothing to them.
+    pub(crate) fn new_pods(&self) -> Option<NewPods> {
         let is_deployed_by_merge = self.pinned.is_none() && !matches!(self.checkout, Checkout::Merged { .. });
+        self.new_pods.filter(|_| is_deployed_by_merge)
+    }
+
+    /// Whether only new pods get the whole change, also under `adopt`.
+    pub(crate) fn needs_new_pods(&self) -> bool {
         let is_unheld =
             !self.untested.is_empty() || self.not_held.is_some() || self.decision == Decision::OutsideSelection;
-        self.may_restart && is_deployed_by_merge && (is_unheld || !self.other_changes.is_empty())
+        is_unheld || !self.other_changes.is_empty()
+    }
+
+    /// Whether the merge replaces pods, also under `adopt`.
+    pub(crate) fn restarts(&self) -> bool {
+        self.needs_new_pods() && self.new_pods().is_some_and(NewPods::replaces_pods)
     }
 }
 

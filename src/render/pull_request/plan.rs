@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Section, ValueRow, code, document, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
 use crate::core::preflight::branch::objection::Unvalidated;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -32,7 +33,7 @@ const ADVICE: &str =
     "\nTo undo them, run `kubectl kapr rollback TYPE/NAME -n NAMESPACE`; after a merge, also `commit` and `adopt`.\n";
 const BRANCH_ADVICE: &str = "\nTo keep more, edit the value. To make that last, also annotate the workload, as in \
     `kapr.dev/min: app=requests.cpu=500m`: a pin works on this branch. \
-    A merge without `kubectl kapr adopt` waits for no canary, and replaces the pods.\n";
+    A merge without `kubectl kapr adopt` waits for no canary";
 
 /// A shorter history cannot show that a nightly peak recurs.
 const MIN_HISTORY: Duration = Duration::from_hours(48);
@@ -67,10 +68,7 @@ pub(crate) fn markdown(
         refusals: Section::list("Refused"),
         risks: Section::list("Risks"),
         added_pods: Some(0),
-        values: Section {
-            afterword: [ADVICE, if branches.is_empty() { "" } else { BRANCH_ADVICE }].concat(),
-            ..Section::amounts()
-        },
+        values: Section { afterword: advice(branches), ..Section::amounts() },
         decisions: Section::list("Decisions"),
         outcomes: Section::list("Canary"),
         runs: Section {
@@ -102,6 +100,23 @@ pub(crate) fn markdown(
         text.add_checks(name, plan);
     }
     text.into_document(prices)
+}
+
+fn advice(branches: &[BranchReview]) -> String {
+    if branches.is_empty() {
+        return ADVICE.to_owned();
+    }
+
+    let objects = branches.iter().flat_map(|branch| &branch.objects);
+    let effects = objects.filter_map(|(_, review)| review.new_pods()).collect::<Vec<_>>();
+    let restarts = if !effects.contains(&NewPods::Replaced) {
+        ""
+    } else if effects.iter().all(|effect| *effect == NewPods::Replaced) {
+        ", and replaces the pods"
+    } else {
+        ", and replaces the pods unless this text says otherwise"
+    };
+    format!("{ADVICE}{BRANCH_ADVICE}{restarts}.\n")
 }
 
 fn name(object: &str, context: Option<&str>) -> String {
@@ -217,18 +232,27 @@ impl Text {
             Decision::CannotBeTested(_) => self.decisions.add(name, ["no canary can test this change"]),
             unusual => self.decisions.add(name, [unusual]),
         }
-        if review.restarts() && review.other_changes.is_empty() {
-            self.risks.add(name, ["the merge restarts its pods, even under `adopt`"]);
-        }
+        self.add_new_pods(name, review);
         self.risks.add(name, review.caveats());
-        if review.restarts() && !review.other_changes.is_empty() {
-            self.risks.add(
-                name,
-                [format!(
-                    "the merge restarts its pods, because it changes {}",
-                    name_list(review.other_change_names(), MAX_FIELDS)
-                )],
-            );
+    }
+
+    fn add_new_pods(&mut self, name: &str, review: &Review) {
+        let Some(new_pods) = review.new_pods() else { return };
+        let fields = name_list(review.other_change_names(), MAX_FIELDS);
+        match (new_pods, review.needs_new_pods()) {
+            (NewPods::Replaced, false) => {}
+            (NewPods::Replaced, true) if fields.is_empty() => {
+                self.risks.add(name, ["the merge restarts its pods, even under `adopt`"]);
+            }
+            (NewPods::Replaced, true) => {
+                self.risks.add(name, [format!("the merge restarts its pods, because it changes {fields}")]);
+            }
+            _ if !new_pods.has_pods() => {
+                self.decisions.add(name, [format!("the merge reaches no running pod: {new_pods}")]);
+            }
+            (_, true) if fields.is_empty() => self.risks.add(name, [new_pods]),
+            (_, true) => self.risks.add(name, [format!("the branch also changes {fields}, and {new_pods}")]),
+            (_, false) => self.decisions.add(name, [format!("without the canary and `adopt`, {new_pods}")]),
         }
     }
 

@@ -9,6 +9,7 @@ mod removal;
 mod resource_changes;
 pub(crate) mod settings;
 mod template;
+mod update;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -330,6 +330,7 @@ impl<'a> BranchReader<'a> {
             deployed_branch: deployed.branch.name(),
             pinned: deployed.pinned.clone(),
             new_replicas: head.replicas().filter(|new| base.and_then(Rendition::replicas) != Some(*new)),
+            new_pods: head.new_pods(base, query),
             has_own_commits: deployed.base != self.head,
             outside_containers: base.map(|base| base.changes_outside_containers(head)).unwrap_or_default(),
             other_changes: base.map_or_else(|| vec!["its whole manifest".into()], |base| base.other_changes(head)),

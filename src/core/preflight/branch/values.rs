@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::checkout::Checkout;
 use super::objection::Objection;
 use super::resource_change::ResourceChange;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::ValueTimelines;
@@ -38,6 +39,8 @@ pub struct BranchValues {
     pub has_own_commits: bool,
     /// Set if the branch changes the number of replicas.
     pub new_replicas: Option<u64>,
+    /// What a new template does to the pods, with the update strategy after the merge.
+    pub new_pods: NewPods,
     /// `--allow-one-way` lets a canary add a request.
     pub may_add_requests: bool,
 }
