@@ -1,5 +1,6 @@
 //! A plan, and the decisions and runs of its branch, as the text of a pull request.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Section, ValueRow, code, document, prose, total};
@@ -319,11 +320,24 @@ impl Text {
         self.risks.add(name, pod_messages(&report.plan));
         self.risks.add(name, report.side_effect_warnings(spec));
         self.notes.add(name, report.rollback_warning());
+        self.add_history_warnings(name, report);
+        self.notes.add(name, &report.input_warnings);
+    }
+
+    fn add_history_warnings(&mut self, name: &str, report: &PreflightReport) {
+        let mut containers = BTreeMap::<String, Vec<String>>::new();
         for history in &report.usage_history {
             let warnings = history.other_findings().into_iter().filter(|(is_warning, _)| *is_warning);
-            self.risks.add(name, warnings.map(|(_, message)| format!("container {}: {message}", history.container)));
+            for (_, message) in warnings {
+                containers.entry(message).or_default().push(code(&history.container));
+            }
         }
-        self.notes.add(name, &report.input_warnings);
+        // The container belongs to the subject, so that equal messages share a line.
+        for (message, names) in containers {
+            let holds_for_all = names.len() == report.usage_history.len();
+            let subject = if holds_for_all { name.to_owned() } else { format!("{name} ({})", names.join(", ")) };
+            self.risks.add(&subject, [message]);
+        }
     }
 
     fn add_checks(&mut self, name: &str, PlannedRun { spec, report, .. }: &PlannedRun<'_>) {
