@@ -72,7 +72,7 @@ impl From<&WorkloadRef> for ChangedObject {
 }
 
 impl ChangedObject {
-    fn label(&self) -> String {
+    pub(super) fn label(&self) -> String {
         format!("{}/{}", self.kind.to_lowercase(), self.name)
     }
 

@@ -9,6 +9,8 @@ use super::json::{self, JsonPath, items, key, last_key, string};
 use crate::core::model::operator_fields::{OperatedContainer, Step};
 use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::branch::resource_change::requests_change;
+use crate::core::status::report::RequestsChange;
 use crate::manifest::path::{Segment, dotted};
 
 /// What a custom resource configures.
@@ -36,6 +38,23 @@ impl Operated {
 
         let block = blocks.pop().and_then(|path| translate(&path, known, rendered, container));
         block.ok_or_else(|| PlacementError::NoBlock { owner, container: container.to_owned() })
+    }
+
+    /// What a change of the custom resource means for the requests of all pods of the workload.
+    pub(crate) fn requests_change(&self, live: &Value, before: &Value, after: &Value) -> RequestsChange {
+        let scheduled = self.workload["status"]["desiredNumberScheduled"].as_u64();
+        let pods = self.workload["spec"]["replicas"].as_u64().or(scheduled).unwrap_or(1);
+
+        let mut total = RequestsChange::default();
+        for container in running_containers(&self.workload) {
+            let running = json::container_resources(&self.workload, container).unwrap_or_default();
+            let [old, new] = [before, after].map(|rendered| match self.block(live, rendered, container) {
+                Ok(path) => running.overlaid(&json::resources(json::get(rendered, &path)).with_implied_requests()),
+                Err(_) => running,
+            });
+            total = total.plus(requests_change(&old, &new, pods));
+        }
+        total
     }
 
     /// The other containers that may have the same block.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::deployed::{Deployed, Problem};
+use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
 use super::{MAX_NAMES, hold};
@@ -54,7 +55,7 @@ pub(crate) struct Survey {
     /// The workloads whose source is in the repository and unchanged.
     pub(super) untouched: Vec<WorkloadRef>,
     /// The sources of `CronJob`s and custom resources that the branch touches.
-    other_sources: Vec<BranchSource>,
+    other_sources: Vec<OtherSource>,
     /// The other objects that the merge changes.
     pub(super) outside: BTreeMap<RenderedObject, ObjectChange>,
     /// Set if all of a namespace is selected, and so also its objects of other kinds.
@@ -92,9 +93,9 @@ impl Survey {
             Box::pin(self.read(session, reader, workload)).await?;
         }
         if let Some(namespace) = self.namespace.clone() {
-            for source in Box::pin(reader.other_sources(&namespace)).await? {
-                self.add_deployed(&source.deployed);
-                self.other_sources.push(source);
+            for other in Box::pin(reader.other_sources(&namespace)).await? {
+                self.add_deployed(&other.source.deployed);
+                self.other_sources.push(other);
             }
         }
         // All workloads may be an operator's.
@@ -160,7 +161,8 @@ impl Survey {
         for deployed in &self.deployed {
             self.outside.extend(reader.changed_objects(deployed).await?);
         }
-        let sources = self.touched.iter().map(|touched| &*touched.source).chain(&self.other_sources);
+        let others = self.other_sources.iter().map(|other| &other.source);
+        let sources = self.touched.iter().map(|touched| &touched.source).chain(others);
         for (object, change) in sources.flat_map(|source| &source.objects) {
             let is_known = |(known, own): (&RenderedObject, &ObjectChange)| {
                 known.kind == object.kind && known.name == object.name && own == change
@@ -265,7 +267,7 @@ impl Survey {
         let decided = self.other_objects().filter(|(_, review)| !review.untested.is_empty());
         let mut checked = decided.filter_map(|(object, _)| object.source).collect::<BTreeSet<_>>();
         checked.extend(self.touched.iter().flat_map(|touched| touched.source.rendered_files.clone()));
-        checked.extend(self.other_sources.iter().flat_map(|source| source.rendered_files.clone()));
+        checked.extend(self.other_sources.iter().flat_map(|other| other.source.rendered_files.clone()));
         let mut files = BTreeSet::new();
         for deployed in &self.deployed {
             for file in deployed.changed.difference(&checked) {
@@ -284,7 +286,12 @@ impl Survey {
             let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == kind);
             let review = match change {
                 ObjectChange::Changed(resources) if may_be_selected && !is_resizable => {
-                    Review::not_resizable(resources).unwrap_or_else(Review::outside_selection)
+                    // Another environment may have a namesake, which frees nothing here.
+                    let review = match self.other_sources.iter().find(|other| other.renders(object)) {
+                        Some(live) => Review::of_other_kind(resources, live.requests),
+                        None => Review::not_resizable(resources),
+                    };
+                    review.unwrap_or_else(Review::outside_selection)
                 }
                 ObjectChange::Changed(_) | ObjectChange::Added | ObjectChange::Removed => Review::outside_selection(),
             };

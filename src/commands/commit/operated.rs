@@ -11,6 +11,7 @@ use crate::cluster::resources::other_pods::cron_jobs;
 use crate::commands::branch::workloads_in;
 use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;
 use crate::repository::live::LiveSource;
 use crate::repository::operated::Operated;
@@ -74,6 +75,13 @@ impl CustomResource {
             json!({"apiVersion": reference.kind.api_version(), "kind": reference.kind.name(), "metadata": metadata})
         });
         with_owners(session, cluster_id, object).await
+    }
+
+    /// What a change of its manifest means for the requests of its pods. `None` if it is not known to reach any.
+    pub(crate) fn requests_change(&self, before: &Value, after: &Value) -> Option<RequestsChange> {
+        let live = self.owner.object.as_ref().unwrap_or(before);
+        let changes = self.workloads.iter().map(|own| self.operating(own.clone()).requests_change(live, before, after));
+        changes.filter(|change| change.before != change.after).reduce(RequestsChange::plus)
     }
 
     pub(super) fn operating(&self, workload: Value) -> Operated {

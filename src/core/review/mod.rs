@@ -34,7 +34,7 @@ use super::preflight::in_place::Obstacle;
 use super::preflight::next_pod;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::{Objection, RejectedValues, Unvalidated};
-use crate::core::preflight::branch::resource_change::ResourceChange;
+use crate::core::preflight::branch::resource_change::{ResourceChange, requests_change};
 use crate::core::preflight::branch::values::defaulted;
 use crate::core::preflight::branch::values::{BranchValues, OtherChange};
 use crate::core::record::evidence::recheck::UnhealthyPod;
@@ -139,6 +139,20 @@ impl Review {
         let untested_cut = changes.iter().find(|change| change.is_cut()).cloned().map(Untested::NotResizable);
         let review = Self::new(Decision::CannotBeTested(untested.first()?.clone()));
         Some(Self { untested, untested_cut, ..review })
+    }
+
+    /// The same, with the values, for a `CronJob` or a custom resource. Without the `requests` of its pods, each block
+    /// counts once.
+    pub(crate) fn of_other_kind(changes: &[ResourceChange], requests: Option<RequestsChange>) -> Option<Self> {
+        let mut review = Self::not_resizable(changes)?;
+        for (index, ResourceChange { place, before, after }) in changes.iter().enumerate() {
+            let is_unique = changes.iter().filter(|other| other.place == *place).count() == 1;
+            let name = if is_unique { place.clone() } else { format!("{place} {}", index + 1) };
+            review.before.insert(name.clone(), *before);
+            review.after.insert(name, *after);
+            review.requests = review.requests.plus(requests_change(before, after, 1));
+        }
+        Some(Self { requests: requests.unwrap_or(review.requests), ..review })
     }
 
     /// Adds to a workload's review, if it has one, that it gets a revision which may have any cut.

@@ -153,7 +153,9 @@ impl Text {
         let context = branch.context.as_deref();
         self.risks.add("The branch", &branch.warnings);
         for (object, review) in &branch.objects {
-            let name = &name(&object.to_string(), context);
+            // Only an object of the selection has values, and it needs no file to tell it apart.
+            let label = if review.after.is_empty() { object.to_string() } else { object.label() };
+            let name = &name(&label, context);
             let is_own = |plan: &&PlannedRun<'_>| {
                 plan.context == context && ChangedObject::from(&plan.spec.recommendation.workload) == *object
             };
@@ -166,7 +168,7 @@ impl Text {
             if review.before != review.after && !is_refused {
                 self.add_to_total(review.requests, plan);
             }
-            self.add_changes(name, review, usage, branch.reasons.get(&object.to_string()).map_or(&[], Vec::as_slice));
+            self.add_changes(name, review, usage, branch.reasons.get(&label).map_or(&[], Vec::as_slice));
         }
         for unchecked in &branch.not_checked {
             if unchecked.mentions_resources {

@@ -1,6 +1,6 @@
 //! Reads what HEAD, its merge base and the deployed branch give a workload. It reads commits, not the work tree.
 
-mod others;
+pub(super) mod others;
 pub(super) mod owners;
 mod proposals;
 mod readable;
@@ -76,6 +76,9 @@ pub(crate) struct BranchSource {
     pub rendered_files: BTreeSet<String>,
     /// The changes of all objects that it renders.
     pub objects: BTreeMap<RenderedObject, ObjectChange>,
+    /// The object at the merge base, and at HEAD. `null` where it is not rendered.
+    before: Value,
+    after: Value,
 }
 
 impl<'a> BranchReader<'a> {
@@ -245,6 +248,7 @@ impl<'a> BranchReader<'a> {
     ) -> CommandResult<Box<BranchSource>> {
         let objects = base.map(|base| base.object_changes(&head)).unwrap_or_default();
         let shared_with = self.changed_environments(query, &deployed, &head).await?;
+        let before = base.map(Rendition::manifest).cloned().unwrap_or_default();
         let earlier = base.cloned();
         let changed = deployed.changed.clone();
         let at_base = self
@@ -256,6 +260,8 @@ impl<'a> BranchReader<'a> {
                 files: committed.inputs_of(&head),
                 inputs: committed.inputs_of(&head),
                 rendered_files: &committed.rendered_files(&head, &deployed.changed) | &at_base.unwrap_or_default(),
+                before,
+                after: head.manifest().clone(),
                 unverified: head.unverified,
                 values,
                 deployed,

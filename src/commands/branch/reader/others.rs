@@ -4,26 +4,48 @@ use std::sync::Arc;
 
 use super::{BranchReader, BranchSource, Reading};
 use crate::commands::commit::operated::{CustomResource, cron_jobs_in};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;
 use crate::repository::committed::SourceQuery;
+use crate::repository::committed::objects::RenderedObject;
+
+pub(crate) struct OtherSource {
+    pub reference: WorkloadRef,
+    pub source: Box<BranchSource>,
+    /// Of the running pods.
+    pub requests: Option<RequestsChange>,
+}
+
+impl OtherSource {
+    pub(crate) fn renders(&self, object: &RenderedObject) -> bool {
+        object.may_be(&self.reference)
+            && (self.source.objects.contains_key(object) || self.source.inputs.contains(&object.source))
+    }
+}
 
 impl BranchReader<'_> {
     /// Those that the branch touches. The files of one that cannot be read remain among the unchecked ones.
-    pub(crate) async fn other_sources(&self, namespace: &str) -> CommandResult<Vec<BranchSource>> {
-        let mut readings = Vec::new();
-        for cron_job in cron_jobs_in(self.session, namespace).await {
+    pub(crate) async fn other_sources(&self, namespace: &str) -> CommandResult<Vec<OtherSource>> {
+        let mut sources = Vec::new();
+        for reference in cron_jobs_in(self.session, namespace).await {
             // A role of an earlier release may list CronJobs, but not get one.
-            if self.session.cluster.manifest(&cron_job).await.is_ok() {
-                readings.push(Box::pin(self.read(&cron_job, false)).await?);
+            if self.session.cluster.manifest(&reference).await.is_ok()
+                && let Reading::Read(source) = Box::pin(self.read(&reference, false)).await?
+            {
+                sources.push(OtherSource { reference, source, requests: None });
             }
         }
-        for resource in CustomResource::all(self.session, namespace).await.unwrap_or_default() {
-            let live = resource.source(self.session, self.cluster_id.as_deref()).await;
-            let query = SourceQuery { workload: resource.reference().clone(), live, options: self.options.clone() };
-            readings.push(Box::pin(self.read_source(Arc::new(query), false)).await?);
-        }
 
-        let source = |reading| if let Reading::Read(source) = reading { Some(*source) } else { None };
-        Ok(readings.into_iter().filter_map(source).collect())
+        for resource in CustomResource::all(self.session, namespace).await.unwrap_or_default() {
+            let reference = resource.reference().clone();
+            let live = resource.source(self.session, self.cluster_id.as_deref()).await;
+            let query = SourceQuery { workload: reference.clone(), live, options: self.options.clone() };
+            if let Reading::Read(source) = Box::pin(self.read_source(Arc::new(query), false)).await? {
+                let requests = resource.requests_change(&source.before, &source.after);
+                sources.push(OtherSource { reference, source, requests });
+            }
+        }
+        Ok(sources)
     }
 }
