@@ -15,13 +15,8 @@ on:
   pull_request_review:
     types: [submitted]
 
-permissions:
-  contents: write
-  pull-requests: write
-  # To tell running checks from failed ones.
-  actions: read
-  checks: read
-  statuses: read
+# Each job names its own.
+permissions: {}
 
 env:
   # Separated by spaces. Each gets its own pull request.
@@ -118,6 +113,9 @@ jobs:
       GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
     runs-on: self-hosted
     environment: propose
+    permissions:
+      contents: write
+      pull-requests: write
     # A group spans the repository, and a new job cancels the one that waits in it. So each namespace has its own.
     concurrency: right-size/${{ matrix.namespace }}
     steps:
@@ -172,6 +170,13 @@ jobs:
       GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
     runs-on: self-hosted
     environment: production
+    permissions:
+      contents: write
+      pull-requests: write
+      # To tell running checks from failed ones.
+      actions: read
+      checks: read
+      statuses: read
     concurrency: right-size/${{ needs.select.outputs.namespace }}
     steps:
     - uses: actions/checkout@v5
