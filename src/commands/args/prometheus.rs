@@ -11,7 +11,6 @@ use crate::commands::environment;
 use crate::core::analysis::sigv4::SigV4;
 use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
 use crate::error::{CommandError, CommandResult};
-use crate::render::term::text::shell_quote;
 
 /// Prometheus connection flags.
 #[derive(Args, Clone, Debug, Default)]
@@ -129,12 +128,11 @@ fn parse_pair(text: &str) -> Result<(String, String), String> {
 }
 
 impl PrometheusFlags {
-    /// The flag for a suggested command. `None` unless it is only a URL without credentials.
+    /// The flags for a suggested command. A path may be a secret, unless the server asks for a signature.
     pub(crate) fn repeated(&self) -> Option<String> {
         let url = self.prometheus_url.as_ref()?;
-        let is_only_flag = self.source()? == PrometheusSource { url: Some(url.clone()), ..PrometheusSource::default() };
-        let has_only_host = !url.contains(['@', '?', '#']) && url.trim_end_matches('/').matches('/').count() == 2;
-        (is_only_flag && has_only_host).then(|| format!(" --prometheus-url {}", shell_quote(url)))
+        let has_only_host = url.trim_end_matches('/').matches('/').count() == 2;
+        self.source()?.as_url_flag().filter(|_| has_only_host || self.prometheus_sigv4.is_some())
     }
 
     /// `None` if no flag was given.

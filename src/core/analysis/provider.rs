@@ -28,7 +28,7 @@ impl ClusterFacts<'_> {
         let region = or_placeholder(region.or(self.node_region()), "REGION");
         Some(format!(
             "for Amazon Managed Service for Prometheus, with an ID from `aws amp list-workspaces --region {region}`: \
-             --prometheus-url https://aps-workspaces.{region}.amazonaws.com/workspaces/ID --prometheus-sigv4"
+             `--prometheus-url https://aps-workspaces.{region}.amazonaws.com/workspaces/ID --prometheus-sigv4`"
         ))
     }
 
@@ -43,8 +43,8 @@ impl ClusterFacts<'_> {
         let project = or_placeholder(from_node.or(from_context), "PROJECT");
         Some(format!(
             "for Google's Managed Service for Prometheus: \
-             --prometheus-url https://monitoring.googleapis.com/v1/projects/{project}/location/global/prometheus \
-             --prometheus-token-command 'gcloud auth print-access-token'"
+             `--prometheus-url https://monitoring.googleapis.com/v1/projects/{project}/location/global/prometheus \
+             --prometheus-token-command 'gcloud auth print-access-token'`"
         ))
     }
 
@@ -57,8 +57,8 @@ impl ClusterFacts<'_> {
         let region = or_placeholder(region.or(self.node_region()), "REGION");
         Some(format!(
             "for an Azure Monitor workspace, with its query endpoint from `az monitor account list`: \
-             --prometheus-url https://WORKSPACE.{region}.prometheus.monitor.azure.com --prometheus-token-command \
-             'az account get-access-token --resource https://prometheus.monitor.azure.com --query accessToken -o tsv'"
+             `--prometheus-url https://WORKSPACE.{region}.prometheus.monitor.azure.com --prometheus-token-command \
+             'az account get-access-token --resource https://prometheus.monitor.azure.com --query accessToken -o tsv'`"
         ))
     }
 

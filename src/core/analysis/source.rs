@@ -66,12 +66,26 @@ pub struct PrometheusSource {
 }
 
 impl PrometheusSource {
-    /// ` --prometheus-url URL`, if that is the only setting and the URL has neither a secret nor anything to quote.
+    /// ` --prometheus-url URL`, with its signature and labels. `None` with any other setting, or if the URL may have a
+    /// secret or needs quotes.
     pub(crate) fn as_url_flag(&self) -> Option<String> {
-        let url = self.url.as_ref()?;
-        let is_plain = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/.-_".contains(c));
-        let is_only_setting = *self == Self { url: self.url.clone(), metric_set: self.metric_set, ..Self::default() };
-        (is_plain && is_only_setting).then(|| format!(" --prometheus-url {url}"))
+        let Self { url, sigv4, labels, metric_set, .. } = self.clone();
+        if *self != (Self { url, sigv4, labels, metric_set, ..Self::default() }) {
+            return None;
+        }
+
+        let url =
+            self.url.as_ref().filter(|url| url.chars().all(|c| c.is_ascii_alphanumeric() || ":/.-_".contains(c)))?;
+        let mut flags = vec![format!(" --prometheus-url {url}")];
+        flags.extend(self.sigv4.as_ref().map(ToString::to_string));
+        for (name, value) in &self.labels {
+            flags.push(format!(
+                "--prometheus-label {}={}",
+                shlex::try_quote(name).ok()?,
+                shlex::try_quote(value).ok()?
+            ));
+        }
+        Some(flags.join(" "))
     }
 
     pub fn naming(&self) -> Naming {
@@ -266,6 +280,18 @@ mod tests {
     fn only_a_plain_url_is_repeated_in_a_suggestion(#[case] url: &str, #[case] want: Option<&str>) {
         let source = PrometheusSource { url: Some(url.to_owned()), ..PrometheusSource::default() };
         assert_eq!(source.as_url_flag().as_deref(), want);
+    }
+
+    #[test]
+    fn a_suggestion_keeps_the_signature_and_the_labels() {
+        let source = PrometheusSource {
+            url: Some("http://prom".to_owned()),
+            sigv4: "eu-west-1".parse().ok(),
+            labels: [("cluster".to_owned(), "a b".to_owned())].into(),
+            ..PrometheusSource::default()
+        };
+        let want = " --prometheus-url http://prom --prometheus-sigv4=eu-west-1 --prometheus-label cluster='a b'";
+        assert_eq!(source.as_url_flag().unwrap(), want);
     }
 
     #[test]
