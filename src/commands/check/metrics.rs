@@ -10,10 +10,13 @@ use crate::cluster::resources::provider;
 use crate::cluster::service_client::ServiceClient;
 use crate::commands::args::prometheus::PrometheusFlags;
 use crate::commands::environment::{self, Scope};
+use crate::core::analysis::clusters::MixedClusters;
 use crate::core::analysis::evaluator::{NAMES, evaluators};
+use crate::core::analysis::metric_names::MEMORY;
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::preflight::query_range;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::series::{Evaluation, HistoryQuery};
 use crate::core::analysis::source::PrometheusSource;
 use crate::engine::preflight::{find_http_source, skew};
 use crate::metrics::{Metrics as _, MetricsError, Prometheus, detect, discover};
@@ -87,6 +90,10 @@ async fn available_metrics_check(
     let server = server.for_namespace(namespace, &source.naming());
     let selector = SeriesSelector { scope, source, lookback: query_range(&policy) };
 
+    if let Some(mixed) = mixed_clusters(&server, &selector, now).await {
+        return Check::warn(ID, sanitize(&mixed.to_string()).into_owned(), "without that, a rollout may be refused");
+    }
+
     let (mut available, mut unavailable) = (Vec::new(), Vec::new());
     // Evaluators without fixed metric names are skipped. HTTP metrics are checked below.
     for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.required_metrics().is_empty()) {
@@ -120,6 +127,14 @@ async fn available_metrics_check(
     let text =
         format!("Prometheus has pod metrics{set} in namespace {namespace} for {}{missing}", available.join(", "));
     Check::pass(ID, sanitize(&text).into_owned())
+}
+
+/// Whether some pods have namesakes in another cluster. The queries of the evaluators report a failing server.
+async fn mixed_clusters(server: &Prometheus, selector: &SeriesSelector<'_>, now: Timestamp) -> Option<MixedClusters> {
+    let query = HistoryQuery { expression: selector.select(MEMORY), evaluation: Evaluation::At(now) };
+    let series = server.history_query(&query).await.ok()?.series;
+    let labels = series.iter().map(|one| &one.labels).collect::<Vec<_>>();
+    MixedClusters::now(&labels, &labels.iter().map(|one| &*one.pod).collect())
 }
 
 async fn naming_hint(connection: &Connection) -> String {

@@ -30,7 +30,7 @@ impl Coverage {
                 "check that the pods have run, and that the server, its tenant and --prometheus-label are those of this cluster"
             }
             Self::NoKnownMetrics => {
-                "use a server with the metrics of cAdvisor, OpenTelemetry's kubelet receiver or GKE; if they have other labels for the namespace, pod and container, pass --prometheus-label-names"
+                "use a server with the metrics of cAdvisor, OpenTelemetry's kubelet receiver or GKE; if they have other labels for the namespace, pod and container, pass --prometheus-label-names; an OTLP receiver must promote those three attributes"
             }
         }
     }

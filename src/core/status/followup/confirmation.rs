@@ -9,7 +9,7 @@ use super::case::Case;
 use super::cause::{AT_REQUEST, NEAR_WHILE_THRASHING};
 use super::windows::{Sample, Sides, length, worst};
 use super::{BASELINE, Finding, HoursAbove, Missing};
-use crate::core::analysis::metric_names::{CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED, RESTARTS};
+use crate::core::analysis::metric_names::{CFS_PERIODS, CPU, CPU_WAITING, LAST_TERMINATION, MEMORY, MEMORY_STALLED};
 use crate::core::analysis::usage::{MIN_HISTORY, Signal};
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::ContainerState;
@@ -202,7 +202,7 @@ impl Case<'_> {
         }
         let may_kill = key == ResourceKey::LimitsMemory || (key == ResourceKey::RequestsMemory && hours_above > 0);
         if may_kill && self.usage.summary(&self.cut.slot.container).oom_kills.is_none() {
-            missing.push(Missing::Series { metric: RESTARTS });
+            missing.push(Missing::Series { metric: LAST_TERMINATION });
         }
         missing
     }
