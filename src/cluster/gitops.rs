@@ -1,6 +1,7 @@
 //! Best-effort reads that locate a workload's source: Argo CD and Flux objects, Helm's release Secret, and the cluster
 //! ID. A missing permission or kind is not an error, because the repository usually has the same information.
 
+use std::collections::BTreeSet;
 use std::io::Read as _;
 
 use base64::Engine as _;
@@ -53,6 +54,18 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
         "manifest": release["manifest"],
     });
     Some(json!({"chart": chart, "config": release["config"], "installed": installed}))
+}
+
+/// The names of the releases in the cluster, or else in the command's namespace. Only metadata is read.
+pub(crate) async fn release_names(connection: &Connection) -> BTreeSet<String> {
+    let client = &connection.read;
+    let deployed = ListParams::default().labels("owner=helm,status=deployed");
+    for api in [Api::<Secret>::all(client.clone()), Api::namespaced(client.clone(), &connection.namespace)] {
+        if let Ok(secrets) = api.list_metadata(&deployed).await {
+            return secrets.items.into_iter().filter_map(|secret| secret.metadata.labels?.remove("name")).collect();
+        }
+    }
+    BTreeSet::new()
 }
 
 /// A deployed Helm release with what it has rendered. It may contain secrets: never show or store it.

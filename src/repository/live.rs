@@ -1,5 +1,6 @@
 //! The live objects that identify a workload's source: the workload, its Argo CD or Flux owners and its Helm release.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::Value;
@@ -102,6 +103,8 @@ pub struct LiveSource {
     pub owners: Vec<Value>,
     /// The deployed Helm release, decoded from its Secret.
     pub release: Option<Value>,
+    /// Those of all releases, as far as they are known. They show which values files belong to other charts.
+    pub release_names: BTreeSet<String>,
     /// Identifies the cluster in `.kapr.yaml`.
     pub cluster: String,
     /// The kubeconfig context, to compare with those that scripts name.

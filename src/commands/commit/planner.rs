@@ -360,6 +360,9 @@ pub(super) async fn with_owners(session: &Session, cluster_id: Option<&str>, obj
     if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| may_be_helm) {
         live.release = gitops::helm_release(&session.connection, namespace, name).await;
     }
+    if live.release.is_some() && owner.is_none() {
+        live.release_names = session.cluster.release_names(&session.connection).await;
+    }
     live
 }
 

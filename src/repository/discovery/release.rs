@@ -2,6 +2,7 @@
 //! the files and `--set` flags that they came from.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -73,12 +74,9 @@ impl<'a> InstalledValues<'a> {
         self.equals(&InstalledValues { snapshot, config: self.config }.values_of(file), desired)
     }
 
-    /// Narrows the matching `files`. Sparse ones look alike, even those of different charts.
-    pub(crate) fn keep_likeliest(&self, files: &mut Vec<&'a str>, release: &str, desired: &ContainerResources) {
+    /// Keeps those of the matching `files` that have exactly the installed values, if any has.
+    pub(crate) fn prefer_equal(&self, files: &mut Vec<&'a str>, desired: &ContainerResources) {
         prefer(files, |file| self.is_equal_file(file, desired) || self.equals(&self.values_of(file), desired));
-
-        let named = files.iter().copied().filter(|file| is_named_after(file, release)).collect::<Vec<_>>();
-        files.retain(|file| named.contains(file) || !named.iter().any(|own| is_counterpart(file, own, release)));
     }
 
     /// For a release without values. Any empty file equals those, so it must be named after the release. It may have got
@@ -163,19 +161,19 @@ impl<'a> InstalledValues<'a> {
     }
 }
 
-/// Whether a path has the name as a whole word.
+/// As `web/values.yaml`, `web.yaml`, `web.values.yaml`, `web-values.yaml` and `values-web.yaml` are after `web`.
 fn is_named_after(file: &str, name: &str) -> bool {
-    file.match_indices(name).any(|(start, _)| {
-        !file[..start].ends_with(char::is_alphanumeric)
-            && !file[start + name.len()..].starts_with(char::is_alphanumeric)
-    })
+    file.split(['/', '.']).any(|part| part.trim_start_matches("values-").trim_end_matches("-values") == name)
 }
 
-/// Whether `file` has another word where `own` has the name, as `apps/dex/values.yaml` for `apps/kong/values.yaml`.
-fn is_counterpart(file: &str, own: &str, name: &str) -> bool {
-    let before = own.split(name).next().unwrap_or_default();
-    let after = own.rsplit(name).next().unwrap_or_default();
-    file.starts_with(before) && file.ends_with(after) && file.matches('/').count() == own.matches('/').count()
+/// Sparse values files look alike, even those of different charts. For release `kong`, this drops `apps/dex/values.yaml`
+/// if `dex` is a release too, and `apps/kong/values.yaml` is among the files.
+pub(crate) fn drop_files_of_other_releases(files: &mut Vec<&str>, release: &str, all: &BTreeSet<String>) {
+    let mut of_others = BTreeSet::new();
+    for own in files.iter().filter(|file| is_named_after(file, release)) {
+        of_others.extend(all.iter().filter(|other| *other != release).map(|other| own.replace(release, other)));
+    }
+    files.retain(|file| !of_others.contains(*file));
 }
 
 /// Whether a YAML text holds Kubernetes objects, as opposed to Helm values.

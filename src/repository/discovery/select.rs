@@ -10,7 +10,7 @@ use super::catalog::{Catalog, DeclaredOwner};
 use super::distance::{contradictions, is_closer_to_base};
 use super::owner::{application_sources, override_files, repository_name};
 use super::pipeline::{Pipeline, ResolvedPipeline};
-use super::release::InstalledValues;
+use super::release::{InstalledValues, drop_files_of_other_releases};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::PlacementOptions;
@@ -128,6 +128,7 @@ impl<'a> Lookup<'a> {
             return Err(PlacementError::Unconfirmed { workload, origin, reason });
         }
         let unverified_reason = unverified_reason.or_else(|| self.label_mismatch(&selected));
+        let unverified_reason = unverified_reason.or_else(|| self.found_only_by_name(&selected.resolved.leaf));
         Ok(CandidateSource { unverified_reason, ..selected })
     }
 
@@ -218,6 +219,14 @@ impl<'a> Lookup<'a> {
         let is_weak_guess = explicit.is_none() && installed.is_weak_match(&values);
         (!installed.matches(&values) || is_weak_guess)
             .then(|| format!("the values of the installed release differ from {file}"))
+    }
+
+    /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.
+    fn found_only_by_name(&self, leaf: &Build) -> Option<String> {
+        let installed = self.installed_values().filter(|installed| leaves(installed.config).is_empty())?;
+        let Build::Helm(HelmBuild { files, helmfile: None, .. }) = leaf else { return None };
+        let file = files.last().filter(|file| !installed.is_equal_file(file, self.desired))?;
+        Some(format!("the installed release has none of the values of {file}"))
     }
 
     /// Names a base that matches the live workload better than the selected overlay. The base may have been applied
@@ -392,7 +401,8 @@ impl<'a> Lookup<'a> {
         let mut files =
             if has_values { installed.matching_files() } else { installed.empty_files(self.release_name()) };
         if self.options.file.is_none() {
-            installed.keep_likeliest(&mut files, self.release_name(), self.desired);
+            drop_files_of_other_releases(&mut files, self.release_name(), &self.live.release_names);
+            installed.prefer_equal(&mut files, self.desired);
         }
         files.into_iter().map(|file| self.helm_build(file)).collect()
     }
