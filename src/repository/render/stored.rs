@@ -135,6 +135,17 @@ impl Renderer {
             Err(cause) => cause,
         };
 
+        self.find_whole(snapshot, stored, cause).or_else(|reason| {
+            // A chart that declares no dependency usually renders its own workloads without its bundled subcharts.
+            let own_part = stored.dependencies().is_empty().then(|| self.assemble(stored).ok()).flatten();
+            let Some(mut own_part) = own_part else { return Err(reason) };
+            own_part.incomplete_reason = Some(reason);
+            Ok(own_part)
+        })
+    }
+
+    /// Searches the user's repositories. `cause` is why the stored chart does not do.
+    fn find_whole(&self, snapshot: Snapshot<'_>, stored: StoredRelease<'_>, cause: String) -> Result<Unpacked, String> {
         let chart = format!("chart {} {}", stored.name(), stored.version());
         if self.tools.is_offline {
             return Err(format!("the release lacks the subcharts of {chart}, and --offline is set"));

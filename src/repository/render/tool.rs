@@ -57,6 +57,8 @@ const DOWNLOAD_CAUSES: &Causes = &[
     ("x509: ", "the server's certificate is not trusted; set SSL_CERT_FILE, or pass --ca-file to `helm repo add`"),
     ("dial tcp", UNREACHABLE),
     ("proxyconnect", UNREACHABLE),
+    ("Get \"http", UNREACHABLE),
+    ("Head \"http", UNREACHABLE),
 ];
 
 #[derive(Clone, Debug)]
