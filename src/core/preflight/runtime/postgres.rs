@@ -10,6 +10,8 @@ use crate::core::model::workload::WorkloadRef;
 
 const SETTING: &str = "shared_buffers";
 
+const UNITS: [(&str, u64); 5] = [("kB", 1 << 10), ("MB", 1 << 20), ("GB", 1 << 30), ("TB", 1 << 40), ("B", 1)];
+
 /// The unit of a bare number.
 const BLOCK_BYTES: u64 = 8192;
 
@@ -20,10 +22,13 @@ const CLUSTER_CONTAINER: &str = "postgres";
 pub(super) fn heap(command: &Command) -> Option<Heap> {
     let line = command.words.join(" ");
     let words = loose_words(&line).flat_map(|word| word.split('=')).filter(|word| !word.is_empty()).collect::<Vec<_>>();
-    let pair = words.windows(2).rfind(|pair| {
-        pair[0].trim_start_matches("-c").trim_start_matches('-').replace('-', "_").eq_ignore_ascii_case(SETTING)
+    let position = words.iter().rposition(|word| {
+        word.trim_start_matches("-c").trim_start_matches('-').replace('-', "_").eq_ignore_ascii_case(SETTING)
     })?;
-    Some(buffers(pair[1]))
+
+    let number = words.get(position + 1)?;
+    let unit = words.get(position + 2).filter(|word| UNITS.iter().any(|(unit, _)| unit == *word));
+    Some(buffers(&format!("{number}{}", unit.unwrap_or(&""))))
 }
 
 /// The Cluster of `CloudNativePG` that owns a pod.
@@ -46,7 +51,6 @@ fn buffers(text: &str) -> Heap {
 
 /// `1GB`, `512 MB`, `1.5GB`, `16384`. All units are binary.
 fn size(text: &str) -> Option<u64> {
-    const UNITS: [(&str, u64); 5] = [("kB", 1 << 10), ("MB", 1 << 20), ("GB", 1 << 30), ("TB", 1 << 40), ("B", 1)];
     let unit = UNITS.iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)));
     let (number, factor) = unit.unwrap_or((text, BLOCK_BYTES));
 

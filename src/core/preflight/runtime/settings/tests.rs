@@ -254,6 +254,7 @@ fn the_config_map_of_every_variable_is_read() {
 #[case::no_heap_option(&[("JAVA_OPTS", "-Dfile.encoding=UTF-8")], &[], "")]
 #[case::redis(&[], &["redis-server", "--maxmemory", "2gb", "--maxmemory-policy", "allkeys-lru"], "--maxmemory: 2Gi")]
 #[case::postgres(&[], &["postgres", "-c", "shared_buffers=1.5GB"], "shared_buffers: 1536Mi")]
+#[case::postgres_with_a_space(&[], &["-c", "shared_buffers=1024 MB"], "shared_buffers: 1Gi")]
 #[case::postgres_in_blocks(&[], &["-cshared_buffers=1GB", "--shared-buffers=16384"], "shared_buffers: 128Mi")]
 #[case::redis_in_one_word(&[], &["--maxmemory 1GB", "--maxmemory=512mb"], "--maxmemory: 512Mi")]
 #[case::redis_in_a_variable(&[("REDIS_ARGS", "--maxmemory 1gb")], &[], "--maxmemory in REDIS_ARGS: 1Gi")]
