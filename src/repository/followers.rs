@@ -61,6 +61,11 @@ fn is_digest(text: &str) -> bool {
     text.len() >= MIN_DIGEST_LENGTH && text.chars().all(|digit| digit.is_ascii_hexdigit())
 }
 
+/// Whether a text differs only in amounts, and these do not move with the resources of the `old` and `new` workload.
+pub(super) fn is_miscomputed(old: &Value, new: &Value, before: &Value, after: &Value) -> bool {
+    without_amounts(before) == without_amounts(after) && !Scale::between(old, new).explains(before, after)
+}
+
 /// The variables that explain a difference at `index`, if they are all derived.
 fn derived_variables(old: &[Value], new: &[Value], index: usize, scale: Scale) -> Option<String> {
     if old.len() == new.len() {

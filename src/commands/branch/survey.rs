@@ -13,7 +13,6 @@ use crate::cluster::resources::namespaces;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
-use crate::core::model::new_pods::NewPods;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::next_pod::TemplateChange;
@@ -285,7 +284,7 @@ impl Survey {
             let may_be_selected = self.namespace.is_some() && (namespace.is_none() || namespace == self.namespace);
             let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == kind);
             let review = match change {
-                ObjectChange::Changed(resources) if may_be_selected && !is_resizable => {
+                ObjectChange::Changed { resources, .. } if may_be_selected && !is_resizable => {
                     // Another environment may have a namesake, which frees nothing here.
                     let review = match self.other_sources.iter().find(|other| other.renders(object)) {
                         Some(live) => Review::of_other_kind(resources, live.requests),
@@ -293,14 +292,12 @@ impl Survey {
                     };
                     review.unwrap_or_else(Review::outside_selection)
                 }
-                ObjectChange::Changed(_) | ObjectChange::Added | ObjectChange::Removed => Review::outside_selection(),
+                ObjectChange::Changed { .. } | ObjectChange::Added | ObjectChange::Removed => {
+                    Review::outside_selection()
+                }
             };
-            let new_pods = match kind.as_str() {
-                "CronJob" | "Job" => NewPods::NextJob,
-                _ if is_resizable => NewPods::Replaced,
-                _ => NewPods::ByOperator,
-            };
-            let review = review.with_new_pods(matches!(change, ObjectChange::Changed(_)).then_some(new_pods));
+            let new_pods = if let ObjectChange::Changed { new_pods, .. } = change { Some(*new_pods) } else { None };
+            let review = review.with_new_pods(new_pods);
             (ChangedObject { kind, namespace, name, source: Some(source), owner }, review)
         })
     }

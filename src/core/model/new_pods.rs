@@ -20,6 +20,8 @@ pub enum NewPods {
     AfterDeletion,
     AfterResume,
     AfterLowerPartition,
+    NextHook,
+    AfterRecreation,
 }
 
 impl NewPods {
@@ -51,7 +53,7 @@ impl NewPods {
 
     /// Whether pods keep running until something replaces them.
     pub(crate) const fn has_pods(self) -> bool {
-        !matches!(self, Self::NextJob | Self::AfterScaleUp)
+        !matches!(self, Self::NextJob | Self::NextHook | Self::AfterScaleUp)
     }
 }
 
@@ -63,13 +65,15 @@ impl fmt::Display for NewPods {
                 "the merge replaces the pods from the partition up, and the others get the values when you lower it"
             }
             Self::AfterDeletion => {
-                "the merge reaches no running pod: with OnDelete, each gets the values when you delete it"
+                "the merge reaches no running pod: each gets the values when you delete it (OnDelete)"
             }
             Self::AfterResume => "the merge reaches no running pod: they get the values after `kubectl rollout resume`",
             Self::AfterLowerPartition => {
                 "the merge reaches no running pod: they get the values when you lower the partition"
             }
             Self::ByOperator => "the operator may replace the pods after the merge",
+            Self::NextHook => "the next run of this hook gets the values",
+            Self::AfterRecreation => "its containers cannot change, so the deploy fails unless it is deleted first",
             Self::NextJob => "the next Job gets the values",
             Self::AfterScaleUp => "the pods get the values when it scales up",
         })

@@ -9,7 +9,7 @@ mod removal;
 mod resource_changes;
 pub(crate) mod settings;
 mod template;
-mod update;
+pub(super) mod update;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::update::new_pods_of;
 use super::{Committed, Rendition, resource_changes};
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::manifest::path::Segment;
@@ -44,7 +46,10 @@ pub(crate) enum ObjectChange {
     Added,
     Removed,
     /// With the changes of its requests and limits, if any.
-    Changed(Vec<ResourceChange>),
+    Changed {
+        resources: Vec<ResourceChange>,
+        new_pods: NewPods,
+    },
 }
 
 /// The objects that differ. One that has only moved to another file does not.
@@ -83,7 +88,8 @@ impl ObjectPair {
         let resources = resource_changes::between(&before["spec"], &after["spec"], "spec");
         let is_of_pods = |path: &JsonPath| path.contains(&json::key("template")) || is_in_container(path);
         let changes_pods = has_pods(after) && json::differences(before, after).iter().any(is_of_pods);
-        (changes_pods || !resources.is_empty()).then_some(ObjectChange::Changed(resources))
+        (changes_pods || !resources.is_empty())
+            .then_some(ObjectChange::Changed { resources, new_pods: new_pods_of(after) })
     }
 }
 

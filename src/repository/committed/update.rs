@@ -32,6 +32,27 @@ impl Deploy<'_> {
     }
 }
 
+/// Whether a deploy creates the object anew.
+pub(crate) fn is_hook(object: &Value) -> bool {
+    ["helm.sh/hook", "argocd.argoproj.io/hook"].iter().any(|name| object["metadata"]["annotations"][*name].is_string())
+}
+
+/// For an object of which only the manifest is known.
+pub(crate) fn new_pods_of(manifest: &Value) -> NewPods {
+    let kind = match manifest["kind"].as_str() {
+        _ if is_hook(manifest) => return NewPods::NextHook,
+        Some("Job" | "Pod") => return NewPods::AfterRecreation,
+        Some("ReplicaSet") => return NewPods::AfterDeletion,
+        Some("CronJob") => WorkloadKind::CronJob,
+        Some("Deployment") => WorkloadKind::Deployment,
+        Some("StatefulSet") => WorkloadKind::StatefulSet,
+        Some("DaemonSet") => WorkloadKind::DaemonSet,
+        Some("Rollout") => WorkloadKind::Rollout,
+        _ => return NewPods::ByOperator,
+    };
+    Deploy { live: manifest, base: manifest, head: manifest }.new_pods(kind)
+}
+
 impl Rendition {
     /// `null` for a chart that is not rendered.
     pub(crate) const fn manifest(&self) -> &Value {

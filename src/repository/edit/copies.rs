@@ -6,8 +6,10 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::changes::Changes;
+use crate::core::model::new_pods::NewPods;
 use crate::manifest::path::Segment;
-use crate::repository::followers::checksum;
+use crate::repository::committed::update::{is_hook, new_pods_of};
+use crate::repository::followers::{checksum, is_miscomputed};
 use crate::repository::json::{self, key, last_key, string};
 
 /// The names of a changed ConfigMap or Secret.
@@ -16,12 +18,16 @@ struct Names<'a> {
     new: &'a str,
 }
 
-/// Removes those changes from `changes`, and describes each object.
-pub(super) fn take(changes: &mut Changes<'_>) -> BTreeSet<String> {
+/// Removes those changes from `changes`, and describes each object. `before` and `after` are the edited workload.
+pub(super) fn take(changes: &mut Changes<'_>, before: &Value, after: &Value) -> BTreeSet<String> {
     let mut described = BTreeSet::new();
     let mut copies = Vec::new();
     for (position, (old, new)) in changes.objects().enumerate() {
-        let taken = changes.take_named(position, |path| is_copy(old, new, path).then(|| label(old)));
+        let taken = changes.take_named(position, |path| {
+            let is_readable = old["kind"] == "ConfigMap" && path.starts_with(&[key("data")]);
+            let is_wrong = is_readable && is_miscomputed(before, after, json::get(old, path), json::get(new, path));
+            (is_copy(old, new, path) && !is_wrong).then(|| label(old))
+        });
         if !taken.is_empty() {
             copies.push(Names { old: json::name(old), new: json::name(new) });
         }
@@ -31,12 +37,25 @@ pub(super) fn take(changes: &mut Changes<'_>) -> BTreeSet<String> {
     for (position, (old, new)) in changes.objects().enumerate() {
         let taken = changes.take_named(position, |path| is_trigger(old, new, path, &copies).then(|| label(old)));
         if !taken.is_empty() || has_checksum_of(old, new, &copies) {
-            let is_job = string(&old["kind"]).ends_with("Job");
-            let effect = if is_job { "" } else { ", which restarts as its update strategy allows" };
+            let effect = match new_pods_of(new) {
+                NewPods::Replaced if taken.is_empty() => ", which may restart".to_owned(),
+                NewPods::Replaced => ", which restarts".to_owned(),
+                other => format!("; {other}"),
+            };
             described.insert(format!("the pod template of {}{effect}", label(old)));
         }
+
+        // A hook, such as a migration, often shares the key. It has no usage of its own, and no request can kill it.
+        described.extend(changes.take_named(position, |path| {
+            let is_request = json::resource_key(path).is_some_and(|key| !key.is_limit());
+            (is_hook(old) && is_request && is_valid(new)).then(|| format!("the requests of the hook {}", label(old)))
+        }));
     }
     described
+}
+
+fn is_valid(workload: &Value) -> bool {
+    json::containers(workload).all(|(_, one)| json::resources(&one["resources"]).request_above_limit().is_none())
 }
 
 fn label(object: &Value) -> String {

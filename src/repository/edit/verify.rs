@@ -153,7 +153,7 @@ impl Verifier<'_> {
         let followers = changes.take_named(position, follower);
         let accepts_copies =
             self.lookup.options.accepts_followers() && matches!(self.selected.resolved.leaf, Build::Helm(_));
-        let copies = if accepts_copies { copies::take(&mut changes) } else { BTreeSet::new() };
+        let copies = if accepts_copies { copies::take(&mut changes, before, workload) } else { BTreeSet::new() };
         let sharers = changes.take_sharers(&self.lookup.options.sharers, &self.lookup.workload.namespace);
 
         let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();

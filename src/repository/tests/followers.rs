@@ -39,6 +39,9 @@ fn a_follower_is_named_and_needs_consent(#[case] more: &str, #[case] want: &str)
 #[case(
     "\n---\n{kind: ConfigMap, apiVersion: v1, metadata: {name: web}, immutable: true, data: {{ toJson .Values.resources.requests }} }"
 )]
+#[case(
+    "\n---\n{kind: ConfigMap, apiVersion: v1, metadata: {name: web}, data: {heap: -Xmx{{ ternary 512 0 (eq .Values.resources.requests.cpu \"100m\") }}m}}"
+)]
 #[ignore = "needs helm"]
 fn any_other_change_is_refused(#[case] more: &str) {
     let mut tree = chart(more);
@@ -47,10 +50,10 @@ fn any_other_change_is_refused(#[case] more: &str) {
 }
 
 #[rstest]
-#[case::checksum("{{ toJson .Values | sha256sum }}")]
-#[case::with_a_generated_password("{{ randAlpha 9 | sha256sum }}")]
+#[case::checksum("{{ toJson .Values | sha256sum }}", "restarts")]
+#[case::with_a_generated_password("{{ randAlpha 9 | sha256sum }}", "may restart")]
 #[ignore = "needs helm"]
-fn a_copy_in_a_secret_follows_and_names_what_restarts(#[case] checksum: &str) {
+fn a_copy_in_a_secret_follows_and_names_what_restarts(#[case] checksum: &str, #[case] effect: &str) {
     let more = "\n---\n{kind: Secret, apiVersion: v1, metadata: {name: all}, data: {all: {{ toJson .Values | b64enc }} }}\n\
         ---\n{kind: Deployment, apiVersion: apps/v1, metadata: {name: hub}, spec: {template: {\
         metadata: {annotations: {config: CHECKSUM }}, spec: {volumes: [{secret: {secretName: all}}]}}}}";
@@ -60,8 +63,20 @@ fn a_copy_in_a_secret_follows_and_names_what_restarts(#[case] checksum: &str) {
     tree.options.allow_followers = true;
     assert_eq!(
         Vec::from_iter(tree.edit(&["chart/values-prod.yaml"]).also_changes()),
-        ["Secret all", "the pod template of Deployment hub, which restarts as its update strategy allows"]
+        ["Secret all", &format!("the pod template of Deployment hub, which {effect}")]
     );
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn the_requests_of_a_hook_follow() {
+    let mut tree = chart(
+        "\n---\n{kind: Job, apiVersion: batch/v1, metadata: {name: migrate, annotations: {helm.sh/hook: pre-upgrade}}, \
+         spec: {template: {spec: {containers: [{name: db, resources: {{ toJson .Values.resources }} }]}}}}",
+    );
+    tree.options.allow_followers = true;
+    let placement = tree.edit(&["chart/values-prod.yaml"]);
+    assert_eq!(Vec::from_iter(placement.also_changes()), ["the requests of the hook Job migrate"]);
 }
 
 #[test]
