@@ -86,6 +86,10 @@ impl Survey {
                 "not checked: the changed files are shared with {others}, whose pods a merge may replace"
             ));
         }
+        let maps = changed.iter().flat_map(|touched| &touched.source.config_maps).collect::<BTreeSet<_>>();
+        if !maps.is_empty() {
+            warnings.push(format!("not tested: the merge also changes ConfigMap {}", name_list(maps, MAX_UNCHECKED)));
+        }
         let is_read = |file: &String| self.touched.iter().any(|touched| touched.source.files.contains(file));
         let mut dirty = git.dirty().await?;
         dirty.retain(|file| !is_documentation(file) && (is_read(file) || self.touched.is_empty()));

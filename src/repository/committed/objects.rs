@@ -105,6 +105,19 @@ fn by_identity(objects: &[Value], build: &Build) -> Objects {
 }
 
 impl Rendition {
+    /// The ConfigMaps of a chart whose content differs. That of a Secret often differs in any two renders.
+    pub(crate) fn changed_config_maps(&self, later: &Self) -> BTreeSet<String> {
+        if !matches!(self.leaf, Build::Helm(_)) {
+            return BTreeSet::new();
+        }
+        let maps = later.output.objects.iter().filter(|object| object["kind"] == "ConfigMap");
+        let changed = maps.filter(|new| {
+            let mut earlier = self.output.objects.iter();
+            !earlier.any(|old| json::name(old) == json::name(new) && old["data"] == new["data"])
+        });
+        changed.map(|map| json::name(map).to_owned()).collect()
+    }
+
     /// The changes of all objects that are rendered together with the workload.
     pub(crate) fn object_changes(&self, later: &Self) -> BTreeMap<RenderedObject, ObjectChange> {
         changes(&pairs(by_identity(&self.output.objects, &self.leaf), &by_identity(&later.output.objects, &later.leaf)))

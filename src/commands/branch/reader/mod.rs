@@ -76,6 +76,8 @@ pub(crate) struct BranchSource {
     pub rendered_files: BTreeSet<String>,
     /// The changes of all objects that it renders.
     pub objects: BTreeMap<RenderedObject, ObjectChange>,
+    /// The changed ones of its chart.
+    pub config_maps: BTreeSet<String>,
     /// The object at the merge base, and at HEAD. `null` where it is not rendered.
     before: Value,
     after: Value,
@@ -248,6 +250,7 @@ impl<'a> BranchReader<'a> {
     ) -> CommandResult<Box<BranchSource>> {
         let objects = base.map(|base| base.object_changes(&head)).unwrap_or_default();
         let shared_with = self.changed_environments(query, &deployed, &head).await?;
+        let config_maps = base.map(|base| base.changed_config_maps(&head)).unwrap_or_default();
         let before = base.map(Rendition::manifest).cloned().unwrap_or_default();
         let earlier = base.cloned();
         let changed = deployed.changed.clone();
@@ -260,6 +263,7 @@ impl<'a> BranchReader<'a> {
                 files: committed.inputs_of(&head),
                 inputs: committed.inputs_of(&head),
                 rendered_files: &committed.rendered_files(&head, &deployed.changed) | &at_base.unwrap_or_default(),
+                config_maps,
                 before,
                 after: head.manifest().clone(),
                 unverified: head.unverified,
