@@ -109,6 +109,15 @@ impl Operated {
     }
 }
 
+/// What a change of a pod template means for the requests of one running pod.
+pub(crate) fn pod_requests_change(before: &Value, after: &Value) -> RequestsChange {
+    let changes = running_containers(after).map(|name| {
+        let [old, new] = [before, after].map(|one| json::container_resources(one, name).unwrap_or_default());
+        requests_change(&old, &new, 1)
+    });
+    changes.fold(RequestsChange::default(), RequestsChange::plus)
+}
+
 /// Its containers and sidecars.
 fn running_containers(workload: &Value) -> impl Iterator<Item = &str> {
     let runs = |(path, container): &(JsonPath, &Value)| {

@@ -168,6 +168,13 @@ pub(crate) fn document(headline: String, sections: &[Section]) -> String {
 /// The first paragraph.
 pub(crate) fn total(workloads: usize, change: &RequestsChange, prices: Option<&Prices>) -> String {
     let mut parts = vec![format!("{} to change", plural(workloads, "workload"))];
+    parts.extend(changed_requests(change));
+    let cost = cost_change(prices, change).map(|cost| format!(" Cost of requests each month: {}.", prose(&cost)));
+    format!("**Total:** {}.{}\n", parts.join(", "), cost.unwrap_or_default())
+}
+
+fn changed_requests(change: &RequestsChange) -> Vec<String> {
+    let mut parts = Vec::new();
     for (key, name) in [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")] {
         let [before, after] = [change.before, change.after].map(|amounts| amounts.get(key).unwrap_or(0));
         if before != after {
@@ -176,8 +183,7 @@ pub(crate) fn total(workloads: usize, change: &RequestsChange, prices: Option<&P
             parts.push(format!("{name} requests {from} → {to} (**{sign}{}**)", key.display(before.abs_diff(after))));
         }
     }
-    let cost = cost_change(prices, change).map(|cost| format!(" Cost of requests each month: {}.", prose(&cost)));
-    format!("**Total:** {}.{}\n", parts.join(", "), cost.unwrap_or_default())
+    parts
 }
 
 /// A code span, in which no forge reads markup, mentions or links. They disagree on how a table escapes a pipe.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Section, ValueRow, code, document, prose, total};
+use super::{Section, ValueRow, changed_requests, code, document, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
@@ -42,6 +42,8 @@ const MIN_HISTORY: Duration = Duration::from_hours(48);
 struct Text {
     workloads: usize,
     change: RequestsChange,
+    /// Of one pod of each `CronJob`. It runs only at times, so it has no monthly cost.
+    job_change: RequestsChange,
     /// By HPAs. `None` if that is unknown for any workload.
     added_pods: Option<u64>,
     /// They head the risks, so that no limit leaves them out.
@@ -66,6 +68,7 @@ pub(crate) fn markdown(
     let mut text = Text {
         workloads: 0,
         change: RequestsChange::default(),
+        job_change: RequestsChange::default(),
         refusals: Section::list("Refused"),
         risks: Section::list("Risks"),
         added_pods: Some(0),
@@ -129,6 +132,7 @@ impl Text {
         let Self {
             workloads,
             change,
+            job_change,
             added_pods,
             refusals,
             risks,
@@ -145,7 +149,9 @@ impl Text {
             Some(pods) => format!("That includes the pods that an HPA will add: about {pods}.\n"),
             None => "An HPA may add pods, so this may free less.\n".to_owned(),
         };
-        let headline = total(workloads, &change, prices) + &autoscaling;
+        let of_jobs = changed_requests(&job_change).join(", ");
+        let jobs = if of_jobs.is_empty() { of_jobs } else { format!(" While each CronJob runs a pod: {of_jobs}.") };
+        let headline = format!("{}{jobs}\n{autoscaling}", total(workloads, &change, prices).trim_end());
         document(headline, &[refusals, risks, values, outcomes, decisions, runs, reasons, checks, notes])
     }
 
@@ -165,7 +171,11 @@ impl Text {
             self.add_unknowns(name, review, plan);
             let lacks_plan = has_problems && plan.is_none() && matches!(review.decision, Decision::NeedsCanary(_));
             let is_refused = lacks_plan || matches!(review.decision, Decision::Refused(_));
-            if review.before != review.after && !is_refused {
+            let counts = review.before != review.after && !is_refused;
+            if counts && object.kind == "CronJob" {
+                self.workloads += 1;
+                self.job_change = self.job_change.plus(review.requests);
+            } else if counts {
                 self.add_to_total(review.requests, plan);
             }
             self.add_changes(name, review, usage, branch.reasons.get(&label).map_or(&[], Vec::as_slice));

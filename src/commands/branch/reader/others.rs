@@ -9,11 +9,12 @@ use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;
 use crate::repository::committed::SourceQuery;
 use crate::repository::committed::objects::RenderedObject;
+use crate::repository::operated::pod_requests_change;
 
 pub(crate) struct OtherSource {
     pub reference: WorkloadRef,
     pub source: Box<BranchSource>,
-    /// Of the running pods.
+    /// Of the running pods, or of one pod of a Job.
     pub requests: Option<RequestsChange>,
 }
 
@@ -33,7 +34,8 @@ impl BranchReader<'_> {
             if self.session.cluster.manifest(&reference).await.is_ok()
                 && let Reading::Read(source) = Box::pin(self.read(&reference, false)).await?
             {
-                sources.push(OtherSource { reference, source, requests: None });
+                let requests = Some(pod_requests_change(&source.before, &source.after));
+                sources.push(OtherSource { reference, source, requests });
             }
         }
 
