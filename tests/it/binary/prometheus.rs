@@ -37,7 +37,10 @@ async fn missing_history_is_refused_when_required() {
     let args = ["deploy/web", "-n", "shop", "--set=app=limits.memory=150Mi", "--require-history=7d", &url];
     let plan = workdir.run(&[&["plan", "--exit-code"], &args[..]].concat());
     assert!(plan.code == Some(7) && plan.stdout.contains("usage is unknown"), "{plan:?}");
-    workdir.run(&[&["rollout", "--yes"], &args[..]].concat()).assert_error(7, &["usage is unknown"]);
+
+    let rollout = workdir.run(&[&["rollout", "--yes"], &args[..]].concat());
+    assert!(rollout.code == Some(7) && rollout.stderr.contains("usage is unknown"), "{rollout:?}");
+    assert!(rollout.stderr.contains("no container metrics that kapr knows"), "{rollout:?}");
     cluster.assert_untouched();
 }
 

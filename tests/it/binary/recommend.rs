@@ -171,16 +171,17 @@ async fn a_plan_batches_its_workloads_and_splits_at_a_sample_limit() {
         let before = server.received_requests().await.unwrap().len();
         let plan = shop.run_with_prometheus(&server.uri(), "plan -f=shop.yaml --history=7d --parallel=2");
         assert!(plan.code == Some(0) && plan.stdout.contains("usage is unknown"), "{plan:?}");
-        server.received_requests().await.unwrap().len() - before
+        let requests = server.received_requests().await.unwrap();
+        requests[before..].iter().filter(|request| request.url.path().ends_with("query_range")).count()
     };
-    // `--history` needs five queries, or six at the start of an interval, and each covers both workloads.
-    assert!(matches!(queries_per_plan().await, 5 | 6));
+    // Without memory peaks, nothing more is read. One query covers both workloads.
+    assert_eq!(queries_per_plan().await, 1);
     let error = json!({"status": "error", "errorType": "execution", "error": "query processing would load too many samples into memory"});
     // Matches the URL-encoded pod name pattern `api-|web-`.
     let both_workloads = Mock::given(body_string_contains("api-%7Cweb-"));
     both_workloads.respond_with(ResponseTemplate::new(422).set_body_json(error)).with_priority(1).mount(&server).await;
-    // The batched queries fail, and each is repeated for the two workloads separately.
-    assert!(matches!(queries_per_plan().await, 15 | 18));
+    // The batched query fails, and is repeated for the two workloads separately.
+    assert_eq!(queries_per_plan().await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
