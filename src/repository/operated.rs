@@ -9,7 +9,7 @@ use super::json::{self, JsonPath, items, key, last_key, string};
 use crate::core::model::operator_fields::{OperatedContainer, Step};
 use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::branch::resource_change::requests_change;
+use crate::core::review::requests_change;
 use crate::core::status::report::RequestsChange;
 use crate::manifest::path::{Segment, dotted};
 

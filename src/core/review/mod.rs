@@ -28,13 +28,13 @@ pub(crate) use self::own_runs::{OwnRuns, Undo, may_await_merge};
 pub(crate) use self::retraction::Retraction;
 use super::model::new_pods::NewPods;
 use super::model::pod::PodView;
-use super::model::resources::{ContainerResources, Setting, Slot, contains_values};
+use super::model::resources::{ContainerResources, Resources, Setting, Slot, contains_values};
 use super::model::workload::WorkloadView;
 use super::preflight::in_place::Obstacle;
 use super::preflight::next_pod;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::{Objection, RejectedValues, Unvalidated};
-use crate::core::preflight::branch::resource_change::{ResourceChange, requests_change};
+use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::branch::values::defaulted;
 use crate::core::preflight::branch::values::{BranchValues, OtherChange};
 use crate::core::record::evidence::recheck::UnhealthyPod;
@@ -341,6 +341,15 @@ impl Unvalidated {
             Some(Self::New(values))
         }
     }
+}
+
+/// What new values of a container mean for the requests of some pods.
+pub(crate) fn requests_change(before: &Resources, after: &Resources, pods: u64) -> RequestsChange {
+    let [before, after] = [before, after].map(|values| {
+        let requests = values.with_implied_requests().requests;
+        requests.combine(requests, |amount, _| amount.saturating_mul(pods))
+    });
+    RequestsChange { before, after, ..RequestsChange::default() }
 }
 
 /// The first that applies.

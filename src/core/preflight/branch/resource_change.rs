@@ -4,7 +4,6 @@ use std::fmt;
 
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::record::standing::Direction;
-use crate::core::status::report::RequestsChange;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResourceChange {
@@ -20,15 +19,6 @@ impl ResourceChange {
         let after = self.after.with_implied_requests();
         ResourceKey::ALL.into_iter().any(|key| Direction::of(key, before.get(key), after.get(key)) == Direction::Cut)
     }
-}
-
-/// What new values of a container mean for the requests of some pods.
-pub(crate) fn requests_change(before: &Resources, after: &Resources, pods: u64) -> RequestsChange {
-    let [before, after] = [before, after].map(|values| {
-        let requests = values.with_implied_requests().requests;
-        requests.combine(requests, |amount, _| amount.saturating_mul(pods))
-    });
-    RequestsChange { before, after, ..RequestsChange::default() }
 }
 
 impl fmt::Display for ResourceChange {
