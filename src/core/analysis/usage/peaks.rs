@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::period::STEP;
 use super::{Peak, PeakSeries, Period};
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -10,6 +11,7 @@ pub(super) struct IntervalPeaks {
     pub values: Vec<Option<u64>>,
     /// The overall peak and its step.
     pub overall: Option<(Peak, i64)>,
+    first_step: Option<i64>,
 }
 
 impl IntervalPeaks {
@@ -17,6 +19,7 @@ impl IntervalPeaks {
         let Some(index) = period.interval_of(step) else { return };
         self.values.resize(period.intervals, None);
         self.values[index] = self.values[index].max(Some(value));
+        self.first_step = Some(self.first_step.map_or(step, |first| first.min(step)));
         if self.peak().is_none_or(|peak| value > peak.value) {
             self.overall = Some((Peak { value, pod: pod.into(), at: None }, step));
         }
@@ -30,7 +33,17 @@ impl IntervalPeaks {
     pub(super) fn covered(&self, period: &Period) -> Duration {
         let has_data = |index: usize| self.values[index].is_some();
         let full = (0..self.values.len()).filter(|index| has_data(*index) && has_data(index.saturating_sub(1)));
-        period.length(full.count()).min(period.span)
+        period.length(full.count() + usize::from(self.starts_with_full_interval(period))).min(period.span)
+    }
+
+    /// The first step of an interval begins in the one before. So that is where a history of exactly a day may start.
+    fn starts_with_full_interval(&self, period: &Period) -> bool {
+        let Some(step) = self.first_step else { return false };
+        let Some(index) = period.interval_of(step).filter(|index| *index > 0) else { return false };
+
+        let begins_earlier = (step - 1) * STEP <= period.range_of(&(index..index + 1)).start;
+        let has_more_steps = period.interval_of(step + 1) == Some(index);
+        begins_earlier && has_more_steps && self.values.get(index + 1).is_some_and(Option::is_some)
     }
 
     pub(super) fn intervals_with_data(&self) -> usize {
