@@ -199,3 +199,15 @@ async fn without_an_owner_the_next_steps_read_the_branch_and_deploy_before_the_m
                  kubectl kapr adopt deployment/web -n shop -- kubectl apply -f ./web.yaml merge the pull request";
     assert_has(&words(&String::from_utf8(output.stderr).unwrap()), &[steps]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_merge_that_reaches_no_pod_is_not_said_to_restart_any() {
+    let team = with_branch().await;
+    edit(&team, "image: app:1", "image: app:2");
+    assert_has(&team.kapr(PLAN, 0), &["the merge restarts its pods", "and replaces the pods."]);
+
+    edit(&team, "replicas: 3", "replicas: 3\n  paused: true");
+    let text = team.kapr(PLAN, 0);
+    assert_has(&text, &["the merge reaches no running pod"]);
+    assert!(!text.contains("restarts its pods") && !text.contains("and replaces the pods"), "{text}");
+}
