@@ -10,6 +10,7 @@ use super::files::join;
 use super::json::{self, string};
 use super::operated::Operated;
 use crate::core::model::managed_by::Deployer;
+use crate::manifest::path::json_documents;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnerKind {
@@ -138,6 +139,18 @@ impl LiveSource {
 
     pub(crate) fn release_namespace(&self) -> Option<&str> {
         self.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str()
+    }
+
+    /// The name or alias of the subchart that has rendered the workload. Helm starts each document with its template.
+    pub(crate) fn subchart(&self) -> Option<&str> {
+        let manifest = self.release.as_ref()?["installed"]["manifest"].as_str()?;
+        let name = json::name(&self.workload);
+        let own = manifest.split("\n---").filter(|text| text.contains(name)).find(|text| {
+            json_documents(text).iter().any(|one| one["kind"] == self.workload["kind"] && json::name(one) == name)
+        })?;
+
+        let (_chart, template) = own.lines().find_map(|line| line.strip_prefix("# Source: "))?.split_once('/')?;
+        template.strip_prefix("charts/")?.split('/').next()
     }
 
     /// The chart's name and version, as in `redis-23.1.1`.

@@ -32,6 +32,11 @@ impl UnrenderedChart<'_> {
         }
         let mut changed = json::differences(before, self.values);
         changed.retain(|path| is_about_resources(path));
+        // A subchart sees only these values.
+        if let Some(subchart) = self.lookup.live.subchart() {
+            changed.retain(|path| [subchart, "global"].iter().any(|scope| path.starts_with(&[json::key(scope)])));
+        }
+
         let mut targets = targets.clone();
         for name in names.filter(|name| !targets.contains_key(*name)).collect::<Vec<_>>() {
             targets.extend(changed.iter().find_map(|path| self.new_block(name, path)).map(|new| (name.clone(), new)));

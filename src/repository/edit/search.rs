@@ -43,7 +43,7 @@ pub struct Placement {
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
     pub unverified: Option<String>,
-    /// The chart was not rendered, so only its values were compared.
+    /// All or part of the chart was not rendered.
     pub is_unrendered: bool,
     /// Other environments and workloads that change too, which `--allow-shared` permits.
     pub shared_with: BTreeSet<String>,
@@ -125,7 +125,9 @@ pub(crate) fn place(
         Search { verifier: &verifier, script_outputs, consumers, desired, edits, current: current.clone(), risks };
     let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
     containers.try_for_each(|container| search.place_container(container))?;
-    Ok(search.into_placement(&leaf, current, changes))
+
+    let is_unrendered = matches!(leaf, Build::Helm(_)) && output.incomplete_reason.is_some();
+    Ok(Placement { is_unrendered, ..search.into_placement(&leaf, current, changes) })
 }
 
 /// Whether a container has resources in the cluster, and none in the source.
@@ -199,7 +201,7 @@ impl Search<'_> {
             current,
             changes,
             unverified: self.risks.unverified,
-            is_unrendered: selected.rendered.is_none(),
+            is_unrendered: false,
             shared_with: &self.risks.shared_with | &self.risks.side_effects,
             followers: self.risks.followers,
             unknown_consumers: self.risks.unknown_consumers,

@@ -37,3 +37,13 @@ fn equal_values_decide_and_then_the_name(
     let found = source(installed, &files);
     assert!(found.contains(want), "{found}");
 }
+
+#[rstest]
+#[case("shop/charts/cache/templates/web.yaml", Some("cache"))]
+#[case("shop/templates/web.yaml", None)]
+fn the_release_tells_whose_values_a_workload_sees(#[case] template: &str, #[case] want: Option<&str>) {
+    let service = "# Source: shop/charts/mesh/templates/web.yaml\n{kind: Service, metadata: {name: web}}";
+    let release = json!({"installed": {"manifest": format!("---\n{service}\n---\n# Source: {template}\n{WEB}")}});
+    let live = LiveSource { workload: json_documents(WEB).remove(0), release: Some(release), ..LiveSource::default() };
+    assert_eq!(live.subchart(), want);
+}
