@@ -85,7 +85,7 @@ pub enum Absence {
     NoValues { release: String },
     #[error("no file has the values of Helm release {release}, which may be outdated or come from --set")]
     OtherValues { release: String },
-    #[error("no manifest has its kind and name")]
+    #[error("no manifest that git tracks has its kind and name; a new one must be committed first")]
     NoManifest,
 }
 

@@ -1,6 +1,6 @@
 //! The warnings about a branch that hold for a rollout and for a merge alike.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::survey::Touched;
@@ -56,15 +56,25 @@ impl Survey {
         Ok(warnings)
     }
 
+    /// One for each reason, which the workloads of a chart share.
+    fn unverified_warnings(&self) -> Vec<String> {
+        let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
+        for Touched { workload, source, .. } in &self.touched {
+            if let Some(reason) = &source.unverified {
+                by_reason.entry(reason).or_default().push(workload.to_string());
+            }
+        }
+
+        let warnings = by_reason.into_iter().map(|(reason, names)| {
+            let whose = if names.len() == 1 { "its" } else { "their" };
+            format!("{}: {whose} values are not verified by rendering: {reason}", name_list(&names, MAX_NAMES))
+        });
+        warnings.collect()
+    }
+
     /// Those that the decisions do not have.
     pub(super) async fn branch_warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
-        let mut warnings = Vec::new();
-        for Touched { workload, source, .. } in &self.touched {
-            let unverified = source.unverified.iter();
-            warnings.extend(
-                unverified.map(|reason| format!("{workload}: its values are not verified by rendering: {reason}")),
-            );
-        }
+        let mut warnings = self.unverified_warnings();
         for waiting in self.waiting(session).await? {
             let rollback = command("rollback", &waiting.workload);
             warnings.push(format!("{waiting}, which this branch does not have; if they were taken out: {rollback}"));

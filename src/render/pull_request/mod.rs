@@ -4,6 +4,9 @@ pub(crate) mod plan;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 use super::report::{code_span, cost_change};
 use super::term::text::{plural, sanitize, truncate_middle};
@@ -22,6 +25,9 @@ const MAX_SUBJECTS: usize = 20;
 
 /// In columns, for one name or message.
 const MAX_TEXT: usize = 500;
+
+/// A command in backticks counts as one word.
+static WORD: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"`[^`]+`\S*|\S+").expect("the pattern is valid"));
 
 /// All strings are Markdown, so text from the cluster or the repository must come through [`code`] or [`prose`].
 pub(crate) struct Section {
@@ -205,7 +211,9 @@ pub(crate) fn prose(text: &str) -> String {
         }
         code(bare.trim_matches('`')) + &word[bare.len()..]
     };
-    truncate_middle(&sanitize(text), MAX_TEXT).split_whitespace().map(quote).collect::<Vec<_>>().join(" ")
+    let text = sanitize(text);
+    let text = truncate_middle(&text, MAX_TEXT);
+    WORD.find_iter(&text).map(|word| quote(word.as_str())).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -219,6 +227,7 @@ mod tests {
     #[case("@all closes #1, GH-2 %3 :x:", "`@all` closes `#1`, `GH-2` `%3` `:x`:")]
     #[case("</details> [a](b) www.example.com a|b", "`</details>` `[a](b)` `www.example.com` `a¦b`")]
     #[case("a`@all`b", "``a`@all`b``")]
+    #[case("run `helm repo add`, or not", "run `helm repo add`, or not")]
     fn text_stays_text(#[case] text: &str, #[case] want: &str) {
         assert_eq!(prose(text), want);
         assert!(!prose(&format!("{text}\n/merge\r/close")).contains(['\n', '\r']));
