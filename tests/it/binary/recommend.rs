@@ -172,16 +172,21 @@ async fn a_plan_batches_its_workloads_and_splits_at_a_sample_limit() {
         let plan = shop.run_with_prometheus(&server.uri(), "plan -f=shop.yaml --history=7d --parallel=2");
         assert!(plan.code == Some(0) && plan.stdout.contains("usage is unknown"), "{plan:?}");
         let requests = server.received_requests().await.unwrap();
-        requests[before..].iter().filter(|request| request.url.path().ends_with("query_range")).count()
+        let ranges = requests[before..].iter().filter(|request| request.url.path().ends_with("query_range"));
+        let bodies = ranges.map(|request| String::from_utf8_lossy(&request.body).into_owned());
+        bodies.partition::<Vec<_>, _>(|body| body.contains("api-%7Cweb-"))
     };
-    // Without memory peaks, nothing more is read. One query covers both workloads.
-    assert_eq!(queries_per_plan().await, 1);
+    let (batched, single) = queries_per_plan().await;
+    assert!(!batched.is_empty() && single.is_empty(), "{single:?}");
+
     let error = json!({"status": "error", "errorType": "execution", "error": "query processing would load too many samples into memory"});
     // Matches the URL-encoded pod name pattern `api-|web-`.
     let both_workloads = Mock::given(body_string_contains("api-%7Cweb-"));
     both_workloads.respond_with(ResponseTemplate::new(422).set_body_json(error)).with_priority(1).mount(&server).await;
-    // The batched query fails, and is repeated for the two workloads separately.
-    assert_eq!(queries_per_plan().await, 3);
+    // The batched queries fail, and each is repeated for the two workloads separately.
+    let (batched, single) = queries_per_plan().await;
+    assert!(!batched.is_empty());
+    assert_eq!(single.len(), 2 * batched.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]
