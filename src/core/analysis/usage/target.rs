@@ -11,7 +11,7 @@ use crate::core::model::pod::{ContainerState, PodPhase, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 
-/// What is wanted of a history. [`super::UsageSummary`] and [`super::UsageHistory`] describe the results.
+/// What is wanted of a history. `UsageSummary` and `UsageHistory` describe the results.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Figure {
     /// With the chart, and how much of the period has data.
