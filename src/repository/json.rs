@@ -168,6 +168,12 @@ pub(crate) fn template(object: &Value) -> &Value {
     get(object, &template_path(object))
 }
 
+/// The desired number of pods. A `DaemonSet` has it in its status, and the default is 1.
+pub(crate) fn replicas(workload: &Value) -> u64 {
+    let scheduled = workload["status"]["desiredNumberScheduled"].as_u64();
+    workload["spec"]["replicas"].as_u64().or(scheduled).unwrap_or(1)
+}
+
 /// The containers and init containers of a workload, with their paths.
 pub(crate) fn containers(workload: &Value) -> impl Iterator<Item = (JsonPath, &Value)> {
     ["containers", "initContainers"].into_iter().flat_map(move |list| {

@@ -42,8 +42,7 @@ impl Operated {
 
     /// What a change of the custom resource means for the requests of all pods of the workload.
     pub(crate) fn requests_change(&self, live: &Value, before: &Value, after: &Value) -> RequestsChange {
-        let scheduled = self.workload["status"]["desiredNumberScheduled"].as_u64();
-        let pods = self.workload["spec"]["replicas"].as_u64().or(scheduled).unwrap_or(1);
+        let pods = json::replicas(&self.workload);
 
         let mut total = RequestsChange::default();
         for container in running_containers(&self.workload) {

@@ -266,7 +266,8 @@ async fn check_edit(
     Ok(admission::check(chooser, present, item).await)
 }
 
-/// Refuses a proposal that `--from git` could not read back. Whoever names a workload or its file gets the commit.
+/// Refuses a proposal that `--from git` could not read back.
+/// With a TYPE/NAME argument, it only warns. `--file` and `--values-file` skip the check.
 async fn blocks_branch(chooser: &Chooser<'_>, item: &CommitItem) -> CommandResult<Option<CommandError>> {
     let Chooser { args, reader, .. } = *chooser;
     let placement = &item.placement;

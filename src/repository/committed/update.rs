@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::{Content, Rendition, SourceQuery};
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::workload::{UpdateScope, WorkloadKind};
+use crate::repository::json::replicas;
 
 /// Three versions of a workload. One that is not rendered is `null`.
 struct Deploy<'a> {
@@ -27,8 +28,7 @@ impl Deploy<'_> {
         let is_paused = self.field("/spec/paused").is_some_and(|paused| paused == true);
         let scope = UpdateScope::new(strategy, partition.and_then(|first| first.try_into().ok()), is_paused);
 
-        let running = self.live["spec"]["replicas"].as_u64().or(self.live["status"]["desiredNumberScheduled"].as_u64());
-        NewPods::after_update(kind, scope, running.unwrap_or(1))
+        NewPods::after_update(kind, scope, replicas(self.live))
     }
 }
 

@@ -79,7 +79,7 @@ impl Lookup<'_> {
         let Some(release) = self.live.release_name().map(str::to_owned) else { return Absence::NoManifest };
         match self.installed_values() {
             None => Absence::UnreadableRelease { release },
-            Some(installed) if json::leaves(installed.config).is_empty() => Absence::NoValues { release },
+            Some(installed) if installed.is_empty() => Absence::NoValues { release },
             Some(_) => Absence::OtherValues { release },
         }
     }

@@ -22,6 +22,11 @@ pub(crate) struct InstalledValues<'a> {
 }
 
 impl<'a> InstalledValues<'a> {
+    /// Whether the release was installed with only the chart's defaults.
+    pub(crate) fn is_empty(&self) -> bool {
+        leaves(self.config).is_empty()
+    }
+
     /// The paths of the values that can identify an environment.
     pub(crate) fn stable_paths(&self) -> Vec<JsonPath> {
         leaves(self.config).into_keys().filter(|path| !is_volatile(path)).collect()
@@ -161,7 +166,7 @@ impl<'a> InstalledValues<'a> {
     }
 }
 
-/// As `web/values.yaml`, `web.yaml`, `web.values.yaml`, `web-values.yaml` and `values-web.yaml` are after `web`.
+/// For `web`, matches `web/values.yaml`, `web.yaml`, `web.values.yaml`, `web-values.yaml` and `values-web.yaml`.
 fn is_named_after(file: &str, name: &str) -> bool {
     file.split(['/', '.']).any(|part| part.trim_start_matches("values-").trim_end_matches("-values") == name)
 }

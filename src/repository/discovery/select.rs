@@ -17,7 +17,7 @@ use crate::repository::PlacementOptions;
 use crate::repository::edit::forecast::Forecast;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, default_values, is_kustomization};
-use crate::repository::json::{self, JsonPath, leaves, string};
+use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::helm::is_name_with_version;
@@ -223,7 +223,7 @@ impl<'a> Lookup<'a> {
 
     /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.
     fn found_only_by_name(&self, leaf: &Build) -> Option<String> {
-        let installed = self.installed_values().filter(|installed| leaves(installed.config).is_empty())?;
+        let installed = self.installed_values().filter(InstalledValues::is_empty)?;
         let Build::Helm(HelmBuild { files, helmfile: None, .. }) = leaf else { return None };
         let file = files.last().filter(|file| !installed.is_equal_file(file, self.desired))?;
         Some(format!("the installed release has none of the values of {file}"))
@@ -393,7 +393,7 @@ impl<'a> Lookup<'a> {
                 .flat_map(|chart| self.catalog.chart_builds(chart, self.release_name(), &self.workload.namespace));
             return builds.collect();
         };
-        let has_values = !leaves(installed.config).is_empty();
+        let has_values = !installed.is_empty();
         if !has_values && !charts.is_empty() {
             return charts.iter().map(|chart| self.helm_build(&default_values(chart))).collect();
         }

@@ -45,7 +45,7 @@ pub(super) fn take(changes: &mut Changes<'_>, before: &Value, after: &Value) -> 
             described.insert(format!("the pod template of {}{effect}", label(old)));
         }
 
-        // A hook, such as a migration, often shares the key. It has no usage of its own, and no request can kill it.
+        // A hook, such as a migration, often shares the key. It has no usage of its own, and its limits stay as they are.
         described.extend(changes.take_named(position, |path| {
             let is_request = json::resource_key(path).is_some_and(|key| !key.is_limit());
             (is_hook(old) && is_request && is_valid(new)).then(|| format!("the requests of the hook {}", label(old)))
