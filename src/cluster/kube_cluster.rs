@@ -58,6 +58,8 @@ pub struct KubeCluster {
     pub(super) read: kube::Client,
     pub(super) write: kube::Client,
     watch: kube::Client,
+    /// `read` lists workloads by itself.
+    is_snapshot: bool,
     pub(super) field_manager: String,
     /// The field manager for writes to workloads.
     pub workload_manager: String,
@@ -89,6 +91,7 @@ impl KubeCluster {
             read: connection.read.clone(),
             write: connection.write.clone(),
             watch: connection.watch.clone(),
+            is_snapshot: connection.is_snapshot,
             field_manager: field_manager.to_owned(),
             workload_manager: (if field_manager == FIELD_MANAGER { WORKLOAD_MANAGER } else { field_manager })
                 .to_owned(),
@@ -202,6 +205,7 @@ impl KubeCluster {
     /// Gets a workload from the informer cache if there is one, otherwise from the server.
     pub async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         if reference.kind == WorkloadKind::Deployment
+            && !self.is_snapshot
             && let Some(informers) = self.informers(&reference.namespace)
         {
             let informer = informers.workloads.get_or_init(|| WorkloadInformer::new(&self.watch, &reference.namespace));

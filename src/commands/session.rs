@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::Semaphore;
 
@@ -36,6 +37,7 @@ use crate::render::{Reporter, Streams};
 use crate::source::SourceScope;
 use crate::store::{KubeStore, RecordOwner, StoreError};
 
+#[derive(Clone)]
 pub struct Session {
     pub connection: Connection,
     pub cluster: KubeCluster,
@@ -54,7 +56,7 @@ pub struct Session {
     /// `--field-manager`.
     pub field_manager: String,
     /// Resizes in flight across all runs in this cluster.
-    pub in_flight: InFlightByNode,
+    pub in_flight: Arc<InFlightByNode>,
     /// The cluster runs inside this process, as in `demo`, so an interrupted run cannot be resumed.
     pub is_embedded: bool,
     query_permits: Arc<Semaphore>,
@@ -115,12 +117,22 @@ impl Session {
             is_read_only: kube.is_read_only,
             field_manager: kube.field_manager.clone(),
             connection,
-            in_flight: InFlightByNode::default(),
+            in_flight: Arc::default(),
             is_embedded: false,
             query_permits: Arc::clone(&Scope::current().query_permits),
             prometheus: Arc::clone(&Scope::current().prometheus),
             terminal,
         })
+    }
+
+    /// A session that reads each namespace once, to decide about many workloads. No run may use it.
+    pub(crate) fn snapshot(&self) -> Self {
+        if self.connection.is_snapshot {
+            return self.clone();
+        }
+        let connection = self.connection.snapshot();
+        let cluster = KubeCluster::new(&connection, &self.field_manager);
+        Self { connection, cluster, store: self.store.without_informers(), ..self.clone() }
     }
 
     pub(crate) fn server_clock(&self) -> ServerClock {
@@ -288,6 +300,13 @@ impl Session {
             flags: self.connection_flags.clone(),
         }
     }
+}
+
+/// Awaits a bounded number of reads at a time, and returns their results in order.
+pub(crate) async fn read_concurrently<T>(
+    reads: impl IntoIterator<Item = impl Future<Output = CommandResult<T>>>,
+) -> CommandResult<Vec<T>> {
+    iter(reads).map(Box::pin).buffered(CONCURRENT_READS).try_collect().await
 }
 
 fn count_by_namespace<'a>(workloads: impl Iterator<Item = &'a WorkloadRef>) -> BTreeMap<&'a str, usize> {

@@ -70,15 +70,25 @@ impl KubeStore {
         Self { now: Arc::new(now), ..self }
     }
 
+    /// A store for the same cluster, whose informers are its own.
+    pub(crate) fn without_informers(&self) -> Self {
+        Self { caches: Arc::default(), ..self.clone() }
+    }
+
     /// Starts an informer for the records of a namespace.
     pub fn start_informer(&self, namespace: &str) {
+        let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        if caches.contains_key(namespace) {
+            return;
+        }
+
         let api = Api::<ConfigMap>::namespaced(self.read.clone(), namespace);
         let cache = Reflector::of(api, Config::default().labels(&record_selector()), |map| {
             let mut map = map.clone();
             map.metadata.managed_fields = None;
             Some(map)
         });
-        self.caches.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned(), Arc::new(cache));
+        caches.insert(namespace.to_owned(), Arc::new(cache));
     }
 
     /// Reads the record from the cache if there is one. A stale read is safe, because a write based on it conflicts.

@@ -159,11 +159,11 @@ impl Store for PodIndex {
 }
 
 /// Whether a selector has only equality requirements, as nearly all do.
-fn is_equality_selector(selector: &str) -> bool {
+pub(crate) fn is_equality_selector(selector: &str) -> bool {
     selector.split(',').all(|requirement| requirement.contains('=') && !requirement.contains(['!', ' ']))
 }
 
-fn selector_matches(selector: &str, labels: &str) -> bool {
+pub(crate) fn selector_matches(selector: &str, labels: &str) -> bool {
     selector.split(',').all(|requirement| labels.split(',').any(|label| label == requirement))
 }
 

@@ -44,10 +44,12 @@ impl<K: Ord, V> TtlCache<K, V> {
         Ok(value)
     }
 
-    /// The slot of `key`. Also evicts expired slots, except those that are locked.
+    /// The slot of `key`. Whenever the cache has doubled, also evicts expired slots, except those that are locked.
     fn slot(&self, key: K) -> CacheSlot<V> {
         let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        slots.retain(|_, slot| slot.try_lock().map_or(true, |cached| cached.as_ref().is_none_or(is_fresh)));
+        if slots.len().is_power_of_two() && !slots.contains_key(&key) {
+            slots.retain(|_, slot| slot.try_lock().map_or(true, |cached| cached.as_ref().is_none_or(is_fresh)));
+        }
         Arc::clone(slots.entry(key).or_default())
     }
 }

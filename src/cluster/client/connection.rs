@@ -15,7 +15,7 @@ pub use super::error::ConnectError;
 pub use super::middleware::Invocation;
 use super::middleware::{ClientMode, Hooks, Middleware, Rebuild};
 pub use super::options::{ConnectOptions, Impersonation};
-use super::{credentials, exec_plugin, identity, oidc, transport};
+use super::{credentials, exec_plugin, identity, oidc, snapshot, transport};
 use crate::core::model::recommendation::is_valid_name;
 
 const MAX_NAMESPACE_LEN: usize = 63;
@@ -37,6 +37,8 @@ pub struct Connection {
     pub namespace: String,
     /// The kubeconfig user name, followed by `as NAME` when impersonating.
     pub user: String,
+    /// See [`Self::snapshot`].
+    pub(crate) is_snapshot: bool,
     middleware: Arc<Middleware>,
 }
 
@@ -91,6 +93,7 @@ impl Connection {
             server_url,
             namespace,
             user: "unknown".to_owned(),
+            is_snapshot: false,
             middleware,
         }
     }
@@ -110,6 +113,12 @@ impl Connection {
     /// before the first response.
     pub fn clock_skew(&self) -> Option<SignedDuration> {
         self.middleware.clock_skew()
+    }
+
+    /// A connection whose `read` client asks each question only once.
+    pub(crate) fn snapshot(&self) -> Self {
+        let read = snapshot::client(Arc::clone(&self.middleware), self.read.clone());
+        Self { read, is_snapshot: true, ..self.clone() }
     }
 
     /// Enables the cache for responses that are the same for every workload of a fleet.

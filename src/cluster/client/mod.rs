@@ -1,6 +1,7 @@
 //! Connection setup and HTTP middleware, following kubectl and client-go.
 
 pub(crate) mod auth_grace;
+mod collection;
 pub(crate) mod config;
 pub mod connection;
 pub(crate) mod credentials;
@@ -16,6 +17,7 @@ mod options;
 pub(crate) mod proxy;
 mod request_path;
 pub(crate) mod response_cache;
+mod snapshot;
 pub(crate) mod tls;
 pub(crate) mod transport;
 pub(crate) mod warnings;

@@ -10,3 +10,9 @@ pub(super) fn resource_path(path: &str) -> Vec<&str> {
         _ => Vec::new(),
     }
 }
+
+/// A parameter of the query, unless it is empty.
+pub(super) fn query_value(uri: &http::Uri, name: &str) -> Option<String> {
+    let (_, value) = form_urlencoded::parse(uri.query()?.as_bytes()).find(|(key, _)| key == name)?;
+    (!value.is_empty()).then(|| value.into_owned())
+}

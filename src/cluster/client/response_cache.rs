@@ -37,9 +37,14 @@ pub(crate) fn cache_key(request: &Request<Body>) -> Option<String> {
     if !is_shared(request.uri().path()) {
         return None;
     }
-    // The body is part of the key. It is already buffered.
+    request_key(request)
+}
+
+/// Equal for requests that get the same answer. `None` if the body is a stream.
+pub(super) fn request_key(request: &Request<Body>) -> Option<String> {
+    let format = request.headers().get(http::header::ACCEPT);
     let body = request.body().try_clone()?.collect().now_or_never()?.ok()?.to_bytes();
-    Some(format!("{} {} {}", request.method(), request.uri(), String::from_utf8_lossy(&body)))
+    Some(format!("{} {} {format:?} {}", request.method(), request.uri(), String::from_utf8_lossy(&body)))
 }
 
 /// Access reviews have a long TTL: they are numerous, and a revoked permission fails the request that needs it anyway.

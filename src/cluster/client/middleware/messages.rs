@@ -34,7 +34,7 @@ pub(crate) fn is_stream(request: &Request<Body>) -> bool {
 }
 
 /// Whether the request is an authentication or authorization review. These are not persisted, so they can be retried.
-pub(super) fn is_review(request: &Request<Body>) -> bool {
+pub(crate) fn is_review(request: &Request<Body>) -> bool {
     let path = request.uri().path();
     request.method() == Method::POST
         && (path.starts_with("/apis/authorization.k8s.io/") || path.starts_with("/apis/authentication.k8s.io/"))

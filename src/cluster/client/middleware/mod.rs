@@ -20,8 +20,8 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tower::BoxError;
 
-pub(crate) use self::messages::is_stream;
-use self::messages::{clone_request, content_type, describe, is_complete, is_review};
+use self::messages::{clone_request, content_type, describe, is_complete};
+pub(crate) use self::messages::{is_review, is_stream};
 use super::auth_grace::AuthGrace;
 use super::error::ConnectError;
 use super::limiter::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
@@ -192,7 +192,11 @@ impl Middleware {
     }
 
     /// Serves a request from the response cache, or sends it.
-    async fn call(self: &Arc<Self>, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        mode: ClientMode,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, BoxError> {
         let cache = self.response_cache.get().filter(|_| mode == ClientMode::Read);
         let Some((cache, key)) = cache.and_then(|cache| Some((cache, response_cache::cache_key(&request)?))) else {
             return self.send_authenticated(mode, request).await;
