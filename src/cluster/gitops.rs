@@ -12,6 +12,7 @@ use kube::Api;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
 use serde_json::{Value, json};
 
+use super::ClusterError;
 use super::client::connection::Connection;
 use crate::core::rollout::adopt::chart_keys::{InstalledRelease, RenderedObject};
 
@@ -24,22 +25,32 @@ pub(crate) async fn get_custom_resource(
     [group, version, kind]: [&str; 3],
     namespace: Option<&str>,
     name: &str,
-) -> Option<Value> {
+) -> Result<Option<Value>, ClusterError> {
     let (client, resource) = (&connection.read, ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)));
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace.unwrap_or("argocd"), &resource);
-    let mut object = api.get_opt(name).await.ok().flatten();
+    let operation = format!("cannot read {kind} {name}");
+    let mut object = if_available(api.get(name).await, &operation)?;
     if object.is_none() && namespace.is_none() {
         let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
-        let mut found = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&by_name).await.ok()?.items;
+        let listed = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&by_name).await;
+        let mut found = if_available(listed, &operation)?.map(|list| list.items).unwrap_or_default();
         // Only a unique match is used.
         object = found.pop().filter(|_| found.is_empty());
     }
-    object.map(|object| {
+    Ok(object.map(|object| {
         json!(DynamicObject {
             types: Some(TypeMeta { api_version: resource.api_version, kind: resource.kind }),
             ..object
         })
-    })
+    }))
+}
+
+/// `None` without the object, its kind or the permission.
+fn if_available<T>(response: kube::Result<T>, operation: &str) -> Result<Option<T>, ClusterError> {
+    match response {
+        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(None),
+        response => response.map(Some).map_err(|error| ClusterError::of(operation, &error)),
+    }
 }
 
 /// The chart and values of a deployed Helm release. They may contain secrets: never show or store them.

@@ -25,12 +25,12 @@ use super::client::connection::Connection;
 use super::error_class::ApiErrorClass;
 use super::errors;
 use super::resize_mutation::find_mutation;
-use super::resources::limit_ranges;
 use super::resources::mutators::resize_mutators;
 use super::resources::nodes::NodeCapacityCache;
 use super::resources::preemptions;
 use super::resources::provider;
 use super::resources::workloads;
+use super::resources::{argo, limit_ranges};
 use super::service_client::{ServiceClient, ServiceInfo};
 use super::trial_room::TrialNamespaces;
 use super::wire::convert::{pod_view, resize_patch};
@@ -187,9 +187,17 @@ impl KubeCluster {
         Ok(try_join_all(kinds.map(|kind| workloads::list(&self.read, kind, namespace, selector))).await?.concat())
     }
 
-    /// The Argo Rollouts that match a label selector. Empty if the CRD is not installed or they cannot be listed.
-    pub(crate) async fn list_rollouts(&self, namespace: Option<&str>, selector: &str) -> Vec<WorkloadRef> {
-        workloads::list(&self.read, WorkloadKind::Rollout, namespace, selector).await.unwrap_or_default()
+    /// The Argo Rollouts that match a label selector. Empty if the CRD is not installed.
+    pub(crate) async fn list_rollouts(
+        &self,
+        namespace: Option<&str>,
+        selector: &str,
+    ) -> Result<Vec<WorkloadRef>, ClusterError> {
+        match workloads::list(&self.read, WorkloadKind::Rollout, namespace, selector).await {
+            // The server checks the permission before it looks for the kind.
+            Err(_) if argo::is_absent(&self.read).await => Ok(Vec::new()),
+            listed => listed,
+        }
     }
 
     /// The combined `LimitRange`s of a namespace.

@@ -1,8 +1,8 @@
 //! The connection, clients, identity and output streams of a command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 use jiff::{SignedDuration, Timestamp};
@@ -62,6 +62,8 @@ pub struct Session {
     query_permits: Arc<Semaphore>,
     prometheus: Arc<PrometheusClients>,
     terminal: Terminal,
+    /// Those of [`Self::warn_once`].
+    given_warnings: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The minimum verbosity at which every request is logged, as in kubectl.
@@ -122,6 +124,7 @@ impl Session {
             query_permits: Arc::clone(&Scope::current().query_permits),
             prometheus: Arc::clone(&Scope::current().prometheus),
             terminal,
+            given_warnings: Arc::default(),
         })
     }
 
@@ -191,6 +194,26 @@ impl Session {
         Ok(self.preflight().find_and_mark_persisted(reference).await?)
     }
 
+    /// The workloads that roll out a pod template and match a label selector, in one namespace or in all.
+    pub(crate) async fn list_workloads(
+        &self,
+        namespace: Option<&str>,
+        selector: &str,
+    ) -> CommandResult<Vec<WorkloadRef>> {
+        let (built_in, rollouts) = tokio::join!(
+            self.cluster.list_workloads(namespace, selector),
+            self.cluster.list_rollouts(namespace, selector)
+        );
+        let mut workloads = built_in?;
+        match rollouts {
+            Ok(rollouts) => workloads.extend(rollouts),
+            Err(error) => self.warn_once(format!("Argo Rollouts are left out: {error}")),
+        }
+
+        workloads.sort_by(|a, b| (&a.namespace, a).cmp(&(&b.namespace, b)));
+        Ok(workloads)
+    }
+
     /// Fails if the workload does not exist.
     pub async fn workload(&self, reference: &WorkloadRef) -> CommandResult<WorkloadView> {
         Ok(self.preflight().workload(reference).await?)
@@ -237,6 +260,13 @@ impl Session {
     /// Prints warnings about this cluster. Commands that they suggest get its context, even with `--contexts`.
     pub(crate) fn warn(&self, warnings: &[String]) {
         warn(&warnings.iter().map(|warning| self.connection_flags.add_to(warning)).collect::<Vec<_>>());
+    }
+
+    /// For a read that several steps or workloads share.
+    pub(crate) fn warn_once(&self, warning: String) {
+        if self.given_warnings.lock().unwrap_or_else(PoisonError::into_inner).insert(warning.clone()) {
+            self.warn(&[warning]);
+        }
     }
 
     /// Prints the result for a workload that needs no run: a line, or a `Notice` with `-o json`.

@@ -1,8 +1,10 @@
 //! The values that stand, for `commit`, `export`, `inject` and `persist policy`: reads the workload and its pods, and
 //! adapts the values to a manifest.
 
+use std::collections::BTreeMap;
+
 use super::args::recommendation::injected;
-use super::session::{Session, warn, write_stderr};
+use super::session::{Session, read_concurrently, warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::core::model::pod::PodView;
@@ -55,6 +57,19 @@ impl Present {
             .as_ref()
             .map(|live| Undo::of(record.run.as_ref(), &standing, live, pods.iter(), session.clock.now()));
         Ok(Self { reference: reference.clone(), record, workload, pods, pods_error, standing, undo, unhealthy })
+    }
+
+    pub(crate) async fn read_all(
+        session: &Session,
+        records: BTreeMap<WorkloadRef, Record>,
+    ) -> CommandResult<Vec<Self>> {
+        session.start_pod_informers(records.keys());
+        read_concurrently(
+            records
+                .into_iter()
+                .map(|(reference, record)| async move { Self::read(session, &reference, record, false).await }),
+        )
+        .await
     }
 
     /// Whether `commit` is a step of its undo.

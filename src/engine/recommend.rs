@@ -229,8 +229,8 @@ impl PreflightRunner<'_> {
 
         if let Some(owner) = manifests.iter().find_map(postgres_cluster_of) {
             match operators::custom_resource(&self.connection.read, &owner).await {
-                Some(cluster) => heaps.extend(postgres_cluster_heap(&cluster)),
-                None => unread
+                Ok(cluster) => heaps.extend(postgres_cluster_heap(&cluster)),
+                Err(_) => unread
                     .push(format!("shared_buffers, below which the operator rejects a request: cannot get {owner}")),
             }
         }

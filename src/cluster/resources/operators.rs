@@ -8,7 +8,7 @@ use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-use super::workloads::PAGE_SIZE;
+use super::workloads::{PAGE_SIZE, read_error};
 use crate::cluster::ClusterError;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::operator_owner::OperatorOwner;
@@ -88,8 +88,7 @@ fn as_workload(reference: &WorkloadRef, pods: &[Value]) -> Option<Value> {
 /// The custom resource that decides the resources of a workload: its owner, or the owner of that.
 pub(crate) struct TopOwner {
     pub reference: WorkloadRef,
-    /// `None` if it cannot be read.
-    pub object: Option<Value>,
+    pub object: Result<Value, ClusterError>,
 }
 
 /// `None` unless an operator sets the template of the workload with this `metadata`.
@@ -99,20 +98,21 @@ pub(crate) async fn top_owner(client: &Client, namespace: &str, metadata: &Value
     let mut reference = owner_of(metadata)?;
     let mut object = custom_resource(client, &reference).await;
     for _ in 1..MAX_OWNERS {
-        let Some(next) = object.as_ref().and_then(|object| owner_of(&object["metadata"])) else { break };
+        let Some(next) = object.as_ref().ok().and_then(|object| owner_of(&object["metadata"])) else { break };
         object = custom_resource(client, &next).await;
         reference = next;
     }
     Some(TopOwner { reference, object })
 }
 
-pub(crate) async fn custom_resource(client: &Client, reference: &WorkloadRef) -> Option<Value> {
+pub(crate) async fn custom_resource(client: &Client, reference: &WorkloadRef) -> Result<Value, ClusterError> {
     let kind = reference.kind;
     let gvk = GroupVersionKind::gvk(kind.group(), kind.version(), kind.name());
-    let (resource, capabilities) = pinned_kind(client, &gvk).await.ok()?;
+    let (resource, capabilities) = pinned_kind(client, &gvk).await.map_err(|error| read_error(reference, &error))?;
     let api = match capabilities.scope {
         Scope::Namespaced => Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource),
         Scope::Cluster => Api::all_with(client.clone(), &resource),
     };
-    Some(json!(api.get(&reference.name).await.ok()?))
+    let object = api.get(&reference.name).await.map_err(|error| read_error(reference, &error))?;
+    Ok(json!(object))
 }

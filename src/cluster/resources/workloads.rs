@@ -151,6 +151,9 @@ pub(crate) async fn list(
     let mut workloads = Vec::new();
     loop {
         let page = api.list_metadata(&params).await;
+        if !kind.is_built_in() && matches!(&page, Err(kube::Error::Api(status)) if status.code == 404) {
+            return Ok(Vec::new());
+        }
         let page = page.map_err(|error| ClusterError::of(format!("cannot list {}", kind.plural()), &error))?;
         let reference = |meta: ObjectMeta| Some(WorkloadRef { kind, namespace: meta.namespace?, name: meta.name? });
         workloads.extend(page.items.into_iter().filter_map(|item| reference(item.metadata)));

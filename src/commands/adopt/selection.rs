@@ -88,10 +88,7 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
 async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
     let namespace = session.connection.namespace.as_str();
     if let Some(selector) = &args.selector {
-        let mut labelled = session.cluster.list_workloads(Some(namespace), selector).await?;
-        labelled.extend(session.cluster.list_rollouts(Some(namespace), selector).await);
-        labelled.sort();
-        return Ok(labelled);
+        return session.list_workloads(Some(namespace), selector).await;
     }
     if args.workload.is_empty() && args.filename.is_empty() {
         return Err(CommandError::usage("name a workload, or several with -l SELECTOR, -f FILE or --from git"));

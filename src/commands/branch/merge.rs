@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
-use super::{GitArgs, Survey, workloads_in};
+use super::{GitArgs, Survey, records_in, workloads_in};
 use crate::commands::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -12,7 +12,6 @@ use crate::core::record::journal::Run;
 use crate::core::review::{Action, Gate, Passage};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
-use crate::store::Store as _;
 
 /// A merge that may go ahead.
 pub(crate) struct Merge {
@@ -65,17 +64,13 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
 }
 
 async fn find_still_held(session: &Session, survey: &Survey) -> Vec<StillHeld> {
-    let records = session.store.list(Some(&session.connection.namespace)).await.unwrap_or_else(|error| {
-        session.warn(&[format!("cannot check whether a workload is still held: {error}")]);
-        Vec::new()
-    });
     let is_ahead = survey.deployed.iter().any(|deployed| matches!(deployed.checkout, Checkout::Ahead { .. }));
 
     let mut still_held = Vec::new();
-    for (owner, stored) in records {
-        if stored.is_ok_and(|stored| stored.record.active().is_some_and(Run::may_hold_workload)) {
-            let is_changed = survey.reviews().any(|(workload, _)| *workload == owner.workload);
-            still_held.push(StillHeld { workload: owner.workload, concerns_merge: is_changed || !is_ahead });
+    for (workload, record) in records_in(session).await {
+        if record.active().is_some_and(Run::may_hold_workload) {
+            let is_changed = survey.reviews().any(|(changed, _)| *changed == workload);
+            still_held.push(StillHeld { workload, concerns_merge: is_changed || !is_ahead });
         }
     }
     still_held

@@ -10,6 +10,7 @@ pub(crate) mod runs;
 mod survey;
 mod warnings;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
@@ -21,10 +22,12 @@ use super::commit::planner::tools_for;
 use super::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::record::journal::Record;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
 use crate::repository::Tools;
 use crate::repository::git::Git;
+use crate::store::Store as _;
 
 /// The value of `--from` that selects the checked-out branch.
 pub(crate) const FROM_GIT: &str = "git";
@@ -78,8 +81,21 @@ impl GitArgs {
 
 /// The workloads that have a pod template in the namespace.
 pub(crate) async fn workloads_in(session: &Session, namespace: &str) -> CommandResult<Vec<WorkloadRef>> {
-    let mut workloads = session.cluster.list_workloads(Some(namespace), "").await?;
-    workloads.extend(session.cluster.list_rollouts(Some(namespace), "").await);
-    workloads.sort();
-    Ok(workloads)
+    session.list_workloads(Some(namespace), "").await
+}
+
+/// The records of the selected namespace. Names those that cannot be read: a plan works without them.
+async fn records_in(session: &Session) -> BTreeMap<WorkloadRef, Record> {
+    const UNCHECKED: &str = "not checked for earlier runs and holds";
+    let listed = session.store.list(Some(&session.connection.namespace)).await;
+    let listed = listed.inspect_err(|error| session.warn_once(format!("{UNCHECKED}: {error}")));
+
+    let mut records = BTreeMap::new();
+    for (owner, stored) in listed.unwrap_or_default() {
+        match stored {
+            Ok(stored) => drop(records.insert(owner.workload, stored.record)),
+            Err(error) => session.warn_once(format!("{UNCHECKED}: {error}")),
+        }
+    }
+    records
 }

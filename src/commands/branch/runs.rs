@@ -197,6 +197,7 @@ impl Survey {
         let records = session.store.list(Some(namespace)).await;
         review.warnings.extend(records.as_ref().err().map(|error| format!("its runs are unknown: {error}")));
         for (owner, stored) in records.unwrap_or_default() {
+            review.warnings.extend(stored.as_ref().err().map(ToString::to_string));
             let Ok(stored) = stored else { continue };
             let touched = self.touched.iter().find(|touched| touched.workload == owner.workload);
             let own = OwnRuns { commits: &commits, values: touched.map(|touched| &touched.source.values) };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::survey::Touched;
-use super::{MAX_NAMES, Survey};
+use super::{MAX_NAMES, Survey, records_in};
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
@@ -14,7 +14,6 @@ use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
-use crate::store::Store as _;
 
 /// The most files that a warning lists as not checked. JSON has all.
 const MAX_UNCHECKED: usize = 10;
@@ -117,20 +116,19 @@ impl Survey {
                 |touched: &Touched| touched.workload == *workload && !touched.source.values.has_changes();
             self.untouched.contains(workload) || self.touched.iter().any(has_no_changes)
         };
+        let mut records = records_in(session).await;
+        records.retain(|workload, record| {
+            is_unchanged(workload) && record.all_runs().iter().any(|run| run.started.is_from_git())
+        });
+
         let mut waiting = Vec::new();
-        // A plan works without permission to read records.
-        for (owner, stored) in session.store.list(Some(&session.connection.namespace)).await.unwrap_or_default() {
-            let Ok(stored) = stored else { continue };
-            if !is_unchanged(&owner.workload) || !stored.record.all_runs().iter().any(|run| run.started.is_from_git()) {
-                continue;
-            }
-            let present = Box::pin(Present::read(session, &owner.workload, stored.record, false)).await?;
+        for present in Present::read_all(session, records).await? {
             let Some(live) = &present.workload else { continue };
             let missing = present.standing.missing_from(&live.template);
             for (run, values) in &present.standing.validated {
                 let values: ContainerResources = values.settings().filter(|setting| missing.has(setting)).collect();
                 if !values.is_empty() && present.record.summary_of(*run).is_some_and(|run| run.started.is_from_git()) {
-                    waiting.push(Waiting { workload: owner.workload.clone(), run: *run, values });
+                    waiting.push(Waiting { workload: present.reference.clone(), run: *run, values });
                 }
             }
         }

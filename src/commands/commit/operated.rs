@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
+use futures::FutureExt as _;
 use serde_json::{Value, json};
 
 use super::planner::with_owners;
+use crate::cluster::ClusterError;
 use crate::cluster::resources::operators::{TopOwner, pod_groups, top_owner};
 use crate::cluster::resources::other_pods::cron_jobs;
 use crate::commands::branch::workloads_in;
-use crate::commands::session::{CONCURRENT_READS, Session};
+use crate::commands::session::{Session, read_concurrently};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;
@@ -22,37 +23,47 @@ pub(crate) struct CustomResource {
     workloads: Vec<Value>,
 }
 
-/// The `CronJob`s of a namespace. None for a user who may not list them.
+/// The `CronJob`s of a namespace. None, with a warning, if they cannot be listed.
 pub(crate) async fn cron_jobs_in(session: &Session, namespace: &str) -> Vec<WorkloadRef> {
-    let listed = cron_jobs(&session.connection.read, Some(namespace), "").await.unwrap_or_default();
+    let listed = cron_jobs(&session.connection.read, Some(namespace), "").await;
     listed
+        .inspect_err(|error| session.warn_once(format!("CronJobs are left out: {error}")))
+        .unwrap_or_default()
         .into_iter()
         .map(|job| WorkloadRef { kind: WorkloadKind::CronJob, namespace: job.namespace, name: job.name })
         .collect()
 }
 
 impl CustomResource {
+    /// `session` must be a snapshot: a role of an earlier release may list `CronJob`s, but not get one.
     pub(crate) async fn all(session: &Session, namespace: &str) -> CommandResult<Vec<Self>> {
         let client = &session.connection.read;
-        let references = workloads_in(session, namespace).await?;
-        let reads = iter(&references).map(|reference| session.cluster.manifest(reference));
-        let mut texts = reads.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?;
-        for cron_job in cron_jobs_in(session, namespace).await {
-            // A role of an earlier release may list CronJobs, but not get one.
-            texts.extend(session.cluster.manifest(&cron_job).await.ok());
+        let (workloads, cron_jobs, groups) = tokio::join!(
+            workloads_in(session, namespace),
+            cron_jobs_in(session, namespace),
+            pod_groups(client, namespace)
+        );
+        let mut manifests = Vec::<Value>::new();
+        for reference in workloads?.iter().chain(&cron_jobs) {
+            let text = session.cluster.manifest(reference).await?;
+            manifests.extend(text.and_then(|text| serde_json::from_str(&text).ok()));
         }
-        let mut manifests: Vec<Value> =
-            texts.iter().flatten().filter_map(|text| serde_json::from_str(text).ok()).collect();
-        manifests.extend(pod_groups(client, namespace).await?.into_iter().map(|group| group.manifest));
+        manifests.extend(groups?.into_iter().map(|group| group.manifest));
 
+        let owners = manifests.iter().map(|manifest| top_owner(client, namespace, &manifest["metadata"]).map(Ok));
+        let owners = read_concurrently(owners).await?;
         let mut by_owner = BTreeMap::<WorkloadRef, Self>::new();
-        for manifest in manifests {
-            if let Some(owner) = top_owner(client, namespace, &manifest["metadata"]).await {
+        for (manifest, owner) in manifests.into_iter().zip(owners) {
+            if let Some(owner) = owner {
                 let entry = by_owner.entry(owner.reference.clone()).or_insert(Self { owner, workloads: Vec::new() });
                 entry.workloads.push(manifest);
             }
         }
         Ok(by_owner.into_values().collect())
+    }
+
+    pub(crate) fn read_error(&self) -> Option<&ClusterError> {
+        self.owner.object.as_ref().err()
     }
 
     pub(crate) const fn reference(&self) -> &WorkloadRef {
@@ -68,7 +79,7 @@ impl CustomResource {
     /// The custom resource with its own GitOps owner.
     pub(crate) async fn source(&self, session: &Session, cluster_id: Option<&str>) -> LiveSource {
         let reference = &self.owner.reference;
-        let object = self.owner.object.clone().unwrap_or_else(|| {
+        let object = self.owner.object.clone().unwrap_or_else(|_| {
             // Many operators copy the labels and annotations that name the deployer.
             let mut metadata = self.workloads[0]["metadata"].clone();
             metadata["name"] = reference.name.as_str().into();

@@ -369,10 +369,13 @@ pub(super) async fn with_owners(session: &Session, cluster_id: Option<&str>, obj
 async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {
     for version in owner.kind.versions() {
         let gvk = [owner.kind.group(), version, owner.kind.kind()];
-        if let Some(object) =
-            gitops::get_custom_resource(&session.connection, gvk, owner.namespace.as_deref(), &owner.name).await
-        {
-            return Some(object);
+        match gitops::get_custom_resource(&session.connection, gvk, owner.namespace.as_deref(), &owner.name).await {
+            Ok(None) => {}
+            Ok(found) => return found,
+            Err(error) => {
+                session.warn_once(format!("only the repository shows what {owner} deploys: {error}"));
+                break;
+            }
         }
     }
     None

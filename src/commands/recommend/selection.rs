@@ -93,7 +93,7 @@ impl Selection {
             }
             Arguments::Types { kinds, has_cron_jobs } => {
                 let mut references =
-                    if kinds.is_empty() { Vec::new() } else { list(namespace, selector, session).await? };
+                    if kinds.is_empty() { Vec::new() } else { session.list_workloads(namespace, selector).await? };
                 references.retain(|reference| kinds.contains(&reference.kind));
                 selection.add_workloads(&references, false, session).await?;
                 if has_cron_jobs {
@@ -101,7 +101,7 @@ impl Selection {
                 }
             }
             Arguments::Everything => {
-                selection.add_workloads(&list(namespace, selector, session).await?, false, session).await?;
+                selection.add_workloads(&session.list_workloads(namespace, selector).await?, false, session).await?;
                 selection.add_other_controllers(namespace, selector, session).await;
             }
         }
@@ -205,16 +205,6 @@ impl Selection {
             self.notes.push(format!("not examined: {} with a short-lived owner", plural(others.short_lived, "pod")));
         }
     }
-}
-
-async fn list(namespace: Option<&str>, selector: &str, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
-    let (built_in, argo_rollouts) = tokio::join!(
-        session.cluster.list_workloads(namespace, selector),
-        session.cluster.list_rollouts(namespace, selector)
-    );
-    let mut workloads = [built_in?, argo_rollouts].concat();
-    workloads.sort_by(|a, b| (&a.namespace, a).cmp(&(&b.namespace, b)));
-    Ok(workloads)
 }
 
 fn none_found(args: &RecommendArgs, namespace: Option<&str>) -> CommandError {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::{BranchReader, BranchSource, Reading};
+use crate::commands::branch::MAX_NAMES;
 use crate::commands::commit::operated::{CustomResource, cron_jobs_in};
+use crate::core::base::name_list::name_list;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;
@@ -28,18 +30,16 @@ impl OtherSource {
 impl BranchReader<'_> {
     /// Those that the branch touches. The files of one that cannot be read remain among the unchecked ones.
     pub(crate) async fn other_sources(&self, namespace: &str) -> CommandResult<Vec<OtherSource>> {
+        let custom_resources = self.custom_resources(namespace).await;
         let mut sources = Vec::new();
         for reference in cron_jobs_in(self.session, namespace).await {
-            // A role of an earlier release may list CronJobs, but not get one.
-            if self.session.cluster.manifest(&reference).await.is_ok()
-                && let Reading::Read(source) = Box::pin(self.read(&reference, false)).await?
-            {
+            if let Reading::Read(source) = Box::pin(self.read(&reference, false)).await? {
                 let requests = Some(pod_requests_change(&source.before, &source.after));
                 sources.push(OtherSource { reference, source, requests });
             }
         }
 
-        for resource in CustomResource::all(self.session, namespace).await.unwrap_or_default() {
+        for resource in custom_resources {
             let reference = resource.reference().clone();
             let live = resource.source(self.session, self.cluster_id.as_deref()).await;
             let query = SourceQuery { workload: reference.clone(), live, options: self.options.clone() };
@@ -49,5 +49,20 @@ impl BranchReader<'_> {
             }
         }
         Ok(sources)
+    }
+
+    /// Names what cannot be read.
+    async fn custom_resources(&self, namespace: &str) -> Vec<CustomResource> {
+        let all = Box::pin(CustomResource::all(self.session, namespace)).await.unwrap_or_else(|failure| {
+            self.session.warn(&[format!("custom resources are left out: {:#}", failure.error)]);
+            Vec::new()
+        });
+
+        if let Some(error) = all.iter().find_map(CustomResource::read_error) {
+            let unread = all.iter().filter(|resource| resource.read_error().is_some());
+            let names = name_list(unread.map(|resource| resource.reference().to_string()), MAX_NAMES);
+            self.session.warn(&[format!("the source of {names} may be missed: {error}")]);
+        }
+        all
     }
 }
