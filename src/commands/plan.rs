@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use futures::stream::{StreamExt as _, iter};
 
 use super::args::fleet::FleetArgs;
 use super::args::formats;
@@ -13,7 +14,7 @@ use super::args::rollout::{DryRun, RolloutArgs};
 use super::branch::GitArgs;
 use super::fleet;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
-use super::session::{Session, inform, notice, print};
+use super::session::{CONCURRENT_READS, Session, inform, notice, print};
 use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::core::analysis::usage::UsageHistory;
@@ -83,7 +84,8 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     // A fleet's plan is a stream of events, like a rollout.
     formats::validate(&output.output, if fleet.is_set() && !is_markdown { "rollout" } else { "plan" })?;
     let args = RolloutArgs { recommendation, git, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
-    let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
+    let mut clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
+    clusters.sessions = clusters.sessions.iter().map(Session::snapshot).collect();
     let (targets, coverage) = args.resolve(&clusters).await?;
     if is_markdown {
         let summary = Box::pin(print_markdown(&targets, &clusters, &coverage, &prices)).await?;
@@ -120,7 +122,7 @@ pub(crate) async fn print_plan(
     } else if is_table {
         fleet::sequence::plan(targets, clusters, args.survey_depth()).await
     } else {
-        print_each(&targets, coverage.reviews.first()).await
+        print_each(&targets, clusters, coverage.reviews.first()).await
     }
 }
 
@@ -215,6 +217,25 @@ pub(crate) async fn read_only_preflight(
     Ok(report)
 }
 
+struct Planned<'a> {
+    session: &'a Session,
+    spec: &'a RunSpec,
+    report: Result<PreflightReport, PreflightFailure>,
+}
+
+async fn plan_each<'a>(targets: &'a [Target<'_>], clusters: &Clusters) -> Vec<Planned<'a>> {
+    clusters.start_informers(targets);
+    let histories = read_histories(targets).await;
+
+    let plans = iter(targets.iter().zip(histories)).map(|(Target { session, operation, .. }, history)| async move {
+        let Operation::Rollout(args, spec) = operation else { return None };
+        let report = read_only_preflight(session, args, spec, history, args.survey_depth()).await;
+        Some(Planned { session, spec, report })
+    });
+    let plans = plans.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect();
+    progress::during(clusters.sessions[0].mode(), "planning", None, plans).await
+}
+
 async fn print_markdown(
     targets: &[Target<'_>],
     clusters: &Clusters,
@@ -224,9 +245,8 @@ async fn print_markdown(
     let mut summary = PlanSummary::default();
     let mut plans = Vec::new();
     let mut problems = Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload or a context".to_owned()));
-    for (Target { session, operation, .. }, history) in targets.iter().zip(read_histories(targets).await) {
-        let Operation::Rollout(args, spec) = operation else { continue };
-        let report = match read_only_preflight(session, args, spec, history, args.survey_depth()).await {
+    for Planned { session, spec, report } in plan_each(targets, clusters).await {
+        let report = match report {
             Err(PreflightFailure::NotFound(error)) if targets.len() > 1 => {
                 problems.push(error.to_string());
                 summary.is_refused = true;
@@ -244,12 +264,14 @@ async fn print_markdown(
 }
 
 /// Prints the full plan of each rollout.
-async fn print_each(targets: &[Target<'_>], mut review: Option<&BranchReview>) -> CommandResult<PlanSummary> {
+async fn print_each(
+    targets: &[Target<'_>],
+    clusters: &Clusters,
+    mut review: Option<&BranchReview>,
+) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
-    let histories = read_histories(targets).await;
-    for (index, (Target { session, operation, .. }, history)) in targets.iter().zip(histories).enumerate() {
-        let Operation::Rollout(args, spec) = operation else { continue };
-        let report = read_only_preflight(session, args, spec, history, args.survey_depth()).await?;
+    for (index, Planned { session, spec, report }) in plan_each(targets, clusters).await.into_iter().enumerate() {
+        let report = report?;
         inform(&report.notices);
         inform(&session.caveats(&report));
         session.warn(&report.input_warnings);

@@ -169,12 +169,16 @@ impl Session {
 
     /// Starts the node informer if there are many workloads, and shared informers in each namespace that has many.
     pub fn start_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
-        let counts = count_by_namespace(workloads);
-        let total = counts.values().sum();
-        if total >= INFORMER_THRESHOLD {
-            self.cluster.enable_node_informer(total);
+        let workloads = workloads.collect::<Vec<_>>();
+        if workloads.len() >= INFORMER_THRESHOLD {
+            self.cluster.enable_node_informer(workloads.len());
         }
-        for (namespace, _) in counts.into_iter().filter(|(_, count)| *count >= INFORMER_THRESHOLD) {
+        self.start_namespace_informers(workloads.into_iter());
+    }
+
+    /// Like [`Self::start_informers`], for a command that reads no nodes.
+    pub(crate) fn start_namespace_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
+        for namespace in namespaces_with(INFORMER_THRESHOLD, workloads) {
             self.store.start_informer(namespace);
             self.cluster.start_informers(namespace);
         }
@@ -182,9 +186,7 @@ impl Session {
 
     /// Like [`Self::start_informers`], for a command that reads only the workloads and their pods.
     pub(crate) fn start_pod_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
-        for (namespace, _) in
-            count_by_namespace(workloads).into_iter().filter(|(_, count)| *count >= INFORMER_THRESHOLD)
-        {
+        for namespace in namespaces_with(INFORMER_THRESHOLD, workloads) {
             self.cluster.start_informers(namespace);
         }
     }
@@ -339,12 +341,14 @@ pub(crate) async fn read_concurrently<T>(
     iter(reads).map(Box::pin).buffered(CONCURRENT_READS).try_collect().await
 }
 
-fn count_by_namespace<'a>(workloads: impl Iterator<Item = &'a WorkloadRef>) -> BTreeMap<&'a str, usize> {
-    let mut counts = BTreeMap::new();
+/// The namespaces that have at least this many of the workloads.
+fn namespaces_with<'a>(at_least: usize, workloads: impl Iterator<Item = &'a WorkloadRef>) -> Vec<&'a str> {
+    let mut counts = BTreeMap::<_, usize>::new();
     for workload in workloads {
         *counts.entry(workload.namespace.as_str()).or_default() += 1;
     }
-    counts
+    counts.retain(|_, count| *count >= at_least);
+    counts.into_keys().collect()
 }
 
 /// Whether the variable is set to anything but `false` or an empty string.

@@ -16,6 +16,8 @@ pub(crate) struct Deployed {
     pub branch: RemoteBranch,
     /// The merge base.
     pub base: String,
+    /// See [`Git::commits_after`].
+    pub own_commits: Vec<String>,
     /// The files that differ between the merge base and the commit under review.
     pub changed: BTreeSet<String>,
     /// Those in which a line about CPU or memory differs.
@@ -153,7 +155,19 @@ impl Deployed {
         let merges_nothing = merge.as_ref().map_or(&changed, |merge| &merge.changed).is_empty();
         let checkout = Checkout::of(compared, is_checked_out, merges_nothing);
         let with_resources = git.changed_resource_files(&base, head).await?;
-        Ok(Ok(Self { branch, base, changed, with_resources, submodules, merge, pinned, upstream, checkout }))
+        let own_commits = git.commits_after(&base, head).await?;
+        Ok(Ok(Self {
+            branch,
+            base,
+            own_commits,
+            changed,
+            with_resources,
+            submodules,
+            merge,
+            pinned,
+            upstream,
+            checkout,
+        }))
     }
 
     /// Whether it has commits that are not in the commit under review.

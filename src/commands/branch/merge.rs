@@ -32,12 +32,14 @@ pub(crate) struct StillHeld {
 }
 
 pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bool) -> CommandResult<Merge> {
+    let session = &session.snapshot();
     let gate = Gate::Merge { require_canary: args.require_canary };
     let namespace = &session.connection.namespace;
-    let (git, reader) = args.open(session).await?;
+    let (opened, workloads) = tokio::join!(args.open(session), workloads_in(session, namespace));
+    let (git, reader) = opened?;
     let mut survey = Survey::new(gate, allow_unhealthy);
     survey.namespace = Some(namespace.clone());
-    survey.read_all(session, &reader, workloads_in(session, namespace).await?).await?;
+    survey.read_all(session, &reader, workloads?).await?;
     survey.require_a_source(namespace, &git)?;
     let mut waiting = Vec::new();
     for deployed in &survey.deployed {

@@ -11,10 +11,9 @@ use crate::commands::args::rollout::{DryRun, RolloutArgs};
 use crate::commands::args::workload::parse_all;
 use crate::commands::pipeline::Target;
 use crate::commands::plan;
-use crate::commands::session::{Session, print};
+use crate::commands::session::{Session, print, read_concurrently};
 use crate::commands::validated_values::recommendation_of;
 use crate::core::preflight::RunSpec;
-use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::GIT_ORIGIN;
 use crate::core::record::run::policy::PolicyPatch;
 use crate::core::review::{Action, Gate};
@@ -47,20 +46,22 @@ pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandRes
     if !source.filename.is_empty() || !source.set.is_empty() || source.resources.is_set() {
         return Err(CommandError::usage("--from cannot be used with -f, --set, --requests or --limits"));
     }
+
+    let session = &session.snapshot();
     let namespace = &session.connection.namespace;
     let named = parse_all(&source.workload, namespace)?;
-    for workload in &named {
-        session.workload(workload).await?;
-    }
-    let (git, reader) = git_args.open(session).await?;
     let is_whole_namespace = named.is_empty();
-    let workloads = if is_whole_namespace { workloads_in(session, namespace).await? } else { named };
+    read_concurrently(named.iter().map(|workload| session.workload(workload))).await?;
+    let listing = async { if is_whole_namespace { workloads_in(session, namespace).await } else { Ok(named) } };
+    let (opened, workloads) = tokio::join!(git_args.open(session), listing);
+    let (git, reader) = opened?;
+
     let require_canary = git_args.require_canary;
     let mut survey = Survey::new(Gate::Rollout { require_canary }, args.policy.allow_unhealthy == Some(true));
     survey.namespace = is_whole_namespace.then(|| namespace.clone());
     survey.asks_admission = rollout.dry_run != DryRun::Client;
     survey.may_add_requests = args.policy.allow_one_way == Some(true);
-    survey.read_all(session, &reader, workloads).await?;
+    survey.read_all(session, &reader, workloads?).await?;
     survey.require_a_source(namespace, &git)?;
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     let origin = format!("{GIT_ORIGIN}{}", &reader.head[..SHORT_ID]);
@@ -124,27 +125,27 @@ async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin:
 /// Refuses the branch if the preflight of any of its runs would refuse.
 async fn require_preflights(args: &RolloutArgs, session: &Session, specs: &[RunSpec]) -> CommandResult<()> {
     let targets = specs.iter().map(|spec| args.target(session, spec.clone())).collect::<Vec<Target<'_>>>();
-    let mut errors = Vec::new();
-    for (spec, history) in specs.iter().zip(plan::read_histories(&targets).await) {
+    session.start_informers(targets.iter().map(Target::workload));
+    let histories = plan::read_histories(&targets).await;
+
+    let checks = specs.iter().zip(histories).map(async |(spec, history)| {
         let history_error = history.as_ref().err().cloned();
-        let report = match Box::pin(plan::read_only_preflight(session, args, spec, history, args.survey_depth())).await
-        {
-            Err(PreflightFailure::Refused(error)) => {
-                errors.push(error.into());
-                continue;
-            }
+        let report = match plan::read_only_preflight(session, args, spec, history, args.survey_depth()).await {
+            Err(PreflightFailure::Refused(error)) => return Ok(Some(error)),
             report => report?,
         };
         if report.idle_reason(spec).is_some() {
-            continue;
+            return Ok(None);
         }
         if args.dry_run == DryRun::None && !args.supersede {
             fail_if_locked(session, &spec.recommendation.workload).await?;
         }
+
         // The cuts of a fleet go first, and may make room.
-        let is_certain = |error: &PreflightError| specs.len() == 1 || !error.is_lack_of_room();
-        errors.extend(report.errors(spec).into_iter().find(is_certain).or(history_error).map(CommandError::from));
-    }
+        let certain = report.errors(spec).into_iter().find(|error| specs.len() == 1 || !error.is_lack_of_room());
+        Ok(certain.or(history_error))
+    });
+    let errors = read_concurrently(checks).await?.into_iter().flatten().map(CommandError::from).collect();
     combined(REFUSAL, errors).map_or(Ok(()), Err)
 }
 

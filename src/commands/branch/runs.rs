@@ -1,15 +1,15 @@
 //! The runs of a branch: for its pull request, and for `rollback --from git`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BranchReader, GitArgs, Reading, Survey};
+use crate::commands::commit::planner::read_sources_ahead;
 use crate::commands::commit::proposal::Proposal;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::record::journal::Record;
 use crate::core::review::{OwnRuns, Undo, may_await_merge};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::reasons_in;
@@ -35,9 +35,10 @@ struct Finding {
 
 /// Selects the workloads whose pods have a cut of this branch that is not merged, and names the runs that stay.
 pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandResult<Cuts> {
-    let (git, reader) = args.open(session).await?;
+    let session = &session.snapshot();
+    let (_, reader) = args.open(session).await?;
     let mut cuts = Cuts::default();
-    let mut findings = Vec::new();
+    let mut records = BTreeMap::new();
     for (owner, stored) in session.store.list(Some(&session.connection.namespace)).await? {
         let workload = owner.workload;
         let Ok(stored) = stored else {
@@ -45,7 +46,15 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
             cuts.is_partial = true;
             continue;
         };
-        findings.extend(Box::pin(examine(session, &git, &reader, &workload, stored.record)).await?);
+        if stored.record.all_runs().iter().any(|run| run.started.is_from_git()) {
+            records.insert(workload, stored.record);
+        }
+    }
+
+    read_sources_ahead(session, records.keys()).await;
+    let mut findings = Vec::new();
+    for present in Present::read_all(session, records).await? {
+        findings.extend(Box::pin(examine(&reader, present)).await?);
     }
 
     // Without a run of the branch, the user may be on the wrong branch or in the wrong namespace.
@@ -54,7 +63,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
         cuts.add(session, finding, has_own_run || finding.changes_values)?;
     }
     if !has_own_run {
-        for namespace in Box::pin(other_namespaces(session, &git, &reader)).await? {
+        for namespace in Box::pin(other_namespaces(session, &reader)).await? {
             let rollback =
                 session.connection_flags.show(from_git("rollback", &namespace).with_flags(&args.repo_flag()));
             session.warn(&[format!("the cuts of this branch in namespace {namespace} stay; to undo them: {rollback}")]);
@@ -92,19 +101,9 @@ impl Cuts {
     }
 }
 
-/// `None` if the workload is gone, or has had no run of any branch.
-async fn examine(
-    session: &Session,
-    git: &Git,
-    reader: &BranchReader<'_>,
-    workload: &WorkloadRef,
-    record: Record,
-) -> CommandResult<Option<Finding>> {
-    let runs = record.all_runs();
-    if !runs.iter().any(|run| run.started.is_from_git()) {
-        return Ok(None);
-    }
-    let present = Box::pin(Present::read(session, workload, record, false)).await?;
+/// `None` if the workload is gone.
+async fn examine(reader: &BranchReader<'_>, present: Present) -> CommandResult<Option<Finding>> {
+    let workload = &present.reference;
     if let Some(error) = present.pods_error {
         return Err(error.into());
     }
@@ -120,14 +119,14 @@ async fn examine(
             .hint(hint!["fetch the whole history, or name the workload: ", command("rollback", workload)])
     })?;
 
-    let own = OwnRuns { commits: &git.commits_after(&deployed.base, &reader.head).await?, values: values.as_ref() };
+    let own = OwnRuns { commits: &deployed.own_commits, values: values.as_ref() };
     let steps = own.undo(deployed.checkout, &present.record, &present.standing, &live.template, &present.pods);
-    let has_own_run = runs.iter().any(|run| own.contains(&run.started));
+    let has_own_run = present.record.all_runs().iter().any(|run| own.contains(&run.started));
     Ok(Some(Finding { present, steps, has_own_run, changes_values: !deployed.with_resources.is_empty() }))
 }
 
 /// The namespaces, besides the selected one, in which the command would roll something back.
-async fn other_namespaces(session: &Session, git: &Git, reader: &BranchReader<'_>) -> CommandResult<BTreeSet<String>> {
+async fn other_namespaces(session: &Session, reader: &BranchReader<'_>) -> CommandResult<BTreeSet<String>> {
     let mut namespaces = BTreeSet::new();
     for (owner, stored) in readable_records(session, reader).await? {
         let Ok(stored) = stored else { continue };
@@ -138,7 +137,8 @@ async fn other_namespaces(session: &Session, git: &Git, reader: &BranchReader<'_
         }
 
         // Another team's workload must not fail the command.
-        if let Ok(Some(finding)) = Box::pin(examine(session, git, reader, &owner.workload, stored.record)).await
+        if let Ok(present) = Box::pin(Present::read(session, &owner.workload, stored.record, false)).await
+            && let Ok(Some(finding)) = Box::pin(examine(reader, present)).await
             && finding.steps.contains(&Undo::RollBack)
         {
             namespaces.insert(namespace.clone());
@@ -184,7 +184,7 @@ impl Survey {
         let namespace = &session.connection.namespace;
         let mut commits = Vec::new();
         for deployed in &self.deployed {
-            commits.extend(git.commits_after(&deployed.base, head).await?);
+            commits.extend(deployed.own_commits.iter().cloned());
             for (id, message) in git.messages(&format!("{}..{head}", deployed.base), "", &[]).await? {
                 // A commit for several workloads does not say whose reasons they are.
                 if let [proposal] = &Proposal::in_message(&id, &message)[..]

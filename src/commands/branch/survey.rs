@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::FutureExt as _;
+
 use super::deployed::{Deployed, Problem};
 use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
@@ -10,7 +12,9 @@ use super::reader::{BranchReader, BranchSource, Reading};
 use super::{MAX_NAMES, hold};
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
-use crate::commands::session::Session;
+use crate::commands::commit::planner::read_sources_ahead;
+use crate::commands::session::{Session, read_concurrently, warn};
+use crate::commands::ui::signals;
 use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
@@ -20,7 +24,7 @@ use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::review::{Action, Conditions, Gate, Review};
 use crate::core::rollout::final_check::Live;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
 use crate::repository::files::is_documentation;
@@ -88,9 +92,7 @@ impl Survey {
         reader: &BranchReader<'_>,
         workloads: Vec<WorkloadRef>,
     ) -> CommandResult<()> {
-        for workload in workloads {
-            Box::pin(self.read(session, reader, workload)).await?;
-        }
+        Box::pin(self.read(session, reader, &workloads)).await?;
         if let Some(namespace) = self.namespace.clone() {
             for other in Box::pin(reader.other_sources(&namespace)).await? {
                 self.add_deployed(&other.source.deployed);
@@ -109,25 +111,90 @@ impl Survey {
         self.read_outside(reader).await
     }
 
+    /// Reads the sources in turn, because they share renders, and the cluster side by side. `session` must be a snapshot.
     pub(crate) async fn read(
         &mut self,
         session: &Session,
         reader: &BranchReader<'_>,
-        workload: WorkloadRef,
+        workloads: &[WorkloadRef],
     ) -> CommandResult<()> {
-        let FullReading { mut reading, unknown_revision } = match self.gate {
-            Gate::Rollout { .. } | Gate::Merge { .. } => Box::pin(reader.read_with_owners(&workload)).await?,
-            // They pass what is unreadable, so a doubt about an owner would hide the values that can be read.
-            Gate::Deploy | Gate::Commit => Box::pin(reader.read(&workload, false)).await?.into(),
-        };
-        // A branch that merges nothing may be meant as an undo.
-        if let Reading::Untouched(deployed) = &reading
-            && matches!(deployed.checkout, Checkout::Merged { .. })
-            && Present::find(session, &workload).await.is_ok_and(|present| present.standing.restored.is_some())
-            && let read @ Reading::Read(_) = Box::pin(reader.read(&workload, true)).await?
-        {
-            reading = read;
+        let signals = signals::current()?;
+        signals.interruptible("interrupted", read_sources_ahead(session, workloads)).await?;
+        let mut readings = Vec::new();
+        for workload in workloads {
+            let reading = self.read_source(reader, workload).await;
+            readings.extend(self.unless_passed(workload, reading)?.map(|reading| (workload, reading)));
         }
+        Box::pin(self.read_undone(session, reader, &mut readings)).await?;
+
+        let mut sources = Vec::new();
+        for (workload, FullReading { reading, .. }) in &mut readings {
+            if let Reading::Read(source) = reading {
+                source.values.may_add_requests = self.may_add_requests;
+                sources.extend(needs_cluster(source).then_some(*workload));
+            }
+        }
+        session.start_namespace_informers(sources.into_iter());
+        let reviews = readings.iter().map(async |(workload, full)| {
+            let Reading::Read(source) = &full.reading else { return Ok(None) };
+            Ok(self.unless_passed(workload, self.review(session, workload, source).await)?.flatten())
+        });
+        let reviews = signals.interruptible("interrupted", read_concurrently(reviews)).await??;
+
+        for ((workload, reading), review) in readings.into_iter().zip(reviews) {
+            self.add(workload.clone(), reading, review);
+        }
+        Ok(())
+    }
+
+    async fn read_source(&self, reader: &BranchReader<'_>, workload: &WorkloadRef) -> CommandResult<FullReading> {
+        match self.gate {
+            Gate::Rollout { .. } | Gate::Merge { .. } => Box::pin(reader.read_with_owners(workload)).await,
+            // They pass what is unreadable, so a doubt about an owner would hide the values that can be read.
+            Gate::Deploy | Gate::Commit => Ok(Box::pin(reader.read(workload, false)).await?.into()),
+        }
+    }
+
+    /// A branch that merges nothing may be meant as an undo, so the sources of rolled-back workloads are rendered too.
+    async fn read_undone(
+        &self,
+        session: &Session,
+        reader: &BranchReader<'_>,
+        readings: &mut [(&WorkloadRef, FullReading)],
+    ) -> CommandResult<()> {
+        let merged = readings.iter_mut().filter(|(_, full)| {
+            matches!(&full.reading, Reading::Untouched(deployed) if matches!(deployed.checkout, Checkout::Merged { .. }))
+        });
+        let merged = merged.collect::<Vec<_>>();
+        session.start_namespace_informers(merged.iter().map(|(workload, _)| *workload));
+        let found =
+            read_concurrently(merged.iter().map(|(workload, _)| Present::find(session, workload).map(Ok))).await?;
+
+        for ((workload, full), present) in merged.into_iter().zip(found) {
+            let present = present.inspect_err(|error| warn_unchecked(workload, error));
+            if present.is_ok_and(|present| present.standing.restored.is_some())
+                && let Some(read @ Reading::Read(_)) =
+                    self.unless_passed(workload, Box::pin(reader.read(workload, true)).await)?
+            {
+                full.reading = read;
+            }
+        }
+        Ok(())
+    }
+
+    /// Before the deploy of `adopt -f`, a failed read is only named.
+    fn unless_passed<T>(&self, workload: &WorkloadRef, result: CommandResult<T>) -> CommandResult<Option<T>> {
+        match result {
+            Err(error) if self.gate == Gate::Deploy && !matches!(error.kind, ErrorKind::Stopped(_)) => {
+                warn_unchecked(workload, &error);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    fn add(&mut self, workload: WorkloadRef, full: FullReading, mut review: Option<Review>) {
+        let FullReading { reading, unknown_revision } = full;
         match reading {
             Reading::Absent => {}
             Reading::Unreadable(problem) => self.unreadable.push((workload, problem)),
@@ -142,17 +209,14 @@ impl Survey {
                     None => self.untouched.push(workload),
                 }
             }
-            Reading::Read(mut source) => {
-                source.values.may_add_requests = self.may_add_requests;
+            Reading::Read(source) => {
                 self.add_deployed(&source.deployed);
-                let mut review = self.review(session, &workload, &source).await?;
                 if let Some(revision) = unknown_revision {
                     review = Some(Review::with_unknown_revision(review, revision));
                 }
                 self.touched.push(Touched { workload, source, review });
             }
         }
-        Ok(())
     }
 
     /// Finds the changed objects that are none of the workloads that were read.
@@ -182,7 +246,6 @@ impl Survey {
         Ok(())
     }
 
-    /// The record and the pods are read only if they can matter.
     async fn review(
         &self,
         session: &Session,
@@ -190,7 +253,7 @@ impl Survey {
         source: &BranchSource,
     ) -> CommandResult<Option<Review>> {
         let branch = &source.values;
-        if !branch.has_changes() && !matches!(branch.checkout, Checkout::Merged { .. }) {
+        if !needs_cluster(source) {
             return Ok(Review::of_other_changes(branch));
         }
         let present = Present::find(session, workload).await?;
@@ -231,7 +294,8 @@ impl Survey {
             conditions.admission = next_pod.objection;
         }
         let of_namespace = namespaces::annotations(&session.connection.read, &live.reference.namespace).await;
-        present.warn(of_namespace.as_ref().err().map(|error| format!("not checked for kapr.dev/min: {error}")));
+        let of_namespace =
+            of_namespace.inspect_err(|error| session.warn_once(format!("not checked for kapr.dev/min: {error}")));
         let annotations = live.annotations.clone().or(&of_namespace.unwrap_or_default());
         let containers = with_injected(&live.template, pods.iter());
         conditions.pin_violations = annotations.pin_violations(&containers, &review.changes);
@@ -350,6 +414,15 @@ impl Survey {
         let hints = problems.iter().map(|problem| problem.hint.as_str()).collect::<BTreeSet<_>>();
         Some(hints.into_iter().fold(CommandError::refused(message), CommandError::hint))
     }
+}
+
+/// Whether the record and the pods can matter.
+fn needs_cluster(source: &BranchSource) -> bool {
+    source.values.has_changes() || matches!(source.values.checkout, Checkout::Merged { .. })
+}
+
+fn warn_unchecked(workload: &WorkloadRef, failure: &CommandError) {
+    warn(&[format!("{workload} is not checked: {:#}", failure.error)]);
 }
 
 /// One refusal with the messages and hints of all.

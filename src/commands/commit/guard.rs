@@ -35,6 +35,9 @@ pub(crate) async fn check_deploy(
     files: &str,
     command: &[String],
 ) -> CommandResult<()> {
+    let session = &session.snapshot();
+    session.start_namespace_informers(loaded.iter().map(|loaded| &loaded.recommendation.workload));
+
     // Outside a work tree, or in one without commits, there are no proposals.
     if let Ok(git) = Git::open(Path::new(".")).await {
         let mut proposals = Proposal::all(&git, "HEAD").await.unwrap_or_default();
@@ -95,17 +98,15 @@ async fn check_branch(
     let Ok(Some(head)) = git.commit_of("HEAD").await else { return Ok(Vec::new()) };
     let mut workloads = loaded.iter().map(|loaded| loaded.recommendation.workload.clone()).collect::<BTreeSet<_>>();
     for namespace in workloads.iter().map(|workload| workload.namespace.clone()).collect::<BTreeSet<_>>() {
-        workloads.extend(workloads_in(session, &namespace).await.unwrap_or_default());
+        workloads.extend(unless_stopped(workloads_in(session, &namespace).await)?);
     }
-    workloads.retain(|workload| workload.kind.is_resizable());
+    let workloads = workloads.into_iter().filter(|workload| workload.kind.is_resizable()).collect::<Vec<_>>();
     let pushed = newer_push(git, &head).await.unwrap_or_default().map(|pushed| (pushed.name(), pushed.commit));
     let mut problems = Vec::new();
     for (name, commit) in [("HEAD".to_owned(), head)].into_iter().chain(pushed) {
         let reader = BranchReader::open_at(session, git, tools.clone(), commit).await?;
         let mut survey = Survey::new(Gate::Deploy, false);
-        for workload in &workloads {
-            unless_stopped(Box::pin(survey.read(session, &reader, workload.clone())).await)?;
-        }
+        Box::pin(survey.read(session, &reader, &workloads)).await?;
         unless_stopped(survey.read_outside(&reader).await)?;
         warn(&survey.object_warnings());
         for (workload, review) in survey.reviews() {
@@ -122,11 +123,14 @@ async fn check_branch(
     Ok(problems)
 }
 
-/// Ignores every error but an interruption.
-fn unless_stopped(result: CommandResult<()>) -> CommandResult<()> {
+/// Only names an error, except for an interruption.
+fn unless_stopped<T: Default>(result: CommandResult<T>) -> CommandResult<T> {
     match result {
-        Err(error) if matches!(error.kind, ErrorKind::Stopped(_)) => Err(error),
-        Ok(()) | Err(_) => Ok(()),
+        Err(failure) if !matches!(failure.kind, ErrorKind::Stopped(_)) => {
+            warn(&[format!("the other objects of the branch are not checked: {:#}", failure.error)]);
+            Ok(T::default())
+        }
+        result => result,
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use futures::TryFutureExt as _;
 use serde_json::Value;
 use tokio::sync::Mutex as AsyncMutex;
 
@@ -13,7 +14,7 @@ use super::output::CommitItem;
 use super::progress::Tally;
 use super::proposal::Proposal;
 use crate::cluster::{discovery, gitops};
-use crate::commands::session::Session;
+use crate::commands::session::{Session, read_concurrently};
 use crate::commands::ui::signals::Signals;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::recommendation::Recommendation;
@@ -333,6 +334,12 @@ pub(crate) async fn live_source(
 ) -> CommandResult<LiveSource> {
     let text = session.cluster.manifest(workload).await?.unwrap_or_default();
     Ok(with_owners(session, cluster_id, serde_json::from_str(&text).unwrap_or_default()).await)
+}
+
+/// Fills a snapshot with what [`live_source`] reads. That reports a failure later.
+pub(crate) async fn read_sources_ahead(session: &Session, workloads: impl IntoIterator<Item = &WorkloadRef>) {
+    let reads = workloads.into_iter().map(|workload| live_source(session, None, workload).map_ok(drop));
+    let _ = read_concurrently(reads).await;
 }
 
 pub(super) async fn with_owners(session: &Session, cluster_id: Option<&str>, object: Value) -> LiveSource {

@@ -98,10 +98,7 @@ pub(super) async fn survey<'a>(
     clusters: &Clusters,
     depth: PreflightDepth,
 ) -> Vec<Surveyed<'a>> {
-    for session in &clusters.sessions {
-        let in_cluster = targets.iter().filter(|target| std::ptr::eq(target.session, session));
-        session.start_informers(in_cluster.map(Target::workload));
-    }
+    clusters.start_informers(&targets);
     let (total, histories) = (targets.len(), plan::read_histories(&targets).await);
     let survey_one = |(mut target, history): (Target<'a>, HistoryResult)| async move {
         let session = target.session;

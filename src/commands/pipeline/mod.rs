@@ -108,6 +108,13 @@ impl Clusters {
         Ok(clusters)
     }
 
+    pub(crate) fn start_informers(&self, targets: &[Target<'_>]) {
+        for session in &self.sessions {
+            let in_cluster = targets.iter().filter(|target| std::ptr::eq(target.session, session));
+            session.start_informers(in_cluster.map(Target::workload));
+        }
+    }
+
     pub(crate) fn single(session: Session) -> Self {
         Self { sessions: vec![session], is_partial: false }
     }
