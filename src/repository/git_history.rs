@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::git::{Git, GitError};
+use super::git::{Git, GitError, split_nul};
 
 /// A changed line that can change a request or limit: a value, a key of Helm values or of a JSON patch, or a path in a
 /// kustomization. It leaves out most releases, which change an image.
@@ -18,7 +18,39 @@ pub(crate) struct Commit {
     pub committed_at: Timestamp,
 }
 
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct LogEntry {
+    /// The short ID.
+    pub id: String,
+    pub message: String,
+    /// Those that differ from any of its parents.
+    pub files: BTreeSet<String>,
+}
+
 impl Git {
+    /// The commits of a range, newest first.
+    pub(crate) async fn log(&self, range: &str) -> Result<Vec<LogEntry>, GitError> {
+        // No path starts with a slash.
+        let format = "--format=/%h %B";
+        let options =
+            ["-z", format, "--no-show-signature", "--topo-order", "--name-only", "--no-renames", "-m", range, "--"];
+        let log = self.query("log", &options).await?;
+
+        let mut entries = Vec::<LogEntry>::new();
+        for field in split_nul(&log) {
+            match (field.strip_prefix('/').and_then(|header| header.split_once(' ')), entries.last_mut()) {
+                // A merge is listed once for each parent.
+                (Some((id, _)), Some(last)) if last.id == id => {}
+                (Some((id, message)), _) => {
+                    entries.push(LogEntry { id: id.to_owned(), message: message.to_owned(), files: BTreeSet::new() });
+                }
+                (None, Some(last)) => drop(last.files.insert(field.trim_start_matches('\n').to_owned())),
+                (None, None) => {}
+            }
+        }
+        Ok(entries)
+    }
+
     /// Whether the clone has a common ancestor of `HEAD` and this branch of the remote.
     pub(crate) async fn shares_history_with(&self, remote: &str, branch: &str) -> bool {
         self.query("merge-base", &["HEAD", &format!("refs/remotes/{remote}/{branch}")]).await.is_ok()

@@ -21,7 +21,7 @@ pub(crate) mod forge;
 pub(crate) mod git;
 pub(crate) mod git_change;
 pub(crate) mod git_commits;
-mod git_history;
+pub(crate) mod git_history;
 mod git_remote;
 mod git_tree;
 mod json;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::commands::commit::proposal::Proposal;
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
@@ -10,6 +11,7 @@ use crate::repository::deploy::HEAD;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::git_commits::RemoteBranch;
+use crate::repository::git_history::LogEntry;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Deployed {
@@ -18,6 +20,8 @@ pub(crate) struct Deployed {
     pub base: String,
     /// See [`Git::commits_after`].
     pub own_commits: Vec<String>,
+    /// The commits after the merge base, newest first.
+    pub log: Vec<BranchCommit>,
     /// The files that differ between the merge base and the commit under review.
     pub changed: BTreeSet<String>,
     /// Those in which a line about CPU or memory differs.
@@ -38,6 +42,18 @@ pub(crate) struct Merge {
     pub tree: String,
     /// The files in which it differs from the deployed branch.
     pub changed: BTreeSet<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct BranchCommit {
+    pub entry: LogEntry,
+    pub proposals: Vec<Proposal>,
+}
+
+impl BranchCommit {
+    fn of(entry: LogEntry) -> Self {
+        Self { proposals: Proposal::in_message(&entry.id, &entry.message), entry }
+    }
 }
 
 /// Why a workload's values cannot be read from git.
@@ -135,34 +151,25 @@ impl Deployed {
             return Ok(Err(Problem { message, hint: hint.to_owned() }));
         };
         let changed = git.changed_files(&base, head).await?;
-        let submodules = git.changed_submodules(&base, head).await?;
         let tree = if branch.commit == base { None } else { git.merged_tree(&branch.commit, head).await };
         let merge = match tree {
             Some(tree) => Some(Merge { changed: git.changed_files(&branch.commit, &tree).await?, tree }),
             None => None,
         };
         let upstream = git.pushed_branch().await?;
-        let mut compared = git.compare_upstream(upstream.as_ref(), head).await?;
-        // A new branch may track the deployed one, whose commits are no edits of it.
-        if upstream.as_ref() == Some(&branch) && compared != Upstream::Same {
-            compared = Upstream::Outdated;
-        }
-        let is_at_tip = head == branch.commit;
-        let is_checked_out = match git.branch().await {
-            Some(local) => local == branch.branch || (is_at_tip && upstream.as_ref() == Some(&branch)),
-            None => is_at_tip,
-        };
         let merges_nothing = merge.as_ref().map_or(&changed, |merge| &merge.changed).is_empty();
-        let checkout = Checkout::of(compared, is_checked_out, merges_nothing);
+        let checkout = checkout(git, head, &branch, upstream.as_ref(), merges_nothing).await?;
         let with_resources = git.changed_resource_files(&base, head).await?;
         let own_commits = git.commits_after(&base, head).await?;
+        let log = git.log(&format!("{base}..{head}")).await?.into_iter().map(BranchCommit::of).collect();
         Ok(Ok(Self {
+            submodules: git.changed_submodules(&base, head).await?,
             branch,
             base,
             own_commits,
+            log,
             changed,
             with_resources,
-            submodules,
             merge,
             pinned,
             upstream,
@@ -174,6 +181,27 @@ impl Deployed {
     pub(super) fn has_advanced(&self) -> bool {
         self.branch.commit != self.base
     }
+}
+
+/// How the checkout relates to its upstream and to the deployed `branch`.
+async fn checkout(
+    git: &Git,
+    head: &str,
+    branch: &RemoteBranch,
+    upstream: Option<&RemoteBranch>,
+    merges_nothing: bool,
+) -> CommandResult<Checkout> {
+    let mut compared = git.compare_upstream(upstream, head).await?;
+    // A new branch may track the deployed one, whose commits are no edits of it.
+    if upstream == Some(branch) && compared != Upstream::Same {
+        compared = Upstream::Outdated;
+    }
+    let is_at_tip = head == branch.commit;
+    let is_checked_out = match git.branch().await {
+        Some(local) => local == branch.branch || (is_at_tip && upstream == Some(branch)),
+        None => is_at_tip,
+    };
+    Ok(Checkout::of(compared, is_checked_out, merges_nothing))
 }
 
 /// Whether a revision that is no known branch names a tag, a commit or a range of versions. Otherwise it is a branch

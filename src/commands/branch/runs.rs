@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BranchReader, GitArgs, Reading, Survey};
 use crate::commands::commit::planner::read_sources_ahead;
-use crate::commands::commit::proposal::Proposal;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
@@ -185,12 +184,16 @@ impl Survey {
         let mut commits = Vec::new();
         for deployed in &self.deployed {
             commits.extend(deployed.own_commits.iter().cloned());
-            for (id, message) in git.messages(&format!("{}..{head}", deployed.base), "", &[]).await? {
+            for commit in &deployed.log {
                 // A commit for several workloads does not say whose reasons they are.
-                if let [proposal] = &Proposal::in_message(&id, &message)[..]
+                if let [proposal] = &commit.proposals[..]
                     && proposal.workload.namespace == *namespace
                 {
-                    review.reasons.entry(proposal.workload.to_string()).or_default().extend(reasons_in(&message));
+                    review
+                        .reasons
+                        .entry(proposal.workload.to_string())
+                        .or_default()
+                        .extend(reasons_in(&commit.entry.message));
                 }
             }
         }

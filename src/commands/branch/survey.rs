@@ -226,7 +226,9 @@ impl Survey {
         }
         let others = self.other_sources.iter().map(|other| &other.source);
         let sources = self.touched.iter().map(|touched| &touched.source).chain(others);
-        for (object, change) in sources.flat_map(|source| &source.objects) {
+        let mut seen = BTreeSet::new();
+        let builds = sources.map(|source| &source.build_changes).filter(|changes| seen.insert(Arc::as_ptr(changes)));
+        for (object, change) in builds.flat_map(|changes| &changes.objects) {
             let is_known = |(known, own): (&RenderedObject, &ObjectChange)| {
                 known.kind == object.kind && known.name == object.name && own == change
             };

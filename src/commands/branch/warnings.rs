@@ -95,7 +95,8 @@ impl Survey {
                 "not checked: the changed files are shared with {others}, whose pods a merge may replace"
             ));
         }
-        let maps = changed.iter().flat_map(|touched| &touched.source.config_maps).collect::<BTreeSet<_>>();
+        let maps =
+            changed.iter().flat_map(|touched| &touched.source.build_changes.config_maps).collect::<BTreeSet<_>>();
         if !maps.is_empty() {
             warnings.push(format!("not tested: the merge also changes ConfigMap {}", name_list(maps, MAX_UNCHECKED)));
         }

@@ -81,18 +81,18 @@ impl Committed {
         let shared = inputs.intersection(changed).map(String::as_str).collect::<BTreeSet<_>>();
 
         let mut environments = Environments::default();
-        for file in &shared {
-            let owners = self.catalog.owners.iter().filter(|owner| owner.leaf_reads(file)).collect::<Vec<_>>();
-            for owner in owners.iter().filter(|owner| !self.is_own_environment(owner, query, source)) {
-                let build = narrow(&self.catalog, &owner.leaf, &shared);
-                let output = self.catalog.renderer.render(self.snapshot(), &build, None);
-                let known = if output.incomplete_reason.is_none() { Some(output) } else { None };
-                environments.0.insert(owner.pipeline.label(), known);
-            }
-
-            let is_other = |root: &String| !inputs.contains(root) && !owners.iter().any(|owner| owner.leaf_reads(root));
-            environments.0.extend(self.catalog.roots(file).into_iter().filter(is_other).map(|root| (root, None)));
+        let readers = self.catalog.owners.iter().filter(|owner| shared.iter().any(|file| owner.leaf_reads(file)));
+        let owners = readers.collect::<Vec<_>>();
+        for owner in owners.iter().filter(|owner| !self.is_own_environment(owner, query, source)) {
+            let build = narrow(&self.catalog, &owner.leaf, &shared);
+            let output = self.catalog.renderer.render(self.snapshot(), &build, None);
+            let known = if output.incomplete_reason.is_none() { Some(output) } else { None };
+            environments.0.insert(owner.pipeline.label(), known);
         }
+
+        let mut roots = shared.iter().flat_map(|file| self.catalog.roots(file)).collect::<BTreeSet<_>>();
+        roots.retain(|root| !inputs.contains(root) && !owners.iter().any(|owner| owner.leaf_reads(root)));
+        environments.0.extend(roots.into_iter().map(|root| (root, None)));
         environments
     }
 

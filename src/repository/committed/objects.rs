@@ -1,6 +1,7 @@
 //! The objects whose containers, requests or limits change from one commit to another, whoever deploys them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use serde_json::Value;
 
@@ -14,6 +15,7 @@ use crate::repository::discovery::application_set::is_application_set;
 use crate::repository::files::is_yaml;
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::OwnerKind;
+use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource};
 
 /// An object as one build renders it.
@@ -104,9 +106,45 @@ fn by_identity(objects: &[Value], build: &Build) -> Objects {
     objects.iter().map(|object| (identity(object), object.clone())).collect()
 }
 
+/// What a branch changes in the build that renders a workload.
+#[derive(Default)]
+pub(crate) struct BuildChanges {
+    pub objects: BTreeMap<RenderedObject, ObjectChange>,
+    /// Only those of a chart.
+    pub config_maps: BTreeSet<String>,
+}
+
+/// Lets the workloads of one build share its comparison.
+#[derive(Default)]
+pub(crate) struct ComparedBuilds(Mutex<Vec<ComparedBuild>>);
+
+struct ComparedBuild {
+    before: Weak<Output>,
+    after: Weak<Output>,
+    changes: Arc<BuildChanges>,
+}
+
+impl ComparedBuilds {
+    pub(crate) fn changes(&self, earlier: &Rendition, later: &Rendition) -> Arc<BuildChanges> {
+        let before = Arc::downgrade(&earlier.output);
+        let after = Arc::downgrade(&later.output);
+        let mut compared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = compared.iter().find(|known| known.before.ptr_eq(&before) && known.after.ptr_eq(&after)) {
+            return known.changes.clone();
+        }
+
+        let changes = Arc::new(BuildChanges {
+            objects: earlier.object_changes(later),
+            config_maps: earlier.changed_config_maps(later),
+        });
+        compared.push(ComparedBuild { before, after, changes: changes.clone() });
+        changes
+    }
+}
+
 impl Rendition {
     /// The ConfigMaps of a chart whose content differs. That of a Secret often differs in any two renders.
-    pub(crate) fn changed_config_maps(&self, later: &Self) -> BTreeSet<String> {
+    fn changed_config_maps(&self, later: &Self) -> BTreeSet<String> {
         if !matches!(self.leaf, Build::Helm(_)) {
             return BTreeSet::new();
         }
@@ -199,7 +237,14 @@ impl Committed {
                     .cloned(),
             );
         }
-        builds
+
+        // Of several builds with one label, the last counts.
+        let mut distinct = Vec::new();
+        for build in builds {
+            distinct.retain(|known| *known != build);
+            distinct.push(build);
+        }
+        distinct
     }
 
     /// The builds of local charts that the declared owners deploy, and that read a file.

@@ -55,7 +55,7 @@ pub(crate) struct Catalog {
     pub source_resolver: SourceResolver,
     /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
     definitions: BTreeMap<(String, String), BTreeSet<String>>,
-    /// The kustomization files that read a file, directly or through a base.
+    /// The kustomization files that read a file, directly or through a base. Empty if only Components do.
     readers: BTreeMap<String, Vec<String>>,
     /// The kustomization files that another one includes.
     bases: BTreeSet<String>,
@@ -92,8 +92,9 @@ impl Catalog {
             if is_kustomization(file) {
                 let inputs = catalog.inputs(&Build::of_file(file));
                 catalog.bases.extend(inputs.kustomizations.iter().filter(|base| *base != file).cloned());
+                let reader = (!text.contains("kind: Component")).then(|| file.to_owned());
                 for input in inputs.files.iter().filter(|input| *input != file) {
-                    catalog.readers.entry(input.clone()).or_default().push(file.to_owned());
+                    catalog.readers.entry(input.clone()).or_default().extend(reader.clone());
                 }
             } else if let Some(chart) = chart {
                 app_of_apps_charts.extend(declares_owner.then(|| chart.to_owned()));
@@ -240,8 +241,7 @@ impl Catalog {
 
     /// The kustomizations that read a file, except kustomize Components.
     pub(crate) fn readers(&self, file: &str) -> impl Iterator<Item = &str> + use<'_> {
-        let is_component = |file: &&str| self.files.text(file).is_some_and(|text| text.contains("kind: Component"));
-        self.readers.get(file).into_iter().flatten().map(String::as_str).filter(move |file| !is_component(file))
+        self.readers.get(file).into_iter().flatten().map(String::as_str)
     }
 
     /// The outermost kustomizations that read a file, or else the file itself.

@@ -19,7 +19,9 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::values::{BranchValues, UpstreamValues};
 use crate::error::{CommandError, CommandResult};
-use crate::repository::committed::objects::{self, ObjectChange, ObjectPair, RenderedObject};
+use crate::repository::committed::objects::{
+    self, BuildChanges, ComparedBuilds, ObjectChange, ObjectPair, RenderedObject,
+};
 use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery, Synced, settings};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
@@ -43,6 +45,7 @@ pub(crate) struct BranchReader<'a> {
     deployed: Mutex<BTreeMap<Synced, FoundDeployed>>,
     /// The objects that differ from each merge base.
     pairs: Mutex<BTreeMap<String, Arc<[ObjectPair]>>>,
+    compared_builds: ComparedBuilds,
     /// The workloads of each namespace.
     neighbors: tokio::sync::Mutex<BTreeMap<String, Vec<Arc<SourceQuery>>>>,
 }
@@ -74,10 +77,7 @@ pub(crate) struct BranchSource {
     pub inputs: BTreeSet<String>,
     /// The changed files whose effect its renders have shown.
     pub rendered_files: BTreeSet<String>,
-    /// The changes of all objects that it renders.
-    pub objects: BTreeMap<RenderedObject, ObjectChange>,
-    /// The changed ones of its chart.
-    pub config_maps: BTreeSet<String>,
+    pub build_changes: Arc<BuildChanges>,
     /// The object at the merge base, and at HEAD. `null` where it is not rendered.
     before: Value,
     after: Value,
@@ -104,6 +104,7 @@ impl<'a> BranchReader<'a> {
             commits: Mutex::default(),
             deployed: Mutex::default(),
             pairs: Mutex::default(),
+            compared_builds: ComparedBuilds::default(),
             neighbors: tokio::sync::Mutex::default(),
         })
     }
@@ -203,7 +204,7 @@ impl<'a> BranchReader<'a> {
         deployed: Arc<Deployed>,
         files: BTreeSet<String>,
     ) -> CommandResult<Reading> {
-        let proposals = self.proposals(&query, &deployed, &files).await?;
+        let proposals = proposals::Proposals::of(&query, &deployed, &files);
         let mut base = self.render(&deployed.base, &query, None).await?;
         // `commit -f --file` has told these sources apart.
         if let (Err(_), Some(file)) = (&base, proposals.leading.iter().find_map(|proposal| proposal.file.clone())) {
@@ -248,9 +249,8 @@ impl<'a> BranchReader<'a> {
         base: Option<&Rendition>,
         head: Rendition,
     ) -> CommandResult<Box<BranchSource>> {
-        let objects = base.map(|base| base.object_changes(&head)).unwrap_or_default();
+        let build_changes = base.map(|base| self.compared_builds.changes(base, &head)).unwrap_or_default();
         let shared_with = self.changed_environments(query, &deployed, &head).await?;
-        let config_maps = base.map(|base| base.changed_config_maps(&head)).unwrap_or_default();
         let before = base.map(Rendition::manifest).cloned().unwrap_or_default();
         let earlier = base.cloned();
         let changed = deployed.changed.clone();
@@ -263,13 +263,12 @@ impl<'a> BranchReader<'a> {
                 files: committed.inputs_of(&head),
                 inputs: committed.inputs_of(&head),
                 rendered_files: &committed.rendered_files(&head, &deployed.changed) | &at_base.unwrap_or_default(),
-                config_maps,
                 before,
                 after: head.manifest().clone(),
                 unverified: head.unverified,
                 values,
                 deployed,
-                objects,
+                build_changes,
             })
         })
         .await

@@ -23,7 +23,7 @@ pub(crate) struct OtherSource {
 impl OtherSource {
     pub(crate) fn renders(&self, object: &RenderedObject) -> bool {
         object.may_be(&self.reference)
-            && (self.source.objects.contains_key(object) || self.source.inputs.contains(&object.source))
+            && (self.source.build_changes.objects.contains_key(object) || self.source.inputs.contains(&object.source))
     }
 }
 
