@@ -4,7 +4,8 @@ use super::choice::Chooser;
 use super::output::CommitItem;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
-use crate::core::preflight::next_pod::TemplateChange;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::error::{CommandError, CommandResult};
 
 /// Warns about values to which admission objects. `--strict` refuses to write them.
@@ -22,18 +23,22 @@ pub(super) async fn check(chooser: &Chooser<'_>, present: &Present, item: Commit
 async fn objection(session: &Session, present: &Present, item: &CommitItem) -> Option<String> {
     let is_proposal = item.evidence.is_proposal();
     let is_undo = item.evidence.validated.is_empty() && !is_proposal;
-    let has_template = present.reference.kind.is_resizable() && item.placement.custom_resource.is_none();
-    if is_undo || !has_template {
+    if is_undo || item.placement.custom_resource.is_some() {
         return None;
     }
-    let workload = present.workload.as_ref()?;
-    let change = TemplateChange::new(workload, &present.pods, &present.standing, item.recommendation.containers());
-    let next_pod = session.preflight().try_next_pod(workload, &change).await;
+    let next_pod = ask(session, present, &item.recommendation).await?;
     let is_answered = next_pod.not_checked.is_empty();
     if is_answered || is_proposal {
         return next_pod.objection.as_ref().map(ToString::to_string);
     }
     item.evidence.validated.last()?.started.not_admitted.clone()
+}
+
+/// `None` for a workload without a template that kapr can try.
+pub(super) async fn ask(session: &Session, present: &Present, values: &Recommendation) -> Option<NextPod> {
+    let workload = present.workload.as_ref().filter(|_| present.reference.kind.is_resizable())?;
+    let change = TemplateChange::new(workload, &present.pods, &present.standing, values.containers());
+    Some(session.preflight().try_next_pod(workload, &change).await)
 }
 
 /// The next steps, unless they would deploy values to which admission objects.

@@ -121,6 +121,7 @@ pub struct CommitArgs {
 
 pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "commit")?;
+    let session = &session.snapshot();
     let require_one = |workloads: usize| match (&args.values_file, workloads) {
         (None, _) | (_, 1) => Ok(()),
         _ => Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME")),
@@ -136,7 +137,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     proposed.iter().try_for_each(|proposed| require_one(proposed.loaded.len()))?;
     let selecting = async {
         match &proposed {
-            Some(proposed) => select_proposed(args, session, proposed).await,
+            Some(proposed) => Box::pin(select_proposed(args, session, proposed)).await,
             None => Box::pin(select(args, session)).await,
         }
     };

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
+
 use super::choice::{Choice, Chooser};
 use super::output::{CommitItem, Refused};
+use super::planner::read_sources_ahead;
 use super::progress::Tally;
 use super::review::Proposed;
 use super::{CommitArgs, admission, refusal};
 use crate::commands::args::workload::parse_all;
-use crate::commands::session::{Session, warn, write_stderr};
+use crate::commands::session::{Session, read_concurrently, warn, write_stderr};
 use crate::commands::status::history::read_workload_record;
 use crate::commands::status::list_records;
 use crate::commands::validated_values::{Present, recommendation_of};
@@ -52,14 +55,16 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
         }
     };
     let Selection { mut selected, mut refused } = Selection::default();
-    for workload in parse_all(&args.workloads, &session.connection.namespace)? {
-        let present = read(&workload, read_workload_record(session, &workload).await?.record).await?;
+    let named = parse_all(&args.workloads, &session.connection.namespace)?;
+    let reads =
+        named.iter().map(async |workload| read(workload, read_workload_record(session, workload).await?.record).await);
+    for present in read_concurrently(reads).await? {
         if args.from.is_some() {
             selected.push(present);
             continue;
         }
         if present.standing.values_with_all_restored().is_empty() {
-            return Err(present.standing.refusal(&workload).into());
+            return Err(present.standing.refusal(&present.reference).into());
         }
         if !present.is_undoing() {
             reject_unhealthy(args, &present)?;
@@ -69,14 +74,20 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
     if !args.workloads.is_empty() {
         return Ok(Selection { selected, refused });
     }
-    for stored in list_records(session, args.all_namespaces).await? {
+
+    let records = list_records(session, args.all_namespaces).await?;
+    session.start_pod_informers(records.iter().map(|stored| &stored.workload));
+    let reads = records.into_iter().map(async |stored| {
         let result = match stored.record {
             Ok(record) => read(&stored.workload, record).await,
             Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
         };
+        Ok((stored.workload, result))
+    });
+    for (workload, result) in read_concurrently(reads).await? {
         match result {
             Ok(present) => selected.push(present),
-            Err(error) => refused.push(Refused::skip(&stored.workload, &error)),
+            Err(error) => refused.push(Refused::skip(&workload, &error)),
         }
     }
     Ok(Selection { selected, refused })
@@ -89,8 +100,10 @@ pub(super) async fn select_proposed(
     proposed: &Proposed,
 ) -> CommandResult<Selection> {
     let Selection { mut selected, mut refused } = Selection::default();
-    for workload in proposed.workloads() {
-        let present = Present::find(session, &workload).await?;
+    let workloads = proposed.workloads();
+    session.start_namespace_informers(workloads.iter());
+    let found = read_concurrently(workloads.iter().map(|workload| Present::find(session, workload))).await?;
+    for (workload, present) in workloads.into_iter().zip(found) {
         if present.workload.is_some() {
             selected.push(present);
         } else if !args.workloads.is_empty() {
@@ -246,8 +259,19 @@ async fn render_ahead(
         recommendation_of(&present.reference, with_live_requests(values, template, present.pods.iter())).ok()
     };
 
-    let expected = remaining.iter().take(RENDERED_AHEAD).filter_map(expected).collect();
-    planner.allowing_followers(proposed.is_some()).render_ahead(session, expected, tally.clone(), signals).await
+    let next = remaining.iter().take(RENDERED_AHEAD);
+    let (workloads, expected): (Vec<_>, Vec<_>) =
+        next.filter_map(|present| Some((present, expected(present)?))).unzip();
+    let sources = read_sources_ahead(session, expected.iter().map(|one| &one.workload));
+    signals.interruptible("interrupted", sources).await?;
+
+    // The snapshot keeps the answers of admission.
+    let questions =
+        workloads.iter().zip(&expected).map(|(present, values)| admission::ask(session, present, values).map(Ok));
+    let planner = planner.allowing_followers(proposed.is_some());
+    let rendering = planner.render_ahead(session, expected.clone(), tally.clone(), signals);
+    let (promises, _) = tokio::join!(rendering, signals.interruptible("interrupted", read_concurrently(questions)));
+    promises
 }
 
 /// The inner error refuses only this workload.
