@@ -15,6 +15,7 @@ use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
 use crate::repository::consumers::stages::stages;
 use crate::repository::edit::changes::RandomFields;
+use crate::repository::edit::documents::ParsedFiles;
 use crate::repository::files::{Edits, Files, Snapshot, ancestors, base_name, child, folder, is_kustomization};
 use crate::repository::json::{self, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
@@ -52,6 +53,7 @@ pub(crate) struct Catalog {
     pub files: Files,
     pub renderer: Renderer,
     pub random_fields: RandomFields,
+    pub parsed_files: ParsedFiles,
     pub source_resolver: SourceResolver,
     /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
     definitions: BTreeMap<(String, String), BTreeSet<String>>,
@@ -76,6 +78,7 @@ impl Catalog {
             files,
             renderer,
             random_fields: RandomFields::default(),
+            parsed_files: ParsedFiles::default(),
             source_resolver,
             definitions,
             readers,

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::locations::{EditLocation, Preference, SourceDocument, in_json_patch};
+use super::documents::SourceDocument;
+use super::locations::{EditLocation, Preference, in_json_patch};
 use super::patches::{self, Addition};
 use super::risks::Risks;
 use super::verify::Verifier;

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::custom;
+use super::documents::{Addressees, SourceDocument, collect_documents, input_documents};
 use super::helmfile::in_release;
-use super::order::has_other_purpose;
 use super::patches::{self, Addition};
 use crate::core::model::resources::ResourceKey;
 use crate::manifest::gotmpl;
@@ -12,7 +12,7 @@ use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
 use crate::repository::discovery::select::Lookup;
-use crate::repository::files::{Edits, default_values, is_kustomization, is_yaml};
+use crate::repository::files::{Edits, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -51,72 +51,6 @@ pub(crate) struct EditLocation {
 impl EditLocation {
     pub(crate) fn new(file: &str, path: JsonPath, shape: Shape, preference: Preference) -> Self {
         Self { file: file.to_owned(), path, shape, preference, setup: Edits::new(), addition: None }
-    }
-}
-
-/// A YAML document in a file or in one of its block scalars.
-pub(super) struct SourceDocument {
-    pub file: String,
-    pub path: JsonPath,
-    pub value: Value,
-}
-
-impl SourceDocument {
-    pub(super) fn location(&self, path: &[Segment], shape: Shape, preference: Preference) -> EditLocation {
-        EditLocation::new(&self.file, [&self.path, path].concat(), shape, preference)
-    }
-
-    /// Whether this is the manifest of `object`, or a patch that a kustomize `target` may apply to it.
-    fn may_define(&self, object: &Value) -> bool {
-        self.value["kind"] == object["kind"]
-            && (self.is_patch() || may_become(json::name(&self.value), json::name(object)))
-    }
-
-    fn is_patch(&self) -> bool {
-        // A full manifest has one of these: a workload, a `HelmRelease` and an Application, respectively.
-        ["selector", "interval", "project"].iter().all(|field| self.value["spec"][field].is_null())
-    }
-
-    /// Whether this is a patch of `object` that should not get its resources.
-    fn is_for_other_fields(&self, object: &Value) -> bool {
-        self.value.is_object() && self.is_patch() && has_other_purpose(self, object)
-    }
-}
-
-/// The documents of each input file that contains one of `keywords`, highest precedence first. Skips Helm builds.
-fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
-    let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
-    let files =
-        manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
-    let mut collected = Vec::new();
-    for file in files.filter(|file| is_yaml(file) && lookup.snapshot.files.link_target(file).is_none()) {
-        let text = lookup.snapshot.masked_text(&file);
-        if keywords.iter().any(|keyword| text.contains(keyword)) {
-            let start = collected.len();
-            collect_documents(&file, &[], &text, &mut collected);
-            collected[start..].reverse();
-        }
-    }
-    collected
-}
-
-/// Adds the documents of `text`, those of the inline patches in them, and the items of a `List`.
-pub(super) fn collect_documents(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
-    for (index, value) in json_documents(text).into_iter().enumerate() {
-        let mut path = [prefix, &[Segment::Document(index)]].concat();
-        json::walk(&value, &mut path, &mut |path, node| {
-            let is_patch = last_key(path) == "patch" || last_key(&path[..path.len() - 1]) == "patchesStrategicMerge";
-            if let Some(text) = node.as_str().filter(|_| is_patch) {
-                collect_documents(file, path, text, documents);
-            }
-        });
-        if string(&value["kind"]).ends_with("List") {
-            for (index, item) in items(&value["items"]).iter().enumerate() {
-                let path = [&path[..], &[key("items"), Segment::Index(index)]].concat();
-                documents.push(SourceDocument { file: file.to_owned(), path, value: item.clone() });
-            }
-        }
-        documents.push(SourceDocument { file: file.to_owned(), path, value });
     }
 }
 
@@ -159,10 +93,24 @@ pub(crate) fn in_manifests(
     }
     // "ontainers" matches both `containers` and `initContainers`.
     let documents = input_documents(lookup, &builds, &["ontainers"]);
+    let addressees = Addressees::of(lookup, &leaf, &documents, workload);
+    let (others, own): (Vec<_>, Vec<_>) = documents.iter().cloned().partition(|one| addressees.is_for_another(one));
+
+    let mut locations = in_documents(&own, workload, container);
+    if lookup.workload.kind.merges_containers() {
+        locations.extend(patches::for_container(lookup, &leaf, &own, workload, container));
+    }
+    // A patch may have renamed the workload.
+    let unlikely = in_documents(&others, workload, container).into_iter();
+    locations.extend(unlikely.map(|location| EditLocation { preference: Preference::LastResort, ..location }));
+    locations
+}
+
+fn in_documents(documents: &[SourceDocument], workload: &Value, container: &str) -> Vec<EditLocation> {
     let is_container = |(_, entry): &(JsonPath, &Value)| entry["name"] == container;
     let target = json::resources_path(workload, container);
     let mut locations = Vec::new();
-    for document in &documents {
+    for document in documents {
         locations.extend(in_json_patch(document, target.as_deref().unwrap_or_default(), Shape::Resources));
         let appended = items(&document.value)
             .iter()
@@ -181,9 +129,6 @@ pub(crate) fn in_manifests(
             };
             locations.push(document.location(&path, Shape::Container, preference));
         }
-    }
-    if lookup.workload.kind.merges_containers() {
-        locations.extend(patches::for_container(lookup, &leaf, &documents, workload, container));
     }
     locations
 }

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::locations::{EditLocation, Preference, SourceDocument};
+use super::documents::SourceDocument;
+use super::locations::{EditLocation, Preference};
 use super::verify::Verifier;
 use crate::core::model::resources::Resources;
 use crate::manifest::gotmpl;

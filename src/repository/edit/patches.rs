@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::locations::{EditLocation, Preference, SourceDocument, collect_documents};
+use super::documents::SourceDocument;
+use super::locations::{EditLocation, Preference};
 use super::order::has_other_purpose;
 use crate::core::model::resources::Resources;
 use crate::manifest::kustomization::{self, Kustomization, PatchEntry, PatchSource};
@@ -134,8 +135,7 @@ impl<'a> Overlay<'a> {
             PatchSource::File(path) => (join(folder(self.file), path).unwrap_or_default(), None),
             PatchSource::Inline(text) => (self.file.to_owned(), Some(json_documents(text))),
         };
-        let mut documents = Vec::new();
-        collect_documents(&file, &[], &self.lookup.snapshot.masked_text(&file), &mut documents);
+        let mut documents = self.lookup.catalog.parsed_files.documents(&file, &self.lookup.snapshot.masked_text(&file));
         documents.retain(|SourceDocument { value, .. }| {
             let is_for_it = match &entry.target {
                 Some(target) => target.name.as_ref().is_some_and(|name| {

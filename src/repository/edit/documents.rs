@@ -1,0 +1,169 @@
+//! The YAML documents that a build reads, and which object each of them is for.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde_json::Value;
+
+use super::locations::{EditLocation, Preference};
+use super::order::has_other_purpose;
+use crate::manifest::kustomization::{self, PatchSource};
+use crate::manifest::path::{Segment, Shape, json_documents};
+use crate::repository::discovery::catalog::may_become;
+use crate::repository::discovery::select::Lookup;
+use crate::repository::files::{folder, is_yaml, join};
+use crate::repository::json::{self, JsonPath, items, key, last_key, string};
+use crate::repository::render::build::Build;
+
+/// A YAML document in a file or in one of its block scalars.
+#[derive(Clone, Debug)]
+pub(super) struct SourceDocument {
+    pub file: String,
+    pub path: JsonPath,
+    pub value: Arc<Value>,
+    /// For an inline patch, a pattern for the names that it applies to.
+    inline_target: Option<String>,
+}
+
+impl SourceDocument {
+    pub(super) fn location(&self, path: &[Segment], shape: Shape, preference: Preference) -> EditLocation {
+        EditLocation::new(&self.file, [&self.path, path].concat(), shape, preference)
+    }
+
+    /// Whether this is the manifest of `object`, or a patch that a kustomize `target` may apply to it.
+    pub(super) fn may_define(&self, object: &Value) -> bool {
+        self.value["kind"] == object["kind"]
+            && (self.is_patch() || may_become(json::name(&self.value), json::name(object)))
+    }
+
+    fn is_patch(&self) -> bool {
+        // A full manifest has one of these: a workload, a `HelmRelease` and an Application, respectively.
+        ["selector", "interval", "project"].iter().all(|field| self.value["spec"][field].is_null())
+    }
+
+    /// Whether this is a patch of `object` that should not get its resources.
+    pub(super) fn is_for_other_fields(&self, object: &Value) -> bool {
+        self.value.is_object() && self.is_patch() && has_other_purpose(self, object)
+    }
+}
+
+/// The documents of each input file that contains one of `keywords`, highest precedence first. Skips Helm builds.
+pub(super) fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
+    let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
+    let files =
+        manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
+    let mut collected = Vec::new();
+    for file in files.filter(|file| is_yaml(file) && lookup.snapshot.files.link_target(file).is_none()) {
+        let text = lookup.snapshot.masked_text(&file);
+        if keywords.iter().any(|keyword| text.contains(keyword)) {
+            collected.extend(lookup.catalog.parsed_files.documents(&file, &text).into_iter().rev());
+        }
+    }
+    collected
+}
+
+/// Adds the documents of `text`, those of the inline patches in them, and the items of a `List`.
+pub(super) fn collect_documents(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
+    for (index, value) in json_documents(text).into_iter().enumerate() {
+        let mut path = [prefix, &[Segment::Document(index)]].concat();
+        json::walk(&value, &mut path, &mut |path, node| {
+            let is_patch = last_key(path) == "patch" || last_key(&path[..path.len() - 1]) == "patchesStrategicMerge";
+            if let Some(text) = node.as_str().filter(|_| is_patch) {
+                let start = documents.len();
+                collect_documents(file, path, text, documents);
+                let target = &json::get(&value, &path[prefix.len()..path.len() - 1])["target"];
+                for patch in &mut documents[start..] {
+                    let name = if target.is_null() { json::name(&patch.value) } else { string(&target["name"]) };
+                    patch.inline_target.get_or_insert(name.to_owned());
+                }
+            }
+        });
+        if string(&value["kind"]).ends_with("List") {
+            for (index, item) in items(&value["items"]).iter().enumerate() {
+                let path = [&path[..], &[key("items"), Segment::Index(index)]].concat();
+                documents.push(SourceDocument {
+                    file: file.to_owned(),
+                    path,
+                    value: Arc::new(item.clone()),
+                    inline_target: None,
+                });
+            }
+        }
+        documents.push(SourceDocument { file: file.to_owned(), path, value: Arc::new(value), inline_target: None });
+    }
+}
+
+/// The last version of each file that a search has read. The workloads of a kustomization all read the same files.
+#[derive(Debug, Default)]
+pub(crate) struct ParsedFiles(Mutex<BTreeMap<String, ParsedFile>>);
+
+#[derive(Debug, Default)]
+struct ParsedFile {
+    text: String,
+    documents: Vec<SourceDocument>,
+}
+
+impl ParsedFiles {
+    pub(super) fn documents(&self, file: &str, text: &str) -> Vec<SourceDocument> {
+        let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let parsed = files.entry(file.to_owned()).or_default();
+        if parsed.text != text {
+            *parsed = ParsedFile { text: text.to_owned(), documents: Vec::new() };
+            collect_documents(file, &[], text, &mut parsed.documents);
+        }
+        parsed.documents.clone()
+    }
+}
+
+/// Tells the documents of one workload from those of its neighbors, whose containers often have the same name.
+pub(super) struct Addressees<'a> {
+    rendered_name: &'a str,
+    /// The longest name of a manifest that may have become the workload: `web-api`, and not `web`.
+    defined_name: &'a str,
+    /// For each patch file, the name patterns of its targets. `None` stands for the name in its metadata.
+    targets: BTreeMap<String, Vec<Option<String>>>,
+}
+
+impl<'a> Addressees<'a> {
+    pub(super) fn of(lookup: &Lookup<'_>, build: &Build, documents: &'a [SourceDocument], workload: &'a Value) -> Self {
+        let manifests = documents.iter().filter(|document| document.may_define(workload) && !document.is_patch());
+        let names = manifests.map(|document| json::name(&document.value)).filter(|name| is_literal(name));
+        let defined_name = names.max_by_key(|name| name.len()).unwrap_or_default();
+
+        let mut targets = BTreeMap::<_, Vec<_>>::new();
+        for file in &lookup.catalog.inputs(build).kustomizations {
+            let text = lookup.snapshot.masked_text(file);
+            if !text.contains("patches") {
+                continue;
+            }
+            for entry in kustomization::read(&text).unwrap_or_default().patches {
+                if let PatchSource::File(path) = entry.source {
+                    let target = entry.target.map(|target| target.name.unwrap_or_default());
+                    targets.entry(join(folder(file), &path).unwrap_or_default()).or_default().push(target);
+                }
+            }
+        }
+        Self { rendered_name: json::name(workload), defined_name, targets }
+    }
+
+    /// Whether all that applies the document names another object.
+    pub(super) fn is_for_another(&self, document: &SourceDocument) -> bool {
+        let own_name = json::name(&document.value);
+        if let Some(name) = &document.inline_target {
+            return self.names_another(name);
+        }
+        match self.targets.get(&document.file) {
+            Some(targets) => targets.iter().all(|target| self.names_another(target.as_deref().unwrap_or(own_name))),
+            None => !document.is_patch() && self.names_another(own_name),
+        }
+    }
+
+    fn names_another(&self, name: &str) -> bool {
+        is_literal(name) && !(may_become(name, self.rendered_name) && name.contains(self.defined_name))
+    }
+}
+
+/// Whether a name has neither a pattern nor a variable.
+fn is_literal(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
