@@ -1,13 +1,15 @@
 //! Renders ahead, on all cores, what the placements of several workloads will need.
 //!
-//! Placements build on each other, so they are made one after the other. But a Helm release depends only on its own
-//! edits. The searches of each release are therefore run on a thread and discarded, which leaves their renders in the cache.
+//! Placements build on each other, so they are made one after the other. But a Helm release or a kustomization
+//! depends only on its own edits. The searches of each such source are therefore run on a thread and discarded, which
+//! leaves their renders in the cache.
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use super::discovery::pipeline::narrow;
 use super::discovery::select::Lookup;
 use super::edit::forecast::Forecast;
 use super::edit::search::place;
@@ -29,7 +31,7 @@ pub(crate) struct Request {
 /// A forecast whose predictions are in the cache.
 pub(crate) struct Promise {
     forecast: Forecast,
-    /// One workload of its release.
+    /// One workload of its source.
     request: Request,
     /// The edits that it starts from.
     edits: Edits,
@@ -53,25 +55,17 @@ impl Repository {
         options: &PlacementOptions,
         on_done: impl Fn() + Sync,
     ) -> Vec<Promise> {
-        let mut releases = BTreeMap::<_, Vec<_>>::new();
-        for request in requests {
-            if let Some(release) = request.release() {
-                releases.entry(release).or_default().push(request);
-            }
-        }
-        let mut releases = releases.into_values().collect::<Vec<_>>();
-        releases.sort_by_key(|requests| std::cmp::Reverse(requests.len()));
-
         let next = AtomicUsize::new(0);
         let promises = Mutex::new(Vec::new());
-        let work = || {
-            while let Some(requests) = releases.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let promise = self.render_release(requests, options, &on_done);
-                promises.lock().unwrap_or_else(PoisonError::into_inner).extend(promise);
-            }
-        };
-        let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(releases.len());
         self.catalog.renderer.reserving(|| {
+            let sources = self.by_source(requests, options);
+            let work = || {
+                while let Some(requests) = sources.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let promise = self.render_source(requests, options, &on_done);
+                    promises.lock().unwrap_or_else(PoisonError::into_inner).extend(promise);
+                }
+            };
+            let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(sources.len());
             std::thread::scope(|scope| {
                 for _ in 0..threads {
                     scope.spawn(work);
@@ -87,15 +81,37 @@ impl Repository {
         forecast.still_holds(&Lookup { snapshot: Snapshot { edits, ..lookup.snapshot }, ..lookup }, &self.edits)
     }
 
-    fn render_release(
-        &self,
-        requests: &[&Request],
-        options: &PlacementOptions,
-        on_done: &impl Fn(),
-    ) -> Option<Promise> {
+    /// The largest first.
+    fn by_source<'a>(&self, requests: &'a [Request], options: &PlacementOptions) -> Vec<Vec<&'a Request>> {
+        let mut sources = BTreeMap::<_, Vec<_>>::new();
+        for request in requests {
+            if let Some(source) = self.kustomization(request, options).or_else(|| request.release()) {
+                sources.entry(source).or_default().push(request);
+            }
+        }
+        let mut sources = sources.into_values().collect::<Vec<_>>();
+        sources.sort_by_key(|requests| std::cmp::Reverse(requests.len()));
+        sources
+    }
+
+    /// Equal for the workloads that one run of kustomize renders.
+    fn kustomization(&self, request: &Request, options: &PlacementOptions) -> Option<String> {
+        let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
+        let definitions = lookup.definitions();
+        // The selection would render a chart here, one after the other.
+        if definitions.is_empty() || request.live.release_name().is_some() {
+            return None;
+        }
+
+        let leaf = narrow(&self.catalog, &lookup.select().ok()?.resolved.leaf, &definitions);
+        matches!(&leaf, Build::Manifests(manifests) if manifests.needs_kustomize()).then(|| format!("{leaf:?}"))
+    }
+
+    fn render_source(&self, requests: &[&Request], options: &PlacementOptions, on_done: &impl Fn()) -> Option<Promise> {
         let first = self.lookup(&requests[0].workload, &requests[0].live, &requests[0].desired, options);
         let selected = first.select().ok()?;
-        if !matches!(selected.resolved.leaf, Build::Helm(_)) {
+        let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
+        if !is_chart && self.kustomization(requests[0], options).is_none() {
             return None;
         }
 
@@ -108,7 +124,10 @@ impl Repository {
             let edits = self.search_all(requests, options, Some(&forecast), || ());
             confirmed = forecast.confirm(&first, &edits);
         }
-        self.search_all(requests, options, None, on_done);
+        // The probes of a chart are renders too.
+        if is_chart || confirmed.is_none() {
+            self.search_all(requests, options, None, on_done);
+        }
         Some(Promise { forecast: confirmed?, request: requests[0].clone(), edits: self.edits.clone() })
     }
 

@@ -67,7 +67,7 @@ pub(crate) fn set(value: &mut Value, path: &[Segment], new: Value) {
             set(&mut value[key], rest, new);
         }
         Some((Segment::Index(index), rest)) => {
-            let mut list = items(value).to_vec();
+            let mut list = value.as_array_mut().map(std::mem::take).unwrap_or_default();
             list.resize(list.len().max(index + 1), Value::Null);
             set(&mut list[*index], rest, new);
             *value = Value::Array(list);

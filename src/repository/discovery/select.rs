@@ -9,14 +9,14 @@ use serde_json::Value;
 use super::catalog::{Catalog, DeclaredOwner};
 use super::distance::{contradictions, is_closer_to_base};
 use super::owner::{application_sources, override_files, repository_name};
-use super::pipeline::{Pipeline, ResolvedPipeline};
+use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use super::release::{InstalledValues, drop_files_of_other_releases};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::PlacementOptions;
 use crate::repository::edit::forecast::Forecast;
 use crate::repository::error::PlacementError;
-use crate::repository::files::{Snapshot, default_values, is_kustomization};
+use crate::repository::files::{Edits, Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -90,7 +90,7 @@ impl<'a> Lookup<'a> {
     /// Renders a build that may have the workload.
     pub(crate) fn render(&self, snapshot: Snapshot<'_>, build: &Build) -> Arc<Output> {
         let release = self.live.release.as_ref();
-        let predicted = self.forecast.and_then(|forecast| forecast.predict(self.catalog, snapshot, build, release));
+        let predicted = self.forecast.and_then(|forecast| forecast.predict(self, snapshot, build));
         predicted.unwrap_or_else(|| self.catalog.renderer.render(snapshot, build, release))
     }
 
@@ -232,16 +232,22 @@ impl<'a> Lookup<'a> {
     /// Names a base that matches the live workload better than the selected overlay. The base may have been applied
     /// directly, in which case its overlays are other environments.
     fn closer_base(&self, selected: &CandidateSource) -> Option<String> {
-        let overlay = selected.rendered.as_ref().filter(|_| self.live.workload["spec"].is_object())?;
+        selected.rendered.as_ref().filter(|_| self.live.workload["spec"].is_object())?;
         let (inputs, label) = (self.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
         let readers = self.definitions().into_iter().flat_map(|file| self.catalog.readers(file));
         let mut bases = readers.filter(|file| *file != label && inputs.kustomizations.contains(*file));
         let base = bases.find(|file| {
-            let output = self.catalog.renderer.render(self.snapshot, &Build::of_file(file), None);
-            let base = self.workload_index(&output.objects).map(|index| &output.objects[index]);
-            base.is_some_and(|base| is_closer_to_base(&self.live.workload, base, overlay))
+            let both = self.before_edits(&Build::of_file(file)).zip(self.before_edits(&selected.resolved.leaf));
+            both.is_some_and(|(base, overlay)| is_closer_to_base(&self.live.workload, &base, &overlay))
         })?;
         Some(format!("the live workload is closer to {base}"))
+    }
+
+    /// The workload as a build renders it without the planned edits, which the cluster cannot have yet.
+    fn before_edits(&self, build: &Build) -> Option<Value> {
+        let unedited = Snapshot { edits: &Edits::new(), ..self.snapshot };
+        let output = self.catalog.renderer.render(unedited, &narrow(self.catalog, build, &self.definitions()), None);
+        Some(output.objects[self.workload_index(&output.objects)?].clone())
     }
 
     /// Reports a kustomization whose pod labels differ from the live ones, since it may belong to another environment.

@@ -1,8 +1,9 @@
-//! Lets one render verify the edits of all workloads of a Helm release.
+//! Lets one render verify the edits of all workloads of a Helm release or a kustomization.
 //!
-//! The probe has shown which key sets which container, so the effect of an edit can be predicted. All edits are planned
-//! against predictions, and the release is then rendered with all of them. Only if that render is exactly the predicted
-//! one do the predictions for the steps towards it enter the cache. Otherwise, each edit gets a render of its own.
+//! For a chart, the probe has shown which key sets which container. In a kustomization, the first location that is
+//! tried nearly always sets its container. So the effect of an edit can be predicted. All edits are planned against
+//! predictions, and the source is then rendered with all of them. Only if that render is exactly the predicted one do
+//! the predictions for the steps towards it enter the cache. Otherwise, each edit gets a render of its own.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,9 +12,10 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::probe::Probe;
+use crate::core::model::resources::Resources;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::Catalog;
-use crate::repository::discovery::pipeline::Pipeline;
+use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json::{self, JsonPath};
@@ -21,122 +23,140 @@ use crate::repository::render::build::{Build, HelmBuild};
 use crate::repository::render::helm::user_values;
 use crate::repository::render::{Output, RenderKey};
 
-/// New scalars of the Helm values, by their paths.
-type NewValues = BTreeMap<JsonPath, Value>;
+/// The requests and limits that edits change.
+type Effect = BTreeMap<Field, Value>;
 
 pub(crate) struct Forecast {
     pipeline: Pipeline,
-    /// The release before the edits.
-    helm: HelmBuild,
-    values: Value,
+    /// The build before the edits, with its key and its output.
+    build: Build,
+    start: RenderKey,
     output: Arc<Output>,
-    /// The hash of its chart's files.
-    chart: RenderKey,
-    /// The requests and limits that each values key sets.
-    links: BTreeMap<JsonPath, Vec<Field>>,
+    /// `None` for a kustomization.
+    chart: Option<ProbedChart>,
+    /// What the search has expected of its edits of a kustomization.
+    expected: RefCell<BTreeMap<RenderKey, Effect>>,
     predictions: RefCell<BTreeMap<RenderKey, Prediction>>,
-    /// The values that a render has confirmed.
-    confirmed: NewValues,
+    /// The render that has confirmed them.
+    confirmed: Option<RenderKey>,
 }
 
+struct ProbedChart {
+    helm: HelmBuild,
+    values: Value,
+    /// The hash of its files.
+    files: RenderKey,
+    /// The requests and limits that each values key sets.
+    links: BTreeMap<JsonPath, Vec<Field>>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Field {
     /// The position of the object in the render.
     object: usize,
-    path: JsonPath,
+    path: Arc<[Segment]>,
 }
 
 struct Prediction {
-    new_values: NewValues,
+    effect: Effect,
     output: Arc<Output>,
 }
 
 impl Forecast {
-    /// `None` unless the source is a chart that renders completely.
+    /// `None` unless the source renders completely.
     pub(crate) fn of(lookup: &Lookup<'_>, selected: &CandidateSource) -> Option<Self> {
-        let Build::Helm(helm) = &selected.resolved.leaf else { return None };
-        let output = lookup.render(lookup.snapshot, &selected.resolved.leaf);
+        let build = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
+        let output = lookup.render(lookup.snapshot, &build);
         if output.incomplete_reason.is_some() {
             return None;
         }
 
-        let mut links = BTreeMap::<_, Vec<_>>::new();
-        for link in Probe::of(lookup, selected).links() {
-            let is_same = |object: &Value| {
-                object["kind"] == link.object["kind"]
-                    && json::name(object) == json::name(link.object)
-                    && json::namespace(object) == json::namespace(link.object)
-            };
-            let object = output.objects.iter().position(is_same)?;
-            links.entry(link.values_path).or_default().push(Field { object, path: link.path });
-        }
-
+        let chart = match &build {
+            Build::Helm(helm) => Some(ProbedChart::of(lookup, selected, helm, &output)?),
+            Build::Manifests(_) | Build::Unsupported(_) => None,
+        };
         Some(Self {
             pipeline: selected.pipeline.clone(),
-            helm: helm.clone(),
-            values: user_values(lookup.snapshot, helm),
-            chart: chart_key(lookup.catalog, lookup.snapshot, helm),
+            start: render_key(lookup, lookup.snapshot, &build),
+            build,
             output,
-            links,
+            chart,
+            expected: RefCell::default(),
             predictions: RefCell::default(),
-            confirmed: NewValues::new(),
+            confirmed: None,
         })
     }
 
-    /// `None` for another release, or if anything differs but values that the probe has followed.
-    pub(crate) fn predict(
+    /// Expects the step from `before` to `after` to set `values` in the workload's `block` of resources, and nothing else.
+    pub(super) fn expect(
         &self,
-        catalog: &Catalog,
-        snapshot: Snapshot<'_>,
-        build: &Build,
-        release: Option<&Value>,
-    ) -> Option<Arc<Output>> {
-        let key = catalog.renderer.key(snapshot, build, release);
+        lookup: &Lookup<'_>,
+        before: &Edits,
+        after: &Edits,
+        block: &[Segment],
+        values: &Resources,
+    ) {
+        let Some(object) = lookup.workload_index(&self.output.objects).filter(|_| self.chart.is_none()) else { return };
+        let [before, after] =
+            [before, after].map(|edits| render_key(lookup, Snapshot { edits, ..lookup.snapshot }, &self.build));
+        let mut expected = self.expected.borrow_mut();
+        let earlier = if before == self.start { Some(Effect::new()) } else { expected.get(&before).cloned() };
+        let Some(mut effect) = earlier.filter(|_| after != before) else { return };
+
+        for (key, amount) in values.present() {
+            let path = [block, &json::key_path(key)].concat().into();
+            effect.insert(Field { object, path }, key.exact(amount).into());
+        }
+        expected.entry(after).or_insert(effect);
+    }
+
+    /// `None` for another source, or for edits whose effect is not known.
+    pub(crate) fn predict(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Output>> {
+        let key = render_key(lookup, snapshot, build);
         if let Some(known) = self.predictions.borrow().get(&key) {
             return Some(known.output.clone());
         }
 
-        let new_values = self.new_values(catalog, snapshot, build)?;
+        let effect = self.effect(lookup, snapshot, build)?;
         let mut objects = self.output.objects.clone();
-        for (path, value) in &new_values {
-            for field in &self.links[path] {
-                json::set(&mut objects[field.object], &field.path, value.clone());
-            }
+        for (field, value) in &effect {
+            json::set(&mut objects[field.object], &field.path, value.clone());
         }
 
         let output = Arc::new(Output::complete(objects));
-        self.predictions.borrow_mut().insert(key, Prediction { new_values, output: output.clone() });
+        self.predictions.borrow_mut().insert(key, Prediction { effect, output: output.clone() });
         Some(output)
     }
 
-    fn new_values(&self, catalog: &Catalog, snapshot: Snapshot<'_>, build: &Build) -> Option<NewValues> {
-        let Build::Helm(helm) = build else { return None };
-        let with_old_values =
-            HelmBuild { values: self.helm.values.clone(), parameters: self.helm.parameters.clone(), ..helm.clone() };
-        if with_old_values != self.helm || chart_key(catalog, snapshot, helm) != self.chart {
-            return None;
+    fn effect(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Effect> {
+        match &self.chart {
+            Some(chart) => chart.effect(lookup.catalog, snapshot, build),
+            None => self.expected.borrow().get(&render_key(lookup, snapshot, build)).cloned(),
         }
-
-        let values = user_values(snapshot, helm);
-        let changed = json::differences(&self.values, &values).into_iter();
-        let new_values: NewValues = changed.map(|path| (path.clone(), json::get(&values, &path).clone())).collect();
-        let is_followed = new_values.iter().all(|(path, value)| self.links.contains_key(path) && !value.is_null());
-        (is_followed && !new_values.is_empty()).then_some(new_values)
     }
 
-    /// Renders the release with all `edits`. If that is as predicted, caches the steps towards it, and returns the forecast.
+    /// Renders the source with all `edits`. If that is as predicted, caches the steps towards it, and returns the forecast.
     pub(crate) fn confirm(mut self, lookup: &Lookup<'_>, edits: &Edits) -> Option<Self> {
         let edited = Snapshot { edits, ..lookup.snapshot };
-        let (build, all_values) = self.edited(lookup.catalog, edited)?;
-        if !self.is_as_predicted(lookup, edited, &build, &all_values) {
-            return None;
-        }
+        let build = self.build_at(lookup, edited)?;
+        let whole = self.effect(lookup, edited, &build)?;
+        let actual = self.render_as_predicted(lookup, edited, &build, &whole)?;
 
-        for (key, Prediction { new_values, output }) in self.predictions.take() {
-            if new_values.iter().all(|(path, value)| all_values.get(path) == Some(value)) {
+        // A later render must not differ from a step in whether `1` is a number.
+        let respelled = whole.iter().filter(|(field, value)| field.read(&actual) != *value).collect::<Vec<_>>();
+        for (key, Prediction { effect, mut output }) in self.predictions.take() {
+            if effect.iter().all(|(field, value)| whole.get(field) == Some(value)) {
+                for (field, _) in respelled.iter().filter(|(field, _)| effect.contains_key(field)) {
+                    json::set(
+                        &mut Arc::make_mut(&mut output).objects[field.object],
+                        &field.path,
+                        field.read(&actual).clone(),
+                    );
+                }
                 lookup.catalog.renderer.remember(key, output);
             }
         }
-        self.confirmed = all_values;
+        self.confirmed = Some(render_key(lookup, edited, &build));
         Some(self)
     }
 
@@ -144,47 +164,94 @@ impl Forecast {
     /// step, in which that workload may inherit a value from another.
     pub(crate) fn still_holds(&self, lookup: &Lookup<'_>, edits: &Edits) -> bool {
         let edited = Snapshot { edits, ..lookup.snapshot };
-        // Without new values, or with others than the probe has followed, no prediction was used for the result.
-        let Some((build, values)) = self.edited(lookup.catalog, edited) else { return true };
-        values == self.confirmed || self.is_as_predicted(lookup, edited, &build, &values)
+        let Some(build) = self.build_at(lookup, edited) else { return true };
+        // Without a known effect, no prediction was used for the result.
+        let Some(effect) = self.effect(lookup, edited, &build) else { return true };
+        self.confirmed == Some(render_key(lookup, edited, &build))
+            || self.render_as_predicted(lookup, edited, &build, &effect).is_some()
     }
 
-    fn edited(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<(Build, NewValues)> {
-        let build = self.pipeline.resolve(catalog, snapshot).ok()?.leaf;
-        let values = self.new_values(catalog, snapshot, &build)?;
-        Some((build, values))
+    fn build_at(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>) -> Option<Build> {
+        let leaf = self.pipeline.resolve(lookup.catalog, snapshot).ok()?.leaf;
+        Some(narrow(lookup.catalog, &leaf, &lookup.definitions()))
     }
 
-    fn is_as_predicted(
+    /// `None` if the render shows anything but the `effect`.
+    fn render_as_predicted(
         &self,
         lookup: &Lookup<'_>,
         edited: Snapshot<'_>,
         build: &Build,
-        new_values: &NewValues,
-    ) -> bool {
-        let actual = lookup.catalog.renderer.render_uncached(edited, build, lookup.live.release.as_ref());
-        if actual.incomplete_reason.is_some() || actual.objects.len() != self.output.objects.len() {
-            return false;
-        }
-        let fields =
-            || new_values.iter().flat_map(|(path, value)| self.links[path].iter().map(move |field| (field, value)));
-        if !fields().all(|(field, value)| json::get(&actual.objects[field.object], &field.path) == value) {
-            return false;
+        effect: &Effect,
+    ) -> Option<Output> {
+        let Catalog { renderer, random_fields, .. } = lookup.catalog;
+        let release = lookup.live.release.as_ref();
+        let actual = renderer.render_uncached(edited, build, release);
+        let is_whole = actual.incomplete_reason.is_none() && actual.objects.len() == self.output.objects.len();
+        if !is_whole || !effect.iter().all(|(field, value)| field.has(value, &actual)) {
+            return None;
         }
 
-        let is_expected =
-            |object, path: &[Segment]| fields().any(|(field, _)| field.object == object && field.path == path);
-        let rerender = || {
-            let build = Build::Helm(self.helm.clone());
-            lookup
-                .catalog
-                .renderer
-                .render_again(lookup.snapshot, &build, lookup.live.release.as_ref(), &self.output)
-                .objects
-        };
-        let renders = [&self.output.objects[..], &actual.objects];
-        lookup.catalog.random_fields.changes(&self.pipeline.label(), renders, is_expected, rerender).first().is_none()
+        let changes = random_fields.changes(
+            &self.pipeline.label(),
+            [&self.output.objects, &actual.objects],
+            |object, path| effect.contains_key(&Field { object, path: path.into() }),
+            || renderer.render_again(lookup.snapshot, &self.build, release, &self.output).objects,
+        );
+        changes.first().is_none().then_some(actual)
     }
+}
+
+impl Field {
+    fn read<'a>(&self, output: &'a Output) -> &'a Value {
+        json::get(&output.objects[self.object], &self.path)
+    }
+
+    fn has(&self, quantity: &Value, output: &Output) -> bool {
+        let actual = self.read(output);
+        let key = json::resource_key(&self.path[self.path.len().saturating_sub(2)..]);
+        let amounts = key.and_then(|key| json::quantity(key, actual).zip(json::quantity(key, quantity)));
+        actual == quantity || amounts.is_some_and(|(actual, expected)| actual == expected)
+    }
+}
+
+impl ProbedChart {
+    fn of(lookup: &Lookup<'_>, selected: &CandidateSource, helm: &HelmBuild, output: &Output) -> Option<Self> {
+        let mut links = BTreeMap::<_, Vec<_>>::new();
+        for link in Probe::of(lookup, selected).links() {
+            let object = output.objects.iter().position(|object| {
+                object["kind"] == link.object["kind"]
+                    && json::name(object) == json::name(link.object)
+                    && json::namespace(object) == json::namespace(link.object)
+            })?;
+            links.entry(link.values_path).or_default().push(Field { object, path: link.path.into() });
+        }
+
+        let files = chart_key(lookup.catalog, lookup.snapshot, helm);
+        Some(Self { helm: helm.clone(), values: user_values(lookup.snapshot, helm), files, links })
+    }
+
+    /// `None` for another release, or if anything differs but values that the probe has followed.
+    fn effect(&self, catalog: &Catalog, snapshot: Snapshot<'_>, build: &Build) -> Option<Effect> {
+        let Build::Helm(helm) = build else { return None };
+        let with_old_values =
+            HelmBuild { values: self.helm.values.clone(), parameters: self.helm.parameters.clone(), ..helm.clone() };
+        if with_old_values != self.helm || chart_key(catalog, snapshot, helm) != self.files {
+            return None;
+        }
+
+        let values = user_values(snapshot, helm);
+        let mut effect = Effect::new();
+        for path in json::differences(&self.values, &values) {
+            let value = Some(json::get(&values, &path)).filter(|value| !value.is_null())?;
+            effect.extend(self.links.get(&path)?.iter().map(|field| (field.clone(), value.clone())));
+        }
+        (!effect.is_empty()).then_some(effect)
+    }
+}
+
+fn render_key(lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> RenderKey {
+    lookup.catalog.renderer.key(snapshot, build, lookup.live.release.as_ref())
 }
 
 fn chart_key(catalog: &Catalog, snapshot: Snapshot<'_>, helm: &HelmBuild) -> RenderKey {

@@ -408,7 +408,12 @@ impl Search<'_> {
         while !values.is_empty() {
             let write = Write { location, container, current: self.current[container], values, kept: kept.clone() };
             let edits = write.after(self.verifier, &self.edits)?;
-            let base = self.verifier.lookup.snapshot.edits;
+            let lookup = &self.verifier.lookup;
+            if let (Some(forecast), Target::Block(block)) = (lookup.forecast, &self.verifier.targets[container]) {
+                forecast.expect(lookup, &self.edits, &edits, block, &values);
+            }
+
+            let base = lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
             let (rendered, side_effects, followers) = match self.verifier.check(&edits, &edited) {
                 EditVerdict::Clean { resources, side_effects, followers } => (resources, side_effects, followers),

@@ -140,6 +140,12 @@ pub struct ChartValuesFile {
     pub position: usize,
 }
 
+impl Manifests {
+    pub(crate) fn needs_kustomize(&self) -> bool {
+        !self.overlay.is_empty() || self.entries.iter().chain(&self.components).any(|file| is_kustomization(file))
+    }
+}
+
 impl Build {
     /// A single manifest file or kustomization file.
     pub(crate) fn of_file(file: &str) -> Self {

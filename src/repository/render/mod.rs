@@ -202,8 +202,7 @@ impl Renderer {
     }
 
     fn render_manifests(&self, snapshot: Snapshot<'_>, build: &Build, manifests: &Manifests) -> Output {
-        let mut entries = manifests.entries.iter().chain(&manifests.components);
-        if manifests.overlay.is_empty() && !entries.any(|file| is_kustomization(file)) {
+        if !manifests.needs_kustomize() {
             let documents = manifests.entries.iter().flat_map(|file| snapshot.documents(file));
             return Output::complete(objects(documents));
         }
