@@ -3,6 +3,7 @@
 use kube::Client;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::core::Request as RequestBuilder;
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::cache::pod_watch::list_pods;
@@ -12,9 +13,10 @@ use super::json_api::{
 };
 use super::resources::workloads;
 use super::wire::convert::pod_view;
+use super::wire::partial_workload::PartialWorkload;
 use super::wire::pods_api::PodsApi;
 use super::{ClusterError, KubeCluster, errors};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::rollout::adopt::{AdoptionWrite, ReplicaSet, WorkloadSnapshot};
 
 /// The result of a write.
@@ -32,8 +34,14 @@ impl KubeCluster {
     /// Reads the workload with its ReplicaSets or, for a kind that has none, its pods. `None` if it does not exist.
     pub(crate) async fn snapshot(&self, workload: &WorkloadRef) -> Result<Option<WorkloadSnapshot>, ClusterError> {
         let Some(object) = get_workload(&self.read, workload).await? else { return Ok(None) };
-        // Read after `object`, so that `view.template_hash` is at least as new as the template in `object`.
-        let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
+        let view = if workload.kind == WorkloadKind::Deployment {
+            // Its adoption finds the current revision among the ReplicaSets.
+            PartialWorkload::deserialize(&object).ok().as_ref().and_then(workloads::deployment_view)
+        } else {
+            // Read after `object`, so that `view.template_hash` is at least as new as the template in `object`.
+            workloads::read(&self.read, workload).await?
+        };
+        let Some(view) = view else { return Ok(None) };
         let has_replica_sets = workload.kind.has_replica_sets();
         let sets =
             if has_replica_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
@@ -54,11 +62,6 @@ impl KubeCluster {
             pods: pods.into_iter().filter(|pod| view.has_replica(pod)).collect(),
             workload: object,
         }))
-    }
-
-    /// The workload's `metadata.generation`; `None` if it cannot be read.
-    pub(crate) async fn generation(&self, workload: &WorkloadRef) -> Option<i64> {
-        get_workload(&self.read, workload).await.ok()??["metadata"]["generation"].as_i64()
     }
 
     /// Sends one write, without retries. After an error it is unknown whether it was applied.

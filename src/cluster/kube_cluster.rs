@@ -24,6 +24,7 @@ use super::cache::workload_informer::WorkloadInformer;
 use super::client::connection::Connection;
 use super::error_class::ApiErrorClass;
 use super::errors;
+use super::generations::GenerationLists;
 use super::resize_mutation::find_mutation;
 use super::resources::mutators::resize_mutators;
 use super::resources::nodes::NodeCapacityCache;
@@ -75,6 +76,7 @@ pub struct KubeCluster {
     usage: Arc<TtlCache<String, SharedUsage>>,
     /// Informers by namespace.
     informers: Arc<Mutex<BTreeMap<String, Arc<NamespaceInformers>>>>,
+    pub(super) generations: Arc<GenerationLists>,
     pub(super) trial_namespaces: TrialNamespaces,
 }
 
@@ -82,7 +84,7 @@ pub struct KubeCluster {
 struct NamespaceInformers {
     pods: PodInformer,
     /// Started on the first Deployment lookup.
-    workloads: OnceLock<WorkloadInformer>,
+    workloads: OnceLock<Arc<WorkloadInformer>>,
 }
 
 impl KubeCluster {
@@ -103,6 +105,7 @@ impl KubeCluster {
             release_names: Arc::default(),
             usage: Arc::default(),
             informers: Arc::default(),
+            generations: Arc::default(),
             trial_namespaces: TrialNamespaces::default(),
         }
     }
@@ -212,16 +215,21 @@ impl KubeCluster {
 
     /// Gets a workload from the informer cache if there is one, otherwise from the server.
     pub async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
-        if reference.kind == WorkloadKind::Deployment
-            && !self.is_snapshot
-            && let Some(informers) = self.informers(&reference.namespace)
+        if let Some(informer) = self.workload_informer(reference)
+            && let Some(workload) = informer.deployment(&reference.name).await
         {
-            let informer = informers.workloads.get_or_init(|| WorkloadInformer::new(&self.watch, &reference.namespace));
-            if let Some(workload) = informer.deployment(&reference.name).await {
-                return Ok(Some(workload));
-            }
+            return Ok(Some(workload));
         }
         self.workload(reference).await
+    }
+
+    pub(super) fn workload_informer(&self, reference: &WorkloadRef) -> Option<Arc<WorkloadInformer>> {
+        if reference.kind != WorkloadKind::Deployment || self.is_snapshot {
+            return None;
+        }
+        let namespace = &reference.namespace;
+        let informers = self.informers(namespace)?;
+        Some(informers.workloads.get_or_init(|| Arc::new(WorkloadInformer::new(&self.watch, namespace))).clone())
     }
 
     /// Other controllers that act on the same resources. Those the user cannot list are omitted.

@@ -11,6 +11,7 @@ mod advice;
 pub(crate) mod cache;
 pub mod client;
 pub(crate) mod error_class;
+mod generations;
 mod json_api;
 mod next_pod;
 mod resize_mutation;

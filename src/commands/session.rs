@@ -78,6 +78,9 @@ pub(crate) const CONCURRENT_READS: usize = 16;
 /// With at least this many workloads, shared informers are cheaper than a watch for each.
 const INFORMER_THRESHOLD: usize = 20;
 
+/// Without informers, each held workload is read every second, for minutes.
+const HOLD_INFORMER_THRESHOLD: usize = 3;
+
 /// Bounds the retries on write conflicts.
 const MAX_WRITE_ATTEMPTS: usize = 10;
 
@@ -178,7 +181,16 @@ impl Session {
 
     /// Like [`Self::start_informers`], for a command that reads no nodes.
     pub(crate) fn start_namespace_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
-        for namespace in namespaces_with(INFORMER_THRESHOLD, workloads) {
+        self.start_informers_in(namespaces_with(INFORMER_THRESHOLD, workloads));
+    }
+
+    /// Like [`Self::start_informers`], for workloads that are to be held.
+    pub(crate) fn start_hold_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
+        self.start_informers_in(namespaces_with(HOLD_INFORMER_THRESHOLD, workloads));
+    }
+
+    fn start_informers_in(&self, namespaces: Vec<&str>) {
+        for namespace in namespaces {
             self.store.start_informer(namespace);
             self.cluster.start_informers(namespace);
         }

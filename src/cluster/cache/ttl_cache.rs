@@ -44,6 +44,20 @@ impl<K: Ord, V> TtlCache<K, V> {
         Ok(value)
     }
 
+    /// For a load that is too large for every caller to repeat. `None` if another caller's takes long.
+    pub(crate) async fn get_unless_loading(&self, key: K, ttl: Duration, load: impl Future<Output = V>) -> Option<V>
+    where
+        V: Clone,
+    {
+        let slot = self.slot(key);
+        let mut cached = timeout(DEFAULT_TTL, slot.lock()).await.ok()?;
+        if !cached.as_ref().is_some_and(is_fresh) {
+            let value = load.await;
+            *cached = Some((Instant::now() + ttl, value));
+        }
+        cached.as_ref().map(|(_, value)| value.clone())
+    }
+
     /// The slot of `key`. Whenever the cache has doubled, also evicts expired slots, except those that are locked.
     fn slot(&self, key: K) -> CacheSlot<V> {
         let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);

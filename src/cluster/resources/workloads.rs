@@ -145,6 +145,19 @@ pub(crate) async fn list(
     namespace: Option<&str>,
     selector: &str,
 ) -> Result<Vec<WorkloadRef>, ClusterError> {
+    list_metadata(client, kind, namespace, selector, |meta| {
+        Some(WorkloadRef { kind, namespace: meta.namespace?, name: meta.name? })
+    })
+    .await
+}
+
+pub(crate) async fn list_metadata<V>(
+    client: &Client,
+    kind: WorkloadKind,
+    namespace: Option<&str>,
+    selector: &str,
+    view: impl Fn(ObjectMeta) -> Option<V>,
+) -> Result<Vec<V>, ClusterError> {
     let api = namespace
         .map_or_else(|| Api::all_with(client.clone(), &resource(kind)), |name| api::<Status>(client, kind, name));
     let mut params = ListParams::default().labels(selector).limit(PAGE_SIZE);
@@ -155,8 +168,7 @@ pub(crate) async fn list(
             return Ok(Vec::new());
         }
         let page = page.map_err(|error| ClusterError::of(format!("cannot list {}", kind.plural()), &error))?;
-        let reference = |meta: ObjectMeta| Some(WorkloadRef { kind, namespace: meta.namespace?, name: meta.name? });
-        workloads.extend(page.items.into_iter().filter_map(|item| reference(item.metadata)));
+        workloads.extend(page.items.into_iter().filter_map(|item| view(item.metadata)));
         params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
         if params.continue_token.is_none() {
             return Ok(workloads);

@@ -84,7 +84,9 @@ impl<'a> Expected<'a> {
     async fn await_manifest(&self, args: &AdoptArgs, shutdown: &Shutdown) -> CommandResult<bool> {
         let deadline = Instant::now() + args.hold_timeout;
         let mut has_waited = false;
-        while !self.session.workload(&self.workload.reference).await?.template.gives_all(&self.values) {
+        let reference = &self.workload.reference;
+        while !self.session.cluster.workload(reference).await?.is_some_and(|live| live.template.gives_all(&self.values))
+        {
             if Instant::now() >= deadline || shutdown.reason().is_some() {
                 return Ok(false);
             }
@@ -104,7 +106,7 @@ impl<'a> Expected<'a> {
             return Ok(Some(Outcome::Unconfirmed));
         }
 
-        let record = session.record(before).await?;
+        let record = session.journal(before).await?.record;
         let time_to_start = record.run.as_ref().map_or(Duration::ZERO, |run| run.started.policy.resize_timeout);
         let deadline = Instant::now() + time_to_start.min(args.hold_timeout);
 

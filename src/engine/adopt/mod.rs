@@ -27,7 +27,10 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_mins(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The poll interval while waiting for another tool to apply the manifest, which can take minutes in a large fleet.
+/// A controller that is slow has many workloads to do, whose polls must not slow it further.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(4);
+
+/// How often a held workload looks whether its manifest has come.
 const MANIFEST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay before a failed request is retried.
@@ -69,6 +72,10 @@ impl DeployGate {
             readiness.get_or_insert(is_ready);
             is_first
         });
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        *self.readiness.borrow() == Some(true) && !self.is_cancelled()
     }
 
     /// Cancels the wait for the manifest.
@@ -247,7 +254,9 @@ impl AdoptionExecutor<'_> {
                     let why = format!("the controller of {workload} does not report its pods as updated");
                     return AdoptionOutcome::Stuck(why);
                 }
-                AdoptionStep::Wait(AdoptionWait::Controller) => tokio::time::sleep(POLL_INTERVAL).await,
+                AdoptionStep::Wait(AdoptionWait::Controller) => {
+                    tokio::time::sleep((progress_at.elapsed() / 2).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
+                }
                 AdoptionStep::Write(_) if rounds == MAX_ROUNDS => {
                     let why = format!("a controller or webhook keeps reverting the changes to {workload}");
                     return AdoptionOutcome::Stuck(why);
@@ -297,7 +306,11 @@ impl AdoptionExecutor<'_> {
     ) {
         loop {
             tokio::time::sleep(MANIFEST_POLL_INTERVAL).await;
-            if has_given_up() || self.cluster.generation(&request.workload).await != snapshot.generation() {
+            if has_given_up() {
+                return;
+            }
+            let generation = self.cluster.recent_generation(&request.workload, &request.uid).await;
+            if generation.is_none() || generation > snapshot.generation() {
                 return;
             }
         }

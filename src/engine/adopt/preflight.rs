@@ -63,7 +63,9 @@ impl PreflightRunner<'_> {
         self.require_adopt_permissions(reference).await?;
         self.require_startup_permissions(&reference.namespace, options.verify_startup).await?;
         let workload = self.workload(reference).await?;
-        let (record, pods) = (self.open(&workload).await?.record, self.cluster.pods(&workload).await?.pods);
+        let (journal, pods) = tokio::join!(self.open(&workload), self.cluster.cached_pods(&workload));
+        let record = journal?.record;
+        let pods = pods?;
         let standing = Standing::of(&record, Some(&workload), pods.iter());
         let standing = if selected == Selected::Implicitly { standing } else { standing.revived(&record) };
         let standing = standing.without(left_out).for_template(&workload.template);
