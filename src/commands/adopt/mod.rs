@@ -2,20 +2,22 @@
 
 mod after_deploy;
 pub(crate) mod deploy_command;
+mod hold_progress;
+mod preflight;
 mod selection;
 mod summary;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, ValueHint};
-use futures::future::join_all;
-use futures::stream::{StreamExt as _, iter};
+use futures::future::{FutureExt as _, join_all};
 use tokio::sync::Semaphore;
 
-use self::after_deploy::Expected;
 use self::deploy_command::DeployCommand;
-use self::selection::{Selection, how_selected, select, warn_left_out, warn_still_held};
+use self::preflight::{Checked, check_all};
+use self::selection::{Selection, how_selected, select};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
@@ -25,32 +27,28 @@ use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
 use super::session::{Session, shared_flags, stderr_columns};
 use super::ui::confirm::confirm;
-use super::ui::progress;
 use super::ui::screen::Screen;
+use super::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
-use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
-use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::startup::description;
 use crate::core::record::lease::{LeaseHolder, format_holder};
 use crate::core::record::startup::StartupMode;
+use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::adopt::options::AdoptOptions;
-use crate::core::rollout::adopt::{Adoptable, preflight};
 use crate::core::rollout::fleet::Parallel;
 use crate::core::rollout::intent::RunIntent;
 use crate::core::rollout::outcome::{Goal, Outcome};
-use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
-use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::adopt::{AdoptReporter, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
-use crate::render::term::mode::OutputFlag;
+use crate::render::term::mode::{OutputFlag, Progress};
 use crate::render::term::text::plural;
 use crate::store::{RecordOwner, Store as _};
 
@@ -188,6 +186,11 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     if !proceeds {
         return Ok(min_exit);
     }
+
+    for session in &sessions {
+        let own = checked.targets.iter().filter(|target| std::ptr::eq(target.session, session));
+        session.start_hold_informers(own.map(|target| &target.adoptable.workload.reference));
+    }
     execute(args, checked, min_exit, mode.output, &flags).await
 }
 
@@ -241,6 +244,9 @@ async fn adopt_all(
     deploy: &DeployCommand<'_>,
     shared: &SharedNotes,
 ) -> (Vec<CommandResult<Outcome>>, CommandResult<bool>) {
+    let shows_progress = args.waits_for_manifest()
+        && targets.len() > 1
+        && !matches!(targets[0].session.mode().progress, Progress::Json | Progress::Quiet);
     let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
     let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
     // Steps take minutes and may fail. The other workloads are held only afterwards, so that their holds do not time out.
@@ -267,128 +273,15 @@ async fn adopt_all(
             outcome
         }
     });
-    deploy.run_alongside(join_all(adoptions), &gates).await
-}
 
-/// The selected workloads after their preflight.
-#[derive(Default)]
-struct Checked<'a> {
-    targets: Vec<AdoptTarget<'a>>,
-    /// The labels of those whose templates already have the values.
-    unchanged: Vec<String>,
-    /// The labels of those whose undo is deployed without a hold.
-    restarted: Vec<String>,
-    /// All that have values, held or not.
-    expected: Vec<Expected<'a>>,
-    /// A workload that is left out has values that its template lacks, or is still held.
-    has_skipped: bool,
-}
-
-impl<'a> Checked<'a> {
-    /// Prints the warnings of a workload that has passed, and keeps it as a target unless its template has the values.
-    fn add(&mut self, args: &AdoptArgs, target: AdoptTarget<'a>) -> CommandResult<()> {
-        let session = target.session;
-        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
-        self.expected.push(Expected::new(session, &target.label, workload, &validated.values));
-
-        let name = workload.reference.to_string();
-        let warnings = warnings
-            .iter()
-            .map(|warning| if warning.starts_with(&name) { warning.clone() } else { format!("{name}: {warning}") });
-        session.warn(&warnings.collect::<Vec<_>>());
-        session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
-
-        if target.adoptable.is_already_adopted(args.verify_startup) {
-            let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
-            let line = format!("{} unchanged: the template has the values of its pods{hold_note}", target.label);
-            // stdout may share the terminal with the progress bar.
-            let mut printed = Ok(());
-            progress::suspend(|| printed = session.print_notice(&line));
-            printed?;
-            self.unchanged.push(target.label);
-        } else {
-            self.targets.push(target);
+    let ended = Cell::new(0);
+    let adoptions = join_all(adoptions.map(|adoption| adoption.inspect(|_| ended.set(ended.get() + 1))));
+    let progress = async {
+        if shows_progress {
+            hold_progress::report(&gates, &ended).await;
         }
-        Ok(())
-    }
-}
-
-/// The manifest of a deploy lacks the cuts of a pull request, unless the checkout has them.
-async fn check_one(
-    args: &AdoptArgs,
-    session: &Session,
-    workload: &WorkloadRef,
-    how: Selected,
-) -> Result<AdoptionCheck, PreflightFailure> {
-    let preflight = session.preflight();
-    let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
-    let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
-    let cuts = &adoptable.validated.unmerged_cuts;
-    if cuts.is_empty() || !args.waits_for_manifest() {
-        return Ok(check);
-    }
-
-    let Some(in_git) = Box::pin(args.git.values_at_head(session, workload)).await else { return Ok(check) };
-    let lacking = cuts.settings().filter(|cut| !in_git.gives(cut)).collect();
-    Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
-}
-
-/// Checks every selected workload before any is changed.
-async fn check_all<'a>(
-    args: &AdoptArgs,
-    selected: Vec<(&'a Session, WorkloadRef)>,
-    how: Selected,
-) -> CommandResult<Checked<'a>> {
-    let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let result = Box::pin(check_one(args, session, &reference, how)).await;
-        if result.is_err() {
-            fail_if_locked(session, &reference).await?;
-        }
-        let checked = match result {
-            // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
-            Err(PreflightFailure::Refused(error))
-                if args.selector.is_some()
-                    && reference.kind.is_argo_rollout()
-                    && !matches!(error, PreflightError::NotAdmitted { .. }) =>
-            {
-                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, kept: None }
-            }
-            Err(error) if args.contexts_arg.is_set() => {
-                let label = label(args, session, &reference);
-                return Err(CommandError::from(error).hint(format!("the affected workload is {label}")));
-            }
-            result => result?,
-        };
-        Ok((session, reference, checked))
     };
-    let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
-    let mut checked = Checked::default();
-    while let Some((session, reference, check)) = checks.next().await.transpose()? {
-        progress::advance();
-        let label = label(args, session, &reference);
-        match check {
-            AdoptionCheck::Ready(adoptable) => {
-                checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
-            }
-            AdoptionCheck::LeftOut { reason, lacks_values, kept } => {
-                warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
-                checked.has_skipped |= lacks_values;
-                checked.expected.extend(
-                    kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values).not_held()),
-                );
-            }
-            AdoptionCheck::Restarted { reason, workload, values } => {
-                warn_left_out(args, session, &reason, &label);
-                checked.expected.push(Expected::new(session, &label, &workload, &values).restarted());
-                checked.restarted.push(label);
-            }
-            AdoptionCheck::StillHeld => {
-                warn_still_held(args, session, &reference);
-                checked.has_skipped = true;
-            }
-        }
-    }
-    Ok(checked)
+    deploy.run_alongside(Box::pin(signals::alongside(progress, adoptions)), &gates).await
 }
 
 fn context_name(session: &Session) -> &str {

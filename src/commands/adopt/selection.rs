@@ -1,15 +1,20 @@
 //! The workloads of an `adopt` command: named, from recommendation files, or by label.
 
+use std::rc::Rc;
+
 use futures::stream::{StreamExt as _, iter};
+use tokio::sync::{Mutex, OnceCell};
 
 use super::after_deploy::Expected;
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
 use crate::commands::args::recommendation::{SourceArgs, file_flags};
 use crate::commands::args::workload::parse_all;
-use crate::commands::branch::merge;
+use crate::commands::branch::{BranchReader, GitArgs, merge};
 use crate::commands::commit::guard::check_deploy;
+use crate::commands::commit::planner::read_sources_ahead;
 use crate::commands::session::{Session, warn};
 use crate::commands::ui::progress;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::engine::adopt::preflight::Selected;
@@ -18,13 +23,51 @@ use crate::store::StoreError;
 
 #[derive(Default)]
 pub(super) struct Selection<'a> {
-    pub workloads: Vec<(&'a Session, WorkloadRef)>,
+    pub workloads: Vec<SelectedWorkload<'a>>,
     /// See [`merge::Merge::waiting`].
     pub waiting: Vec<String>,
     /// See [`merge::Merge::not_held`].
     pub not_held: Vec<Expected<'a>>,
     /// The hold of an earlier command may keep the merge from reaching a workload's pods.
     pub has_earlier_hold: bool,
+}
+
+pub(super) struct SelectedWorkload<'a> {
+    pub session: &'a Session,
+    pub snapshot: Rc<Snapshot>,
+    pub reference: WorkloadRef,
+}
+
+/// What the preflights in one cluster read. It is newer than the snapshot of the gate, whose renders take time.
+pub(super) struct Snapshot {
+    pub session: Session,
+    /// Opened on first use. `None` inside without a work tree.
+    checkout: OnceCell<Option<Mutex<BranchReader>>>,
+}
+
+impl Snapshot {
+    fn of(session: &Session, workloads: &[WorkloadRef]) -> Rc<Self> {
+        let session = session.snapshot();
+        session.start_namespace_informers(workloads.iter());
+        Rc::new(Self { session, checkout: OnceCell::new() })
+    }
+
+    fn select(self: Rc<Self>, session: &Session, workloads: Vec<WorkloadRef>) -> Vec<SelectedWorkload<'_>> {
+        workloads.into_iter().map(|reference| SelectedWorkload { session, snapshot: self.clone(), reference }).collect()
+    }
+
+    /// `None` if there is no work tree, or if it does not render the workload.
+    pub(super) async fn values_at_head(&self, git: &GitArgs, workload: &WorkloadRef) -> Option<ContainerResources> {
+        let opening = self
+            .checkout
+            .get_or_init(async || git.open(&self.session).await.ok().map(|(_, reader)| Mutex::new(reader)));
+        let reader = opening.await.as_ref()?;
+        read_sources_ahead(&self.session, [workload]).await;
+
+        // In turn, so that the commit is indexed once.
+        let reader = reader.lock().await;
+        reader.values_at(workload, &reader.head).await.ok()?
+    }
 }
 
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
@@ -44,10 +87,11 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
     let (mut selected, mut exists) = (Vec::new(), false);
     for session in sessions {
         let mut workloads = listed(args, session).await?;
+        let snapshot = Snapshot::of(session, &workloads);
         if how_selected(args, sessions) != Selected::ByName {
-            exists |= retain_with_a_run(args, session, &mut workloads).await?;
+            exists |= retain_with_a_run(args, &snapshot.session, &mut workloads).await?;
         }
-        selected.extend(workloads.into_iter().map(|workload| (session, workload)));
+        selected.extend(snapshot.select(session, workloads));
     }
     // A misspelled label or namespace must not let a deploy through without its holds.
     let Some(session) = sessions.first().filter(|_| selected.is_empty() && !exists) else {
@@ -67,16 +111,17 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
     for session in sessions {
         let checking = Box::pin(merge::check(&args.git, session, args.allow_unhealthy));
         let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
+        let snapshot = Snapshot::of(session, &merge.to_hold);
         // Without a run, the template has the values already.
-        retain_with_a_run(args, session, &mut merge.to_hold).await?;
-        selection.workloads.extend(merge.to_hold.into_iter().map(|workload| (session, workload)));
+        retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?;
+        selection.workloads.extend(snapshot.clone().select(session, merge.to_hold));
         selection.waiting.extend(merge.waiting);
         for held in &merge.still_held {
             warn_still_held(args, session, &held.workload);
             selection.has_earlier_hold |= held.concerns_merge;
         }
         for (reference, values) in &merge.not_held {
-            let workload = session.workload(reference).await?;
+            let workload = snapshot.session.workload(reference).await?;
             selection
                 .not_held
                 .push(Expected::new(session, &label(args, session, reference), &workload, values).not_held());

@@ -20,7 +20,6 @@ pub(crate) use self::survey::Survey;
 use super::args::global::DEFAULT_HEADING;
 use super::commit::planner::tools_for;
 use super::session::Session;
-use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
 use crate::error::{CommandError, CommandResult};
@@ -62,13 +61,7 @@ impl GitArgs {
         self.repo.as_ref().map(|repo| format!(" --repo {}", shell_quote(&repo.to_string_lossy()))).unwrap_or_default()
     }
 
-    /// `None` if there is no work tree, or if it does not render the workload.
-    pub(crate) async fn values_at_head(&self, session: &Session, workload: &WorkloadRef) -> Option<ContainerResources> {
-        let (_, reader) = self.open(session).await.ok()?;
-        reader.values_at(workload, &reader.head).await.ok()?
-    }
-
-    async fn open<'a>(&self, session: &'a Session) -> CommandResult<(Git, BranchReader<'a>)> {
+    pub(crate) async fn open(&self, session: &Session) -> CommandResult<(Git, BranchReader)> {
         let directory = self.repo.clone().unwrap_or_else(|| ".".into());
         let git = Git::open(&directory).await.map_err(|error| {
             CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")

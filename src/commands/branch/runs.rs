@@ -101,7 +101,7 @@ impl Cuts {
 }
 
 /// `None` if the workload is gone.
-async fn examine(reader: &BranchReader<'_>, present: Present) -> CommandResult<Option<Finding>> {
+async fn examine(reader: &BranchReader, present: Present) -> CommandResult<Option<Finding>> {
     let workload = &present.reference;
     if let Some(error) = present.pods_error {
         return Err(error.into());
@@ -125,7 +125,7 @@ async fn examine(reader: &BranchReader<'_>, present: Present) -> CommandResult<O
 }
 
 /// The namespaces, besides the selected one, in which the command would roll something back.
-async fn other_namespaces(session: &Session, reader: &BranchReader<'_>) -> CommandResult<BTreeSet<String>> {
+async fn other_namespaces(session: &Session, reader: &BranchReader) -> CommandResult<BTreeSet<String>> {
     let mut namespaces = BTreeSet::new();
     for (owner, stored) in readable_records(session, reader).await? {
         let Ok(stored) = stored else { continue };
@@ -147,7 +147,7 @@ async fn other_namespaces(session: &Session, reader: &BranchReader<'_>) -> Comma
 }
 
 /// Those of the cluster, or without that permission, those of the namespaces that the changed manifests name.
-async fn readable_records(session: &Session, reader: &BranchReader<'_>) -> CommandResult<Vec<ListedRecord>> {
+async fn readable_records(session: &Session, reader: &BranchReader) -> CommandResult<Vec<ListedRecord>> {
     if let Ok(all) = session.store.list(None).await {
         return Ok(all);
     }
@@ -165,7 +165,7 @@ async fn readable_records(session: &Session, reader: &BranchReader<'_>) -> Comma
 }
 
 /// Where any cut may be meant, an untouched source is rendered too, because it may have a cut that is not synced yet.
-async fn read_for_rollback(reader: &BranchReader<'_>, workload: &WorkloadRef) -> CommandResult<Reading> {
+async fn read_for_rollback(reader: &BranchReader, workload: &WorkloadRef) -> CommandResult<Reading> {
     match reader.read_with_owners(workload).await?.reading {
         Reading::Untouched(deployed)
             if deployed.checkout.is_deployed_branch() || deployed.with_resources.is_empty() =>

@@ -89,7 +89,7 @@ impl Survey {
     pub(super) async fn read_all(
         &mut self,
         session: &Session,
-        reader: &BranchReader<'_>,
+        reader: &BranchReader,
         workloads: Vec<WorkloadRef>,
     ) -> CommandResult<()> {
         Box::pin(self.read(session, reader, &workloads)).await?;
@@ -115,7 +115,7 @@ impl Survey {
     pub(crate) async fn read(
         &mut self,
         session: &Session,
-        reader: &BranchReader<'_>,
+        reader: &BranchReader,
         workloads: &[WorkloadRef],
     ) -> CommandResult<()> {
         let signals = signals::current()?;
@@ -147,7 +147,7 @@ impl Survey {
         Ok(())
     }
 
-    async fn read_source(&self, reader: &BranchReader<'_>, workload: &WorkloadRef) -> CommandResult<FullReading> {
+    async fn read_source(&self, reader: &BranchReader, workload: &WorkloadRef) -> CommandResult<FullReading> {
         match self.gate {
             Gate::Rollout { .. } | Gate::Merge { .. } => Box::pin(reader.read_with_owners(workload)).await,
             // They pass what is unreadable, so a doubt about an owner would hide the values that can be read.
@@ -159,7 +159,7 @@ impl Survey {
     async fn read_undone(
         &self,
         session: &Session,
-        reader: &BranchReader<'_>,
+        reader: &BranchReader,
         readings: &mut [(&WorkloadRef, FullReading)],
     ) -> CommandResult<()> {
         let merged = readings.iter_mut().filter(|(_, full)| {
@@ -220,7 +220,7 @@ impl Survey {
     }
 
     /// Finds the changed objects that are none of the workloads that were read.
-    pub(crate) async fn read_outside(&mut self, reader: &BranchReader<'_>) -> CommandResult<()> {
+    pub(crate) async fn read_outside(&mut self, reader: &BranchReader) -> CommandResult<()> {
         for deployed in &self.deployed {
             self.outside.extend(reader.changed_objects(deployed).await?);
         }

@@ -47,7 +47,7 @@ pub(super) struct Chooser<'a> {
     pub session: &'a Session,
     pub git: &'a Git,
     pub planner: &'a Planner,
-    pub reader: &'a BranchReader<'a>,
+    pub reader: &'a BranchReader,
     pub signals: &'a Signals,
 }
 

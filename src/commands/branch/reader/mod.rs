@@ -28,8 +28,8 @@ use crate::repository::files::Files;
 use crate::repository::git::Git;
 use crate::repository::{PlacementOptions, Renderer, Tools};
 
-pub(crate) struct BranchReader<'a> {
-    session: &'a Session,
+pub(crate) struct BranchReader {
+    session: Session,
     git: Git,
     tools: Tools,
     signals: Signals,
@@ -83,17 +83,17 @@ pub(crate) struct BranchSource {
     after: Value,
 }
 
-impl<'a> BranchReader<'a> {
-    pub(crate) async fn open(session: &'a Session, git: &Git, tools: Tools) -> CommandResult<Self> {
+impl BranchReader {
+    pub(crate) async fn open(session: &Session, git: &Git, tools: Tools) -> CommandResult<Self> {
         let head = git.commit_of("HEAD").await?;
         let head = head.ok_or_else(|| CommandError::refused("the repository has no commits"))?;
         Self::open_at(session, git, tools, head).await
     }
 
     /// Reviews another commit than HEAD.
-    pub(crate) async fn open_at(session: &'a Session, git: &Git, tools: Tools, head: String) -> CommandResult<Self> {
+    pub(crate) async fn open_at(session: &Session, git: &Git, tools: Tools, head: String) -> CommandResult<Self> {
         Ok(Self {
-            session,
+            session: session.clone(),
             git: git.clone(),
             tools,
             signals: signals::current()?,
@@ -401,7 +401,7 @@ impl<'a> BranchReader<'a> {
     }
 
     async fn query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
-        let reading = live_source(self.session, self.cluster_id.as_deref(), workload);
+        let reading = live_source(&self.session, self.cluster_id.as_deref(), workload);
         let live = self.signals.interruptible("interrupted", reading).await??;
         let query = SourceQuery { workload: workload.clone(), live, options: self.options.clone() };
         if self.options.file.is_some() || self.options.values_file.is_some() {

@@ -27,12 +27,12 @@ impl OtherSource {
     }
 }
 
-impl BranchReader<'_> {
+impl BranchReader {
     /// Those that the branch touches. The files of one that cannot be read remain among the unchecked ones.
     pub(crate) async fn other_sources(&self, namespace: &str) -> CommandResult<Vec<OtherSource>> {
         let custom_resources = self.custom_resources(namespace).await;
         let mut sources = Vec::new();
-        for reference in cron_jobs_in(self.session, namespace).await {
+        for reference in cron_jobs_in(&self.session, namespace).await {
             if let Reading::Read(source) = Box::pin(self.read(&reference, false)).await? {
                 let requests = Some(pod_requests_change(&source.before, &source.after));
                 sources.push(OtherSource { reference, source, requests });
@@ -41,7 +41,7 @@ impl BranchReader<'_> {
 
         for resource in custom_resources {
             let reference = resource.reference().clone();
-            let live = resource.source(self.session, self.cluster_id.as_deref()).await;
+            let live = resource.source(&self.session, self.cluster_id.as_deref()).await;
             let query = SourceQuery { workload: reference.clone(), live, options: self.options.clone() };
             if let Reading::Read(source) = Box::pin(self.read_source(Arc::new(query), false)).await? {
                 let requests = resource.requests_change(&source.before, &source.after);
@@ -53,7 +53,7 @@ impl BranchReader<'_> {
 
     /// Names what cannot be read.
     async fn custom_resources(&self, namespace: &str) -> Vec<CustomResource> {
-        let all = Box::pin(CustomResource::all(self.session, namespace)).await.unwrap_or_else(|failure| {
+        let all = Box::pin(CustomResource::all(&self.session, namespace)).await.unwrap_or_else(|failure| {
             self.session.warn(&[format!("custom resources are left out: {:#}", failure.error)]);
             Vec::new()
         });

@@ -33,7 +33,7 @@ impl From<Reading> for FullReading {
     }
 }
 
-impl BranchReader<'_> {
+impl BranchReader {
     /// Like [`Self::read`], and also accounts for what that takes from the cluster.
     pub(crate) async fn read_with_owners(&self, workload: &WorkloadRef) -> CommandResult<FullReading> {
         let query = match self.query(workload).await? {

@@ -10,7 +10,7 @@ use crate::repository::committed::SourceQuery;
 use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
 
-impl BranchReader<'_> {
+impl BranchReader {
     /// Why the workload, or another one of its release, would be unreadable.
     pub(crate) async fn unreadable_after(
         &self,
@@ -32,7 +32,7 @@ impl BranchReader<'_> {
         if !known.contains_key(namespace) {
             let mut queries = Vec::new();
             // A user who may not list them cannot run the gate either.
-            for workload in workloads_in(self.session, namespace).await.unwrap_or_default() {
+            for workload in workloads_in(&self.session, namespace).await.unwrap_or_default() {
                 queries.extend(self.query(&workload).await?);
             }
             known.insert(namespace.to_owned(), queries);

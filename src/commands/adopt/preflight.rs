@@ -1,0 +1,135 @@
+//! Checks every selected workload before any is changed.
+
+use futures::stream::{StreamExt as _, iter};
+
+use super::after_deploy::Expected;
+use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_held};
+use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, fail_if_locked, label};
+use crate::commands::ui::progress;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::PreflightError;
+use crate::core::rollout::adopt::{Adoptable, preflight};
+use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
+use crate::engine::preflight::PreflightFailure;
+use crate::error::{CommandError, CommandResult};
+
+/// The selected workloads after their preflight.
+#[derive(Default)]
+pub(super) struct Checked<'a> {
+    pub targets: Vec<AdoptTarget<'a>>,
+    /// The labels of those whose templates already have the values.
+    pub unchanged: Vec<String>,
+    /// The labels of those whose undo is deployed without a hold.
+    pub restarted: Vec<String>,
+    /// All that have values, held or not.
+    pub expected: Vec<Expected<'a>>,
+    /// A workload that is left out has values that its template lacks, or is still held.
+    pub has_skipped: bool,
+}
+
+impl<'a> Checked<'a> {
+    /// Prints the warnings of a workload that has passed, and keeps it as a target unless its template has the values.
+    fn add(&mut self, args: &AdoptArgs, target: AdoptTarget<'a>) -> CommandResult<()> {
+        let session = target.session;
+        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
+        self.expected.push(Expected::new(session, &target.label, workload, &validated.values));
+
+        let name = workload.reference.to_string();
+        let warnings = warnings
+            .iter()
+            .map(|warning| if warning.starts_with(&name) { warning.clone() } else { format!("{name}: {warning}") });
+        session.warn(&warnings.collect::<Vec<_>>());
+        session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
+
+        if target.adoptable.is_already_adopted(args.verify_startup) {
+            let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
+            let line = format!("{} unchanged: the template has the values of its pods{hold_note}", target.label);
+            // stdout may share the terminal with the progress bar.
+            let mut printed = Ok(());
+            progress::suspend(|| printed = session.print_notice(&line));
+            printed?;
+            self.unchanged.push(target.label);
+        } else {
+            self.targets.push(target);
+        }
+        Ok(())
+    }
+}
+
+/// The manifest of a deploy lacks the cuts of a pull request, unless the checkout has them.
+async fn check_one(
+    args: &AdoptArgs,
+    snapshot: &Snapshot,
+    workload: &WorkloadRef,
+    how: Selected,
+) -> Result<AdoptionCheck, PreflightFailure> {
+    let preflight = snapshot.session.preflight();
+    let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
+    let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
+    let cuts = &adoptable.validated.unmerged_cuts;
+    if cuts.is_empty() || !args.waits_for_manifest() {
+        return Ok(check);
+    }
+
+    let Some(in_git) = Box::pin(snapshot.values_at_head(&args.git, workload)).await else { return Ok(check) };
+    let lacking = cuts.settings().filter(|cut| !in_git.gives(cut)).collect();
+    Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
+}
+
+pub(super) async fn check_all<'a>(
+    args: &AdoptArgs,
+    selected: Vec<SelectedWorkload<'a>>,
+    how: Selected,
+) -> CommandResult<Checked<'a>> {
+    let check = |SelectedWorkload { session, snapshot, reference }: SelectedWorkload<'a>| async move {
+        let result = Box::pin(check_one(args, &snapshot, &reference, how)).await;
+        if result.is_err() {
+            fail_if_locked(session, &reference).await?;
+        }
+        let checked = match result {
+            // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
+            Err(PreflightFailure::Refused(error))
+                if args.selector.is_some()
+                    && reference.kind.is_argo_rollout()
+                    && !matches!(error, PreflightError::NotAdmitted { .. }) =>
+            {
+                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, kept: None }
+            }
+            Err(error) if args.contexts_arg.is_set() => {
+                let label = label(args, session, &reference);
+                return Err(CommandError::from(error).hint(format!("the affected workload is {label}")));
+            }
+            result => result?,
+        };
+        Ok((session, reference, checked))
+    };
+    let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
+    let mut checked = Checked::default();
+    while let Some((session, reference, check)) = checks.next().await.transpose()? {
+        progress::advance();
+        let label = label(args, session, &reference);
+        match check {
+            AdoptionCheck::Ready(adoptable) => {
+                checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
+            }
+            AdoptionCheck::LeftOut { reason, lacks_values, kept } => {
+                warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
+                checked.has_skipped |= lacks_values;
+                checked.expected.extend(
+                    kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values).not_held()),
+                );
+            }
+            AdoptionCheck::Restarted { reason, workload, values } => {
+                warn_left_out(args, session, &reason, &label);
+                checked.expected.push(Expected::new(session, &label, &workload, &values).restarted());
+                checked.restarted.push(label);
+            }
+            AdoptionCheck::StillHeld => {
+                warn_still_held(args, session, &reference);
+                checked.has_skipped = true;
+            }
+        }
+    }
+    Ok(checked)
+}
