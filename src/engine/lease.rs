@@ -63,6 +63,9 @@ const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The polling interval for a lease held by another process.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The same once its holder has missed a renewal, and has probably died.
+const OVERDUE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
 /// How often paused work checks whether the lease has been renewed.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -118,7 +121,9 @@ pub(crate) async fn acquire(
             }
             (LeaseLiveness::Watching { left }, Some(lease)) => {
                 on_wait(AcquireWait::Holder(lease, left));
-                tokio::time::sleep(LEASE_POLL_INTERVAL.min(left)).await;
+                let is_overdue = started.instant.elapsed() > RENEW_INTERVAL + LEASE_POLL_INTERVAL;
+                let interval = if is_overdue { OVERDUE_POLL_INTERVAL } else { LEASE_POLL_INTERVAL };
+                tokio::time::sleep(interval.min(left)).await;
             }
             (LeaseLiveness::Alive, Some(lease)) => {
                 return Err(LeaseError::Held {

@@ -113,6 +113,16 @@ impl<'a> Options<'a> {
         }
     }
 
+    /// Each hold of a killed `adopt` waits for its lease and its manifest. In turns, the last would stay paused for an hour.
+    fn releasing_at_once(self, workloads: &[Surveyed<'_>]) -> Self {
+        let pending = workloads.iter().filter(|surveyed| surveyed.is_pending()).collect::<Vec<_>>();
+        let others = pending.iter().filter(|surveyed| !surveyed.member.is_adopting).count();
+        if self.parallel == Parallel::Auto && others < pending.len() && others <= self.parallel.resolve(pending.len()) {
+            return Self { parallel: Parallel::Count(pending.len()), ..self };
+        }
+        self
+    }
+
     /// Blocks nothing unless `--waves` lists contexts.
     fn gate(self) -> WaveGate<'a> {
         let waves = if let Some(Waves::Contexts(contexts)) = self.waves { &contexts[..] } else { &[] };
@@ -136,6 +146,7 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     let is_brief = options.depth == PreflightDepth::Run && options.yes && !targets.iter().any(has_checks);
     let mut workloads = survey(targets, clusters, if is_brief { PreflightDepth::Client } else { options.depth }).await;
     await_room(&mut workloads, false);
+    let options = options.releasing_at_once(&workloads);
     let resume_check = approval::refuse_incomplete(&mut workloads, clusters.sessions[0].mode()).await;
     let is_partial = resume_check.any_rolling_back || options.is_partial;
     refuse_blocked(&mut workloads, options.gate());

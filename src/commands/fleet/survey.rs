@@ -219,6 +219,7 @@ async fn survey_control(
         session.warn(&named.collect::<Vec<_>>());
     }
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
+    member.is_adopting = request.action != ControlAction::RollBack && run.is_adopting();
     member.is_single = run.started.eligible == 1;
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);

@@ -187,7 +187,10 @@ impl Listing {
         let verified = self.runs.iter().filter_map(|row| {
             Some(Row { context: row.context.as_deref(), workload: &row.workload, follow_up: row.follow_up.as_ref()? })
         });
-        let text = with_verdicts(tables, args, session, verified.collect(), columns);
+        let mut text = with_verdicts(tables, args, session, verified.collect(), columns);
+        if !session.output.no_headers {
+            text.push_str(&list::holds(&self.runs, &session.connection_flags, columns));
+        }
         let text = detached::add_to_text(text, session, &self.detached, columns);
         let text = evictions::add_to_text(text, session, &self.pending, args.all_namespaces, columns);
 

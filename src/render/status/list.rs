@@ -1,8 +1,11 @@
 //! The records of a namespace or of the cluster: a row for each workload.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::{PodDisposition, Record, Run, Stage, outcome_name};
@@ -11,6 +14,7 @@ use crate::core::record::run::outcome::RunOutcome;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::status::followup::FollowUp;
 use crate::core::status::{recorded_subcommands, state_name, state_since, step_of};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
@@ -106,6 +110,34 @@ pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, line_w
         }
     }
     page.into_text()
+}
+
+/// The held workloads, with one command for those of each namespace.
+pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usize) -> String {
+    let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+    for row in rows.iter().filter(|row| !matches!(row.final_check, Some(FinalCheck::WorkloadGone))) {
+        if row.record.as_ref().is_ok_and(|record| record.active().is_some_and(Run::is_adopting)) {
+            by_namespace.entry((row.context.as_deref(), &row.workload.namespace)).or_default().push(&row.workload);
+        }
+    }
+
+    let mut text = String::new();
+    for ((context, namespace), workloads) in by_namespace {
+        let count = text::plural(workloads.len(), "workload");
+        let resume = workloads.into_iter().fold(Suggestion::kapr("resume"), Suggestion::on);
+        let mut page = Page::new(line_width).with_flags(&flags.for_member(context));
+        page.messages(
+            "held",
+            [format!(
+                "adopt holds {count} in {namespace}. If its process has died, run the command below. It releases each \
+                 workload when it has its manifest, or when its --hold-timeout is over."
+            )],
+        );
+        page.hints("", [resume]);
+        text.push('\n');
+        text.push_str(&page.into_text());
+    }
+    text
 }
 
 fn unreadable(reason: &str) -> String {

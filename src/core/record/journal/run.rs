@@ -133,6 +133,12 @@ impl Run {
         !self.is_ended() && matches!(self.adoption, Some(AdoptionState::InProgress(_)))
     }
 
+    /// Whether it holds its workload, or is about to.
+    pub(crate) const fn is_adopting(&self) -> bool {
+        let is_requested = matches!(self.adoption, Some(AdoptionState::Requested { until: Some(_) }));
+        self.may_hold_workload() || (is_requested && !self.is_ended())
+    }
+
     /// Whether an abort has stopped only a later startup check, of values that were adopted before it.
     pub(crate) const fn keeps_adoption(&self) -> bool {
         self.keeps_validation && matches!(self.adoption, Some(AdoptionState::Finished(_)))

@@ -88,6 +88,9 @@ pub(crate) struct FleetMember {
     /// Its recorded run has `--pause manual`.
     #[serde(skip)]
     pub uses_approval: bool,
+    /// Its recorded run holds it, or is about to.
+    #[serde(skip)]
+    pub is_adopting: bool,
 }
 
 impl FleetMember {
@@ -116,6 +119,7 @@ impl FleetMember {
             restores: false,
             has_unfinished_or_validated_run: false,
             uses_approval: false,
+            is_adopting: false,
         }
     }
 
@@ -180,6 +184,7 @@ impl FleetMember {
             restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,
+            is_adopting: false,
             warning: preflight.too_large_warning(spec).or(shortage).or_else(|| preflight.next_pod.warning()),
             startup_warning: preflight.safety.startup_warning.clone(),
         }
