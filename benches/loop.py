@@ -1,0 +1,233 @@
+"""The weekly loop from a laptop. Run it with `benches/run loop [--help]`.
+
+One kustomization has all Deployments, each with one pod. Every command reaches the API server through a proxy on
+loopback that delays each answer. The sync does not, like that of a controller in the cluster.
+"""
+
+import argparse
+import asyncio
+import json
+import os
+import re
+import resource
+import shlex
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from urllib.parse import urlsplit
+
+DELAY_SECONDS = 0.1
+TIMEOUT_SECONDS = 900
+KAPR = os.environ["KAPR_BENCH_BINARY"]
+AUDIT_LOG = Path(os.environ["KAPR_TEST_CLUSTER"], "log/audit.jsonl")
+
+DEPLOYMENT = """apiVersion: apps/v1
+kind: Deployment
+metadata: {name: NAME}
+spec:
+  selector: {matchLabels: {app: NAME}}
+  template:
+    metadata: {labels: {app: NAME}}
+    spec:
+      containers:
+        - name: app
+          image: kapr.test/busybox:1
+          resources: {requests: {cpu: 90m, memory: 64Mi}}
+"""
+RECOMMENDATION = """---
+apiVersion: kapr.dev/v1alpha1
+kind: Recommendation
+metadata: {name: NAME}
+spec:
+  workload: {apiVersion: apps/v1, kind: Deployment, name: NAME}
+  containers: [{name: app, requests: {cpu: 50m}}]
+"""
+
+
+@dataclass
+class Cost:
+    seconds: float
+    cpu_seconds: float
+    requests: int
+
+
+async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter, delay: float) -> None:
+    loop = asyncio.get_running_loop()
+    try:
+        while data := await source.read(1 << 16):
+            loop.call_later(delay, write_if_open, sink, data)
+    finally:
+        loop.call_later(delay, sink.close)
+
+
+def write_if_open(sink: asyncio.StreamWriter, data: bytes) -> None:
+    if not sink.is_closing():
+        sink.write(data)
+
+
+async def relay(port: int, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+    answers, server = await asyncio.open_connection("127.0.0.1", port)
+    await asyncio.gather(copy(requests, server, 0), copy(answers, client, DELAY_SECONDS), return_exceptions=True)
+
+
+def start_proxy() -> str:
+    server = urlsplit(run("kubectl config view --minify -o jsonpath={.clusters[0].cluster.server}"))
+    if server.hostname != "127.0.0.1" or not server.port:
+        raise SystemExit("the cluster is not on loopback")
+
+    loop = asyncio.new_event_loop()
+    listener = loop.run_until_complete(asyncio.start_server(partial(relay, server.port), "127.0.0.1", 0))
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return f"https://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+
+
+def run(line: str, exit_code: int = 0) -> str:
+    result = subprocess.run(shlex.split(line), capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
+    if result.returncode != exit_code:
+        raise SystemExit(f"{line[:200]}: exit code {result.returncode}\n{result.stdout[-2000:]}{result.stderr[-2000:]}")
+    return result.stdout
+
+
+def wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SystemExit("timed out")
+        time.sleep(0.5)
+
+
+def cpu_of_children() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def measure(line: str, exit_code: int = 0) -> Cost:
+    agent = "kubectl-kapr/" if line.startswith(KAPR) else "kubectl/"
+    offset = AUDIT_LOG.stat().st_size
+    cpu_before = cpu_of_children()
+    start = time.monotonic()
+    run(line, exit_code)
+    seconds = time.monotonic() - start
+
+    if AUDIT_LOG.stat().st_size < offset:
+        raise SystemExit("the audit log was rotated; use a new cluster")
+    with AUDIT_LOG.open() as log:
+        log.seek(offset)
+        ids = {json.loads(entry)["auditID"] for entry in log if f'"userAgent":"{agent}' in entry}
+    return Cost(seconds, cpu_of_children() - cpu_before, len(ids))
+
+
+def set_up(namespace: str, count: int) -> None:
+    names = [f"app-{index:03}" for index in range(count)]
+    Path("values.yaml").write_text("".join(RECOMMENDATION.replace("NAME", name) for name in names))
+    Path("work/apps").mkdir(parents=True)
+    os.chdir("work")
+    for name in names:
+        Path(f"apps/{name}.yaml").write_text(DEPLOYMENT.replace("NAME", name))
+    entries = "".join(f"  - {name}.yaml\n" for name in names)
+    Path("apps/kustomization.yaml").write_text(f"namespace: {namespace}\nresources:\n{entries}")
+
+    run("git init -b main")
+    run("git config user.name team")
+    run("git config user.email team@example.com")
+    run("git add .")
+    run("git commit -m Start")
+    run("git clone --bare . ../remote")
+    run("git remote add origin ../remote")
+    run("git fetch")
+    run("git switch -c resize")
+
+    run(f"kubectl create namespace {namespace}")
+    run("kubectl apply --server-side -k apps")
+    wait_until(lambda: len(fields(namespace, "deployments", "status.readyReplicas")) == count)
+
+
+def fields(namespace: str, kind: str, path: str) -> list[str]:
+    return run(f"kubectl get {kind} -n {namespace} -o jsonpath={{.items[*].{path}}}").split()
+
+
+def paused(namespace: str) -> int:
+    return len(fields(namespace, "deployments", "spec.paused"))
+
+
+def adopt_line(flags: str) -> str:
+    sync = "touch ../held && kubectl apply --server-side -k apps && touch ../synced"
+    return f"{KAPR} adopt --from git --yes {flags} -- sh -c '{sync}'"
+
+
+def adopt(flags: str) -> Cost:
+    start = time.time()
+    cost = measure(adopt_line(flags))
+    held = Path("../held").stat().st_mtime - start
+    synced = Path("../synced").stat().st_mtime - start
+    print(f"held after {held:.1f} s; the sync took {synced - held:.1f} s; ended {cost.seconds - synced:.1f} s after it")
+    return cost
+
+
+def kill_and_resume(namespace: str, count: int, flags: str) -> Cost:
+    line = adopt_line(f"{flags} --hold-timeout=90s")
+    with subprocess.Popen(shlex.split(line), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            wait_until(lambda: paused(namespace) >= count // 2)
+        finally:
+            process.kill()
+    print(f"killed with {paused(namespace)} held")
+
+    status = run(f"{KAPR} status {flags}")
+    [resume] = re.findall(r"^ +kubectl kapr (.*\bresume .*)", status, re.MULTILINE)
+    # No manifest comes, so the workloads are released without their values in the template.
+    return measure(f"{KAPR} {resume} --yes", exit_code=8)
+
+
+def one_loop(count: int, server: str, kills: bool) -> dict[str, Cost]:
+    namespace = f"loop-{count}-{os.getpid()}"
+    flags = f"-n {namespace} --server {server}"
+    set_up(namespace, count)
+    pods = fields(namespace, "pods", "metadata.uid")
+
+    costs = {"commit -f": measure(f"{KAPR} commit -f ../values.yaml --strict --yes {flags}")}
+    run("git push origin HEAD")
+    # kubectl caches the discovery.
+    run(f"kubectl get deployments {flags}")
+    costs["kubectl diff"] = measure(f"kubectl diff --server-side -k apps {flags}", exit_code=1)
+    costs["plan"] = measure(f"{KAPR} plan --from git --exit-code {flags}", exit_code=10)
+    pace = "--parallel 20 --steps 100% --pause 0s --min-ready 0s"
+    costs["rollout"] = measure(f"{KAPR} rollout --from git --yes {pace} {flags}")
+    costs["commit"] = measure(f"{KAPR} commit --from git --yes {flags}")
+    if kills:
+        costs["resume"] = kill_and_resume(namespace, count, flags)
+    else:
+        costs["adopt"] = adopt(flags)
+
+    if paused(namespace) or fields(namespace, "pods", "metadata.uid") != pods:
+        raise SystemExit("a workload is still paused, or a pod was replaced")
+    return costs
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("workloads", type=int, nargs="*", default=[20, 200])
+    parser.add_argument("--kill", action="store_true", help="kill adopt halfway, and run the resume that status prints")
+    arguments = parser.parse_args()
+    server = start_proxy()
+
+    first: dict[str, Cost] = {}
+    for count in arguments.workloads:
+        print(f"{count} workloads", flush=True)
+        with tempfile.TemporaryDirectory() as directory:
+            os.chdir(directory)
+            costs = one_loop(count, server, arguments.kill)
+        first = first or costs
+        for name, cost in costs.items():
+            requests = f"{cost.requests:6} requests ({cost.requests / first[name].requests:4.1f}x)"
+            cpu = f"{cost.cpu_seconds:6.2f} s of CPU ({cost.cpu_seconds / first[name].cpu_seconds:4.1f}x)"
+            print(f"{name:13}{cost.seconds:6.1f} s {requests} {cpu}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
