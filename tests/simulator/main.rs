@@ -27,6 +27,8 @@ mod generator;
 #[cfg(test)]
 mod harm;
 #[cfg(test)]
+mod holds;
+#[cfg(test)]
 mod invariants;
 #[cfg(test)]
 mod json_reference;

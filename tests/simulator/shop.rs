@@ -29,7 +29,12 @@ impl Shop {
     }
 
     pub fn start(&self, line: &str) -> Process {
-        Launch::new(1, &self.clock, std::slice::from_ref(&self.sandbox)).start(line)
+        self.start_as(1, line)
+    }
+
+    /// Processes with the same number share their leases.
+    pub fn start_as(&self, number: usize, line: &str) -> Process {
+        Launch::new(number, &self.clock, std::slice::from_ref(&self.sandbox)).start(line)
     }
 
     /// The command line and its output.

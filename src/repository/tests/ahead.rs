@@ -1,4 +1,4 @@
-//! The renders of a chart with several workloads.
+//! The renders of a chart or a kustomization with several workloads.
 
 use rstest::rstest;
 
@@ -85,4 +85,47 @@ fn a_step_in_which_a_workload_inherits_a_value_is_found_out() {
     assert!(!repository.keeps(&promises[0], &tree.options));
     repository.check_each_edit();
     assert!(matches!(place(&repository), Err(PlacementError::SideEffect { .. })));
+}
+
+/// An overlay of a base with a Deployment for each name. `patch` is its entry for each `NAME`, and `more` follows them.
+fn overlay(patch: &str, more: &str) -> WorkTree {
+    let deployments = NAMES.map(|name| WEB.replace("web", name)).join("---\n");
+    let patches = NAMES.map(|name| patch.replace("NAME", name)).concat();
+    WorkTree::new(&BASE).with(&[
+        ("base/web.yaml", &deployments),
+        ("prod/kustomization.yaml", &format!("resources: [../base]\nnamespace: shop\npatches:\n{patches}{more}")),
+    ])
+}
+
+const MERGE_PATCH: &str = "- patch: |-
+    {apiVersion: apps/v1, kind: Deployment, metadata: {name: NAME},
+     spec: {template: {spec: {containers: [{name: app, resources: {requests: {cpu: 200m}}}]}}}}
+";
+const JSON_PATCH: &str = "- target: {name: NAME}
+  patch: |-
+    - {op: replace, path: /spec/template/spec/containers/1/resources/requests/cpu, value: 200m}
+";
+
+#[rstest]
+#[case::base("")]
+#[case::merge_patches(MERGE_PATCH)]
+#[case::equal_json_patches(JSON_PATCH)]
+#[ignore = "needs kubectl"]
+fn one_build_verifies_all_workloads_of_a_kustomization(#[case] patch: &str) {
+    let tree = overlay(patch, "");
+    let (results, renders) = place_all(&tree, true);
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(results, place_all(&tree, false).0);
+    assert_eq!(renders, 2, "as it is, and with all edits");
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_replacement_that_was_not_predicted_refuses_only_its_workload() {
+    let copy = "replacements:
+- source: {name: c, fieldPath: spec.template.spec.containers.1.resources.requests.cpu}
+  targets: [{select: {name: a}, fieldPaths: [metadata.annotations.cpu], options: {create: true}}]
+";
+    let (results, _) = place_all(&overlay("", copy), true);
+    assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, true, true], "{results:?}");
 }

@@ -9,7 +9,7 @@ use super::process::{Cluster, CommandOutput, TestDir};
 
 pub(super) const PACE: &str = "--steps=100% --pause=0s --min-ready=0s";
 
-fn deployment(name: &str, replicas: u32) -> String {
+pub(super) fn deployment(name: &str, replicas: u32) -> String {
     format!(
         "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}, namespace: shop}}\nspec:\n  replicas: {replicas}\n  \
          selector: {{matchLabels: {{app: {name}}}}}\n  template:\n    metadata:\n      labels: {{app: {name}}}\n      \
