@@ -78,7 +78,12 @@ impl Repository {
     /// Whether a render confirms what was predicted for the edits that have been applied.
     pub(crate) fn keeps(&self, Promise { forecast, request, edits }: &Promise, options: &PlacementOptions) -> bool {
         let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
-        forecast.still_holds(&Lookup { snapshot: Snapshot { edits, ..lookup.snapshot }, ..lookup }, &self.edits)
+        let lookup = Lookup { snapshot: Snapshot { edits, ..lookup.snapshot }, ..lookup };
+
+        // The steps after the last predicted one were rendered, and compared with that one.
+        let mut newest_first =
+            (1..=self.steps.len()).rev().map(|count| self.steps[..count].iter().flat_map(Edits::clone));
+        newest_first.find_map(|files| forecast.holds_for(&lookup, &files.collect())).unwrap_or(true)
     }
 
     /// The largest first.

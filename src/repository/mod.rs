@@ -58,6 +58,8 @@ pub struct Repository {
     consumers: Consumers,
     script_outputs: ScriptOutputs,
     edits: Edits,
+    /// The same, as they were applied.
+    steps: Vec<Edits>,
     /// Each edit gets its own render and its own check of a remote schema.
     checks_each_edit: bool,
 }
@@ -120,6 +122,7 @@ impl Repository {
             catalog,
             consumers,
             edits: Edits::new(),
+            steps: Vec::new(),
             checks_each_edit: false,
         }
     }
@@ -272,12 +275,14 @@ impl Repository {
 
     /// Makes later placements build on these file contents.
     pub fn apply(&mut self, edits: Edits) {
-        self.edits.extend(edits);
+        self.edits.extend(edits.clone());
+        self.steps.push(edits);
     }
 
     /// Discards everything that was applied.
     pub fn reset(&mut self) {
         self.edits.clear();
+        self.steps.clear();
     }
 
     /// Starts again without shortcuts, after the check of the result has failed.

@@ -1,6 +1,6 @@
 //! The YAML documents that a build reads, and which object each of them is for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
@@ -148,19 +148,53 @@ impl<'a> Addressees<'a> {
 
     /// Whether all that applies the document names another object.
     pub(super) fn is_for_another(&self, document: &SourceDocument) -> bool {
+        self.patterns(document).iter().all(|name| self.names_another(name))
+    }
+
+    /// The names that the document applies to. An empty one may be any.
+    fn patterns<'d>(&'d self, document: &'d SourceDocument) -> Vec<&'d str> {
         let own_name = json::name(&document.value);
-        if let Some(name) = &document.inline_target {
-            return self.names_another(name);
-        }
-        match self.targets.get(&document.file) {
-            Some(targets) => targets.iter().all(|target| self.names_another(target.as_deref().unwrap_or(own_name))),
-            None => !document.is_patch() && self.names_another(own_name),
+        match (&document.inline_target, self.targets.get(&document.file)) {
+            (Some(name), _) => vec![name],
+            (None, Some(targets)) => targets.iter().map(|target| target.as_deref().unwrap_or(own_name)).collect(),
+            (None, None) if document.is_patch() => vec![""],
+            (None, None) => vec![own_name],
         }
     }
 
     fn names_another(&self, name: &str) -> bool {
         is_literal(name) && !(may_become(name, self.rendered_name) && name.contains(self.defined_name))
     }
+}
+
+/// Whether an edit at the location can change no other of the `rendered` objects than the one at `position`.
+pub(super) fn reaches_only(
+    lookup: &Lookup<'_>,
+    build: &Build,
+    location: &EditLocation,
+    rendered: &[Value],
+    position: usize,
+) -> bool {
+    let workload = &rendered[position];
+    let documents = input_documents(lookup, &[build], &["ontainers"]);
+    let manifests = documents.iter().filter(|one| one.value["kind"] == workload["kind"] && !one.is_patch());
+    let names = manifests.map(|one| json::name(&one.value)).collect::<BTreeSet<_>>();
+    // A base that is included twice becomes several workloads.
+    let has_copies = rendered.iter().filter(|object| object["kind"] == workload["kind"]).count() > names.len();
+    // The target of a patch need not name a kind.
+    let namesakes = rendered.iter().filter(|object| json::name(object) == json::name(workload));
+    if has_copies || namesakes.filter(|object| json::containers(object).next().is_some()).count() > 1 {
+        return false;
+    }
+    if !location.setup.is_empty() {
+        return true;
+    }
+
+    let in_file = lookup.catalog.parsed_files.documents(&location.file, &lookup.snapshot.masked_text(&location.file));
+    let enclosing = in_file.iter().filter(|document| location.path.starts_with(&document.path));
+    let Some(document) = enclosing.max_by_key(|document| document.path.len()) else { return false };
+    let addressees = Addressees::of(lookup, build, &documents, workload);
+    matches!(addressees.patterns(document)[..], [name] if is_literal(name) && !addressees.names_another(name))
 }
 
 /// Whether a name has neither a pattern nor a variable.

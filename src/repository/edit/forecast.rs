@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::documents::reaches_only;
 use super::probe::Probe;
-use crate::core::model::resources::Resources;
+use super::write::Write;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::Catalog;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
@@ -73,7 +74,8 @@ impl Forecast {
 
         let chart = match &build {
             Build::Helm(helm) => Some(ProbedChart::of(lookup, selected, helm, &output)?),
-            Build::Manifests(_) | Build::Unsupported(_) => None,
+            Build::Manifests(_) if !copies_resources(lookup, &build) => None,
+            Build::Manifests(_) | Build::Unsupported(_) => return None,
         };
         Some(Self {
             pipeline: selected.pipeline.clone(),
@@ -87,23 +89,21 @@ impl Forecast {
         })
     }
 
-    /// Expects the step from `before` to `after` to set `values` in the workload's `block` of resources, and nothing else.
-    pub(super) fn expect(
-        &self,
-        lookup: &Lookup<'_>,
-        before: &Edits,
-        after: &Edits,
-        block: &[Segment],
-        values: &Resources,
-    ) {
+    /// Expects the step from the lookup's snapshot to the `edits` of a write to set its values in the workload's `block`
+    /// of resources. An edit that may reach another workload is rendered: in the sum, it could hide one without an effect.
+    pub(super) fn expect(&self, lookup: &Lookup<'_>, write: &Write<'_>, edits: &Edits, block: &[Segment]) {
         let Some(object) = lookup.workload_index(&self.output.objects).filter(|_| self.chart.is_none()) else { return };
-        let [before, after] =
-            [before, after].map(|edits| render_key(lookup, Snapshot { edits, ..lookup.snapshot }, &self.build));
+        if !reaches_only(lookup, &self.build, write.location, &self.output.objects, object) {
+            return;
+        }
+
+        let before = render_key(lookup, lookup.snapshot, &self.build);
+        let after = render_key(lookup, Snapshot { edits, ..lookup.snapshot }, &self.build);
         let mut expected = self.expected.borrow_mut();
         let earlier = if before == self.start { Some(Effect::new()) } else { expected.get(&before).cloned() };
         let Some(mut effect) = earlier.filter(|_| after != before) else { return };
 
-        for (key, amount) in values.present() {
+        for (key, amount) in write.values.present() {
             let path = [block, &json::key_path(key)].concat().into();
             effect.insert(Field { object, path }, key.exact(amount).into());
         }
@@ -160,15 +160,16 @@ impl Forecast {
         Some(self)
     }
 
-    /// Whether the `edits` that were made in the end are as predicted too. If a workload was left out, they are only a
-    /// step, in which that workload may inherit a value from another.
-    pub(crate) fn still_holds(&self, lookup: &Lookup<'_>, edits: &Edits) -> bool {
+    /// Whether `edits` that were really made are as predicted too; `None` if no prediction was used for them. If a
+    /// workload was left out, they are only a step, in which that workload may inherit a value from another.
+    pub(crate) fn holds_for(&self, lookup: &Lookup<'_>, edits: &Edits) -> Option<bool> {
         let edited = Snapshot { edits, ..lookup.snapshot };
-        let Some(build) = self.build_at(lookup, edited) else { return true };
-        // Without a known effect, no prediction was used for the result.
-        let Some(effect) = self.effect(lookup, edited, &build) else { return true };
-        self.confirmed == Some(render_key(lookup, edited, &build))
-            || self.render_as_predicted(lookup, edited, &build, &effect).is_some()
+        let build = self.build_at(lookup, edited)?;
+        if [Some(self.start), self.confirmed].contains(&Some(render_key(lookup, edited, &build))) {
+            return Some(true);
+        }
+        let effect = self.effect(lookup, edited, &build)?;
+        Some(self.render_as_predicted(lookup, edited, &build, &effect).is_some())
     }
 
     fn build_at(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>) -> Option<Build> {
@@ -248,6 +249,14 @@ impl ProbedChart {
         }
         (!effect.is_empty()).then_some(effect)
     }
+}
+
+/// Whether a replacement or a variable may read or write resources, by a path such as `containers.0.resources`.
+fn copies_resources(lookup: &Lookup<'_>, build: &Build) -> bool {
+    lookup.catalog.inputs(build).files.iter().any(|file| {
+        let text = lookup.snapshot.masked_text(file);
+        text.split_whitespace().any(|word| word.contains("ontainers") && word.contains(".resources"))
+    })
 }
 
 fn render_key(lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> RenderKey {

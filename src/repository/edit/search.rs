@@ -410,7 +410,8 @@ impl Search<'_> {
             let edits = write.after(self.verifier, &self.edits)?;
             let lookup = &self.verifier.lookup;
             if let (Some(forecast), Target::Block(block)) = (lookup.forecast, &self.verifier.targets[container]) {
-                forecast.expect(lookup, &self.edits, &edits, block, &values);
+                let snapshot = Snapshot { edits: &self.edits, ..lookup.snapshot };
+                forecast.expect(&Lookup { snapshot, ..*lookup }, &write, &edits, block);
             }
 
             let base = lookup.snapshot.edits;

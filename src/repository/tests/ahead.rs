@@ -129,3 +129,17 @@ fn a_replacement_that_was_not_predicted_refuses_only_its_workload() {
     let (results, _) = place_all(&overlay("", copy), true);
     assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, true, true], "{results:?}");
 }
+
+#[rstest]
+#[case::shared_patch(&JSON_PATCH.replace("NAME", "'a|b'"))]
+#[case::replacement(
+    "replacements:
+- source: {name: b, fieldPath: spec.template.spec.containers.1.resources}
+  targets: [{select: {name: a}, fieldPaths: [spec.template.spec.containers.1.resources]}]
+"
+)]
+#[ignore = "needs kubectl"]
+fn an_edit_that_reaches_a_neighbor_does_not_hide_one_without_an_effect(#[case] more: &str) {
+    let tree = overlay("", more);
+    assert_eq!(place_all(&tree, true).0, place_all(&tree, false).0);
+}
