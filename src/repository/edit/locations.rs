@@ -32,6 +32,8 @@ pub(crate) enum Preference {
     Nearby,
     /// A new section or patch.
     New,
+    /// A base from which another overlay takes the same values.
+    Inherited,
     /// A lower layer of values, which other environments are likely to read, or a patch with another purpose.
     LastResort,
 }

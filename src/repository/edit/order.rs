@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::documents::SourceDocument;
+use super::documents::{Addressees, SourceDocument, input_documents};
 use super::locations::{EditLocation, Preference};
 use super::verify::Verifier;
 use crate::core::model::resources::Resources;
@@ -34,8 +34,36 @@ pub(super) fn sort(
             && sets_any(snapshot, location, remaining)
             && !verifier.is_shared(&location.file);
         let is_unsynced = !is_home && is_unsynced(&verifier.lookup, verifier.selected, &location.file);
+        if !is_home && location.preference < Preference::New && is_inherited(verifier, &location.file) {
+            return (true, is_unsynced, Preference::Inherited);
+        }
         (!is_home, is_unsynced, if is_home { Preference::Existing } else { location.preference })
     });
+}
+
+/// Whether another overlay takes the workload from this file, and has no resources of its own for it. An edit there
+/// would cost a build of that overlay, only to be refused.
+fn is_inherited(verifier: &Verifier<'_>, file: &str) -> bool {
+    let Verifier { lookup, selected, .. } = verifier;
+    let leaf = &selected.resolved.leaf;
+    let (Build::Manifests(_), Some(workload), None) = (leaf, &selected.rendered, &lookup.live.operated) else {
+        return false;
+    };
+    let own = lookup.catalog.inputs(leaf);
+    let declared = verifier.declared_readers(file).into_iter().map(|owner| owner.leaf.clone());
+
+    declared.chain(verifier.undeclared_readers(file)).any(|other| {
+        let inputs = lookup.catalog.inputs(&other);
+        let reads_our_overlay = own.kustomizations.iter().all(|own| inputs.files.contains(own));
+        if !inputs.files.contains(file) || reads_our_overlay {
+            return false;
+        }
+        let documents = input_documents(lookup, &[&other], &["ontainers"]);
+        let addressees = Addressees::of(lookup, &other, &documents, workload);
+        let mut patches =
+            documents.iter().filter(|one| !own.files.contains(&one.file) && !addressees.is_for_another(one));
+        !patches.any(|patch| patch.value["resources"].is_null() && patch.value.to_string().contains("resources"))
+    })
 }
 
 /// Other repositories may read a lower layer of values. It counts as this environment's only if the repository declares

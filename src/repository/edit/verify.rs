@@ -303,7 +303,7 @@ impl Verifier<'_> {
     }
 
     /// The declared owners of other environments that read `file`.
-    fn declared_readers(&self, file: &str) -> Vec<&DeclaredOwner> {
+    pub(super) fn declared_readers(&self, file: &str) -> Vec<&DeclaredOwner> {
         let ours = &self.selected.pipeline;
         let others = self
             .lookup
@@ -415,7 +415,7 @@ impl Verifier<'_> {
     }
 
     /// The overlays and Helm releases that read `file` and have no owner here. Another repository may deploy them.
-    fn undeclared_readers(&self, file: &str) -> Vec<Build> {
+    pub(super) fn undeclared_readers(&self, file: &str) -> Vec<Build> {
         let (catalog, resolved) = (self.lookup.catalog, &self.selected.resolved);
         let builds_kustomization = |build: &Build, file: &str| catalog.inputs(build).kustomizations.contains(file);
         let is_declared = |file: &str| {

@@ -121,6 +121,15 @@ fn one_build_verifies_all_workloads_of_a_kustomization(#[case] patch: &str) {
 
 #[test]
 #[ignore = "needs kubectl"]
+fn an_overlay_that_shares_the_base_is_built_once() {
+    let tree = overlay("", "").with(&[("dev/kustomization.yaml", "resources: [../base]\nnamespace: dev\n")]);
+    let (results, renders) = place_all(&tree, true);
+    assert!(results.into_iter().all(|files| files.unwrap().keys().all(|file| file.starts_with("prod/"))));
+    assert_eq!(renders, 3);
+}
+
+#[test]
+#[ignore = "needs kubectl"]
 fn a_replacement_that_was_not_predicted_refuses_only_its_workload() {
     let copy = "replacements:
 - source: {name: c, fieldPath: spec.template.spec.containers.1.resources.requests.cpu}

@@ -242,7 +242,9 @@ fn a_failed_render_does_not_select_another_location(#[case] failure: &str) {
     let owner = application("web", "{path: prod}");
     let files = [
         ("prod/kustomization.yaml", &*overlay("shop")),
-        ("dev/kustomization.yaml", &*overlay("dev")),
+        // With values of its own, so that the base is tried first.
+        ("dev/kustomization.yaml", &*(overlay("dev") + "patches: [{path: own.yaml}]\n")),
+        ("dev/own.yaml", WEB),
         ("argo.yaml", &owner),
     ];
     let refusal = WorkTree::new(&BASE).with(&files).argo("web").fake_kubectl(&script).refusal();
