@@ -40,7 +40,7 @@ pub fn main() -> ExitCode {
 }
 
 fn cannot_start(error: &std::io::Error) -> ExitCode {
-    commands::session::write_stderr(&format!("error: cannot start: {error}\n"));
+    commands::ui::streams::write_stderr(&format!("error: cannot start: {error}\n"));
     ExitCode::from(Exit::Unexpected.code())
 }
 

@@ -7,9 +7,9 @@ use clap::Args;
 use super::args::formats;
 use super::args::pod::NamedPods;
 use super::args::workload::{WorkloadArg, parse};
-use super::session::{Session, print, print_wrapped, write_stderr};
+use super::session::{Session, show};
 use super::status::history::{WorkloadRecord, read_workload_record};
-use super::ui::printer::{show, stdout_columns};
+use super::ui::streams::{print, print_wrapped, stdout_columns, write_stderr};
 use super::validated_values::Present;
 use crate::clock::Clock;
 use crate::core::base::exit::Exit;
@@ -23,8 +23,8 @@ use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::ValueTimelines;
 use crate::core::status::followup::acceptance::acceptable;
 use crate::error::{CommandError, CommandResult};
-use crate::render::status::withdrawn::Liftable;
-use crate::render::status::{history, withdrawn};
+use crate::render::status::history;
+use crate::render::status::withdrawn::{self, Liftable};
 
 /// The number of hex digits that `allow` accepts as a revision: from a short prefix to the full hash.
 const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;

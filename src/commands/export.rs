@@ -11,9 +11,10 @@ use super::args::recommendation::SourceArgs;
 use super::args::workload::parse;
 use super::manifest_input::{diagnostic, read_input, require_template};
 use super::offline_source_scope;
-use super::session::{Session, print, write_stderr};
+use super::session::Session;
 use super::status::history::read_workload_record;
 use super::ui::progress;
+use super::ui::streams::{print, write_stderr};
 use super::validated_values::{Present, drop_injected_sidecars};
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
@@ -169,7 +170,7 @@ async fn from_sources(
     let recommendations = progress::during(mode, "reading recommendations", None, source.read(scope, session)).await?;
     let is_unfitted = recommendations.iter().any(|item| item.recommender_options.is_some());
     if is_unfitted && args.manifest.is_none() {
-        super::session::inform(&["kapr.dev annotations are not checked without --manifest".to_owned()]);
+        crate::commands::ui::streams::inform(&["kapr.dev annotations are not checked without --manifest".to_owned()]);
     }
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);

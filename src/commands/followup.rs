@@ -3,8 +3,9 @@
 use futures::stream::{StreamExt as _, iter};
 
 use super::args::prometheus::PrometheusFlags;
-use super::session::{CONCURRENT_READS, Session, inform};
+use super::session::{CONCURRENT_READS, Session};
 use super::ui::progress;
+use super::ui::streams::inform;
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::releases;

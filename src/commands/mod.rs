@@ -45,6 +45,7 @@ use self::args::rollout::{DryRun, RolloutArgs};
 use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
 use self::environment::{Environment, Stream};
 use self::session::Session;
+use self::ui::streams::{print, stderr_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -210,9 +211,9 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
     let flags = cli.connection_flags();
     let streams_events = cli.streams_events();
     let exit = Box::pin(dispatch_with_pod_hints(cli, &words)).await.unwrap_or_else(|error| {
-        session::write_stderr_verbatim(&error.render(session::stderr_columns(), &flags));
+        write_stderr_verbatim(&error.render(stderr_columns(), &flags));
         if streams_events {
-            let _ = session::print(&error.event(environment::current().now()));
+            let _ = print(&error.event(environment::current().now()));
         }
         error.exit()
     });
@@ -292,8 +293,8 @@ async fn dispatch(cli: Cli) -> CommandResult {
                 .map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
             Ok(Exit::Done)
         }
-        Command::Options => session::print(&help::options::text()).map(|()| Exit::Done),
-        Command::Version => session::print(&self::command().render_version()).map(|()| Exit::Done),
+        Command::Options => print(&help::options::text()).map(|()| Exit::Done),
+        Command::Version => print(&self::command().render_version()).map(|()| Exit::Done),
         Command::Reference(args) => {
             help::reference::run(&args, self::command())?;
             Ok(Exit::Done)

@@ -7,10 +7,10 @@ use clap::{Args, Subcommand};
 use super::args::formats;
 use super::args::policy::persist as persist_modes;
 use super::args::workload::{OptionalWorkloadArg, WorkloadArg};
-use super::session::{Session, print, write_stderr};
+use super::session::{Session, show};
 use super::status::not_found;
 use super::ui::confirm::confirm;
-use super::ui::printer::show;
+use super::ui::streams::{print, write_stderr};
 use super::validated_values::{Present, drop_injected_sidecars};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
@@ -25,7 +25,8 @@ use crate::core::record::persist::{
 };
 use crate::engine;
 use crate::error::{CommandError, CommandResult};
-use crate::render::persist::{self as persist_view, PersistView, PolicyWithRole};
+use crate::render::persist as persist_view;
+use crate::render::persist::{PersistView, PolicyWithRole};
 use crate::render::prompt::Prompt;
 
 /// Manage the admission policies that persist validated values

@@ -3,8 +3,8 @@
 use clap::Args;
 
 use super::args::recommendation::RecommendationArgs;
-use super::session::print;
 use super::ui::progress;
+use super::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::core::model::revision::{Revision, canonical};
 use crate::error::CommandResult;

@@ -1,7 +1,6 @@
-//! The connection, clients, identity and output streams of a command.
+//! The connection, clients, identity and output settings of a command.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
@@ -9,16 +8,21 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::sync::Semaphore;
 
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
-use super::environment::{self, Scope, Stream};
-use super::ui::printer::{stdout_columns, summary_writer};
+use super::environment::{self, Scope, Stream, is_env_set};
+use super::ui::printer::{document, summary_writer};
 use super::ui::progress;
 use super::ui::screen::Screen;
+use super::ui::streams::{
+    notice, print, print_wrapped, stderr_columns, stderr_size, stdout_columns, warn, write_stderr,
+    write_stderr_verbatim,
+};
 use super::ui::terminal::Terminal;
 use crate::clock::{Clock, CorrectedClock};
 use crate::cluster::KubeCluster;
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
 use crate::cluster::discovery::{ServerVersion, server_version};
+use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PreflightReport;
@@ -28,11 +32,11 @@ use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::PrometheusClients;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::format::document::Document;
 use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::checks;
-use crate::render::term::live;
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
-use crate::render::term::text::{sanitize, wrap_paragraphs};
+use crate::render::term::text::sanitize;
 use crate::render::{Reporter, Streams};
 use crate::source::SourceScope;
 use crate::store::{KubeStore, RecordOwner, StoreError};
@@ -68,9 +72,6 @@ pub struct Session {
 
 /// The minimum verbosity at which every request is logged, as in kubectl.
 const TRACE_VERBOSITY: u8 = 6;
-
-/// The minimum width for wrapping. A narrower terminal wraps the lines itself.
-const MIN_COLUMNS: usize = 40;
 
 /// The number of workloads that a command reads concurrently.
 pub(crate) const CONCURRENT_READS: usize = 16;
@@ -363,11 +364,6 @@ fn namespaces_with<'a>(at_least: usize, workloads: impl Iterator<Item = &'a Work
     counts.into_keys().collect()
 }
 
-/// Whether the variable is set to anything but `false` or an empty string.
-pub(crate) fn is_env_set(name: &str) -> bool {
-    environment::current().variable(name).is_some_and(|value| !value.is_empty() && value != "false")
-}
-
 fn client_hooks(verbosity: u8, terminal: Terminal) -> Hooks {
     let scope = Scope::current();
     let warning: Hook<str> = Arc::new(move |text| scope.enter(|| warn(&[text.to_owned()])));
@@ -409,52 +405,15 @@ pub(crate) fn shared_flags(sessions: &[Session]) -> ConnectionFlags {
     }
 }
 
-/// Writes preformatted text to stderr, ignoring errors.
-pub(crate) fn write_stderr_verbatim(text: &str) {
-    progress::suspend(|| drop(environment::current().stderr().write_all(text.as_bytes())));
-}
-
-pub(crate) fn notice(message: &str) -> serde_json::Value {
-    serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message})
-}
-
-pub(crate) fn warn(warnings: &[String]) {
-    for warning in warnings {
-        write_stderr(&format!("Warning: {}\n", sanitize(warning)));
-    }
-}
-
-/// Prints notices to stderr, such as which Prometheus was discovered.
-pub(crate) fn inform(notices: &[String]) {
-    for notice in notices {
-        write_stderr(&format!("{}\n", sanitize(notice)));
-    }
-}
-
-/// Writes a message to stderr, word-wrapped if it is a terminal.
-pub(crate) fn write_stderr(text: &str) {
-    write_stderr_verbatim(&wrap_paragraphs(text, stderr_columns()));
-}
-
-fn stderr_size() -> Option<(u16, u16)> {
-    environment::is_terminal(Stream::Stderr).then(live::stderr_size).flatten()
-}
-
-/// The width of the terminal on stderr, or `usize::MAX`.
-pub(crate) fn stderr_columns() -> usize {
-    stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
-}
-
-/// Like `write_stderr`, for stdout.
-pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
-    print(&wrap_paragraphs(text, stdout_columns()))
-}
-
-/// Writes to stdout verbatim. A closed pipe is not an error.
-pub(crate) fn print(text: &str) -> CommandResult<()> {
-    let mut out = environment::current().stdout();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
-        _ => Ok(()),
-    }
+/// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
+/// terminal width. If there is nothing to show, `text` must say so on stderr and return an empty string.
+pub(crate) fn show<'a, D: Into<Document<'a>>>(
+    session: &Session,
+    value: impl FnOnce() -> D,
+    text: impl FnOnce(bool, usize) -> String,
+) -> CommandResult {
+    let format = &session.output.output;
+    let output = document(format, value)?.unwrap_or_else(|| text(format.name() == "wide", stdout_columns()));
+    print(&output)?;
+    Ok(Exit::Done)
 }

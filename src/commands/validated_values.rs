@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::args::recommendation::injected;
-use super::session::{Session, read_concurrently, warn, write_stderr};
+use super::session::{Session, read_concurrently};
+use super::ui::streams::{warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::core::model::pod::PodView;

@@ -7,7 +7,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY};
 use crate::clock::Clock as _;
-use crate::commands::session::{Session, inform};
+use crate::commands::session::Session;
+use crate::commands::ui::streams::inform;
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;

@@ -6,8 +6,8 @@ use futures::future::{Either, select};
 use tokio::sync::watch;
 
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::inform;
 use crate::commands::ui::signals::{self, exit_with_signal};
+use crate::commands::ui::streams::inform;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::record::run::outcome::StopReason;

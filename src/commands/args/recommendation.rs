@@ -2,9 +2,8 @@
 //! recommender's output to the live workload.
 
 use std::io::{self, Read};
-use std::sync::PoisonError;
-
 use std::path::Path;
+use std::sync::PoisonError;
 
 use clap::{Args, ValueHint};
 
@@ -13,12 +12,12 @@ use super::resources::ResourceFlags;
 use super::workload::{parse_all, parse_in_file};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
-use crate::cluster::resources::names;
-use crate::cluster::resources::{keda, namespaces};
+use crate::cluster::resources::{keda, names, namespaces};
 use crate::commands::branch::FROM_GIT;
 use crate::commands::environment::{Scope, Stream};
-use crate::commands::session::{Session, write_stderr};
+use crate::commands::session::Session;
 use crate::commands::ui::progress;
+use crate::commands::ui::streams::write_stderr;
 use crate::core::base::digest::MAX_NAME_LEN;
 use crate::core::base::quote::quote;
 use crate::core::model::pod::PodView;

@@ -36,11 +36,12 @@ use super::args::formats;
 use super::args::workload::parse_all;
 use super::branch::BranchReader;
 use super::export::parse_values_paths;
-use super::session::{Session, write_stderr};
+use super::session::Session;
 use super::status::none_recorded;
 use super::ui::confirm::confirm_interruptibly;
 use super::ui::progress::during;
 use super::ui::signals;
+use super::ui::streams::write_stderr;
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{hint, new_branch};
@@ -237,7 +238,7 @@ async fn confirm_and_commit(
             .hint(hint!["commit them on a branch for a pull request: ", new_branch(session.clock.now())]));
     }
     if !args.yes {
-        super::session::write_stderr_verbatim(&output::preview(items));
+        crate::commands::ui::streams::write_stderr_verbatim(&output::preview(items));
         let branch =
             checkout.branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |name| format!("branch {name}"));
         let action = if args.no_commit {
@@ -253,7 +254,9 @@ async fn confirm_and_commit(
     if args.no_commit {
         let command = chooser.stage_all(items).await?;
         output::print(session, git, items, refused, String::new)?;
-        super::session::write_stderr_verbatim(&format!("the edits are staged; commit them first:\n  {command}\n"));
+        crate::commands::ui::streams::write_stderr_verbatim(&format!(
+            "the edits are staged; commit them first:\n  {command}\n"
+        ));
     } else {
         let commit_result = Box::pin(chooser.commit_all(items)).await;
         // The commits that were made are listed even if a later one failed.

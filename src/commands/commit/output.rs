@@ -8,8 +8,9 @@ use similar::TextDiff;
 
 use super::selection::workload_label;
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, print as print_text, stderr_columns, warn, write_stderr};
+use crate::commands::session::Session;
 use crate::commands::ui::printer::document;
+use crate::commands::ui::streams::{print as print_text, stderr_columns, warn, write_stderr};
 use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::recommendation::Recommendation;

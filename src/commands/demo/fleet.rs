@@ -7,7 +7,7 @@ use super::{DemoCluster, finish_demo, roll_out_file};
 use crate::commands::args::fleet::FleetArgs;
 use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
-use crate::commands::session::write_stderr;
+use crate::commands::ui::streams::write_stderr;
 use crate::core::base::exit::Exit;
 use crate::core::rollout::fleet::{MaxFailed, Parallel};
 use crate::error::CommandResult;

@@ -9,7 +9,7 @@ use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
 use crate::commands::recommend::{self, RecommendArgs};
 use crate::commands::sandbox::{SHOP, SHOP_PODS};
-use crate::commands::session::write_stderr;
+use crate::commands::ui::streams::write_stderr;
 use crate::core::base::exit::Exit;
 use crate::core::recommend::Margins;
 use crate::error::CommandResult;

@@ -6,6 +6,7 @@
 mod process;
 #[cfg(unix)]
 mod recording;
+pub(crate) mod signals;
 mod windows_home;
 
 use std::ffi::OsString;
@@ -20,9 +21,11 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
 
 pub use self::process::ProcessEnvironment;
-use super::ui::signals::Signals;
+use self::signals::Signals;
+use super::environment;
 use crate::clock::Clock;
-use crate::cluster::client::environment::{self as client, Transport};
+use crate::cluster::client::environment as client;
+use crate::cluster::client::environment::Transport;
 use crate::engine::{ProcessIdentity, query_permits};
 use crate::metrics::trust::TrustStore;
 use crate::metrics::{AwsKeys, PrometheusClients};
@@ -161,4 +164,9 @@ pub(crate) fn for_connections() -> client::Environment {
     let variable = |name: &str| environment.variable(name);
     let read = client::Environment::read(variable, environment.home(), environment.is_terminal(Stream::Stdin));
     client::Environment { transport: environment.transport(), ..read }
+}
+
+/// Whether the variable is set to anything but `false` or an empty string.
+pub(crate) fn is_env_set(name: &str) -> bool {
+    environment::current().variable(name).is_some_and(|value| !value.is_empty() && value != "false")
 }

@@ -6,6 +6,7 @@
 pub(crate) mod credentials;
 pub(crate) mod execute;
 pub(crate) mod recheck;
+mod takeover;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,13 +14,16 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use self::execute::{BackgroundTask, execute_run};
+use self::takeover::confirm_takeover;
 use super::args::fleet::FleetArgs;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::RolloutArgs;
 use super::control::{ControlArgs, ControlRequest, ControlTarget};
+use super::environment::is_env_set;
 use super::rollout;
-use super::session::{Session, is_env_set, warn, write_stderr};
-use super::ui::confirm::{can_prompt, confirm_takeover};
+use super::session::Session;
+use super::ui::confirm::can_prompt;
+use super::ui::streams::{warn, write_stderr};
 use super::ui::{progress, signals};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{command, hint};
@@ -33,8 +37,7 @@ use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::Waves;
 use crate::core::rollout::intent::RunIntent;
 use crate::core::rollout::outcome::Outcome;
-use crate::engine::RunRequest;
-use crate::engine::Shutdown;
+use crate::engine::{RunRequest, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;

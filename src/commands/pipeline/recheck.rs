@@ -7,8 +7,9 @@ use tokio::time::timeout;
 
 use super::Target;
 use crate::clock::Clock as _;
-use crate::commands::session::{CONCURRENT_READS, warn};
+use crate::commands::session::CONCURRENT_READS;
 use crate::commands::ui::signals;
+use crate::commands::ui::streams::warn;
 use crate::core::preflight::RunSpec;
 use crate::core::rollout::final_check::check_again;
 use crate::core::rollout::outcome::{Goal, Outcome};

@@ -7,14 +7,15 @@ use tokio::time::Instant;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::{DryRun, RolloutArgs};
-use super::branch::{self, rollout::Loaded};
+use super::branch::rollout::Loaded;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{
     Clusters, Coverage, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped,
 };
-use super::session::{Session, inform, warn};
+use super::session::Session;
 use super::ui::progress;
-use super::{environment, fleet, plan};
+use super::ui::streams::{inform, warn};
+use super::{branch, environment, fleet, plan};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::command;
 use crate::core::preflight::start_decision::StartDecision;

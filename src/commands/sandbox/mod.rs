@@ -12,7 +12,7 @@ use clap::builder::{PossibleValue, TypedValueParser};
 
 use self::tutorial::Tutorial;
 use super::args::global::choice;
-use super::session::{print, write_stderr};
+use super::ui::streams::{print, write_stderr};
 use crate::commands::environment::{self, Stream};
 use crate::commands::ui::signals;
 use crate::core::base::exit::Exit;

@@ -5,7 +5,8 @@ use super::history::{self, HistoryArgs};
 use crate::commands::args::fleet::ContextsArg;
 use crate::commands::args::global::{KubeFlags, OutputFlags};
 use crate::commands::pipeline::Clusters;
-use crate::commands::session::{Session, print};
+use crate::commands::session::Session;
+use crate::commands::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 

@@ -4,7 +4,8 @@ use serde_json::json;
 
 use crate::clock::Clock as _;
 use crate::cluster::eviction::pending::read;
-use crate::commands::session::{Session, warn};
+use crate::commands::session::Session;
+use crate::commands::ui::streams::warn;
 use crate::core::eviction::pending::{PendingEviction, pending};
 use crate::render::eviction::pending::section;
 use crate::render::format::document::Document;

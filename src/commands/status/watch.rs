@@ -12,10 +12,10 @@ use tokio::time::Instant;
 
 use crate::commands::args::global::OutputFormat;
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, print, warn, write_stderr};
-use crate::commands::ui::printer;
+use crate::commands::session::Session;
 use crate::commands::ui::screen::Screen;
-use crate::commands::ui::signals;
+use crate::commands::ui::streams::{print, warn, write_stderr};
+use crate::commands::ui::{printer, signals};
 use crate::core::base::exit::Exit;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::Status;

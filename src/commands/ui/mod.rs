@@ -5,4 +5,5 @@ pub(crate) mod printer;
 pub(crate) mod progress;
 pub(crate) mod screen;
 pub(crate) mod signals;
+pub(crate) mod streams;
 pub(crate) mod terminal;

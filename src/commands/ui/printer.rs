@@ -3,27 +3,13 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
+use super::streams::stdout_columns;
 use crate::commands::args::global::OutputFormat;
-use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, print};
-use crate::core::base::exit::Exit;
+use crate::commands::environment;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::format::document::Document;
 use crate::render::format::jsonpath;
 use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging_lines};
-
-/// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
-/// terminal width. If there is nothing to show, `text` must say so on stderr and return an empty string.
-pub(crate) fn show<'a, D: Into<Document<'a>>>(
-    session: &Session,
-    value: impl FnOnce() -> D,
-    text: impl FnOnce(bool, usize) -> String,
-) -> CommandResult {
-    let format = &session.output.output;
-    let output = document(format, value)?.unwrap_or_else(|| text(format.name() == "wide", stdout_columns()));
-    print(&output)?;
-    Ok(Exit::Done)
-}
 
 /// Serializes the value. `None` for human-readable formats.
 pub(crate) fn document<'a, D: Into<Document<'a>>>(
@@ -85,12 +71,4 @@ impl Write for WrappingWriter {
     fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
-}
-
-/// The width of stdout. Unlimited if it is not a terminal, so piped output is never truncated.
-pub(crate) fn stdout_columns() -> usize {
-    if !environment::is_terminal(Stream::Stdout) {
-        return usize::MAX;
-    }
-    terminal_size::terminal_size_of(io::stdout()).map_or(80, |(columns, _)| usize::from(columns.0))
 }

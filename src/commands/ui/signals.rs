@@ -5,34 +5,19 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
-use futures::stream::StreamExt as _;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use super::screen::Screen;
+use super::streams::write_stderr;
+use crate::commands::environment::signals::{SIGHUP, Signals};
 use crate::commands::environment::{self, Scope};
-use crate::commands::session::write_stderr;
 use crate::core::base::exit::SIGTERM;
-use crate::core::record::run::outcome::StopReason;
-use crate::engine::Shutdown;
-use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::sanitize;
 
-pub(crate) const SIGHUP: i32 = 1;
-
 pub(crate) const STOPPING_NOTICE: &str = "stopping after the requests in flight; a second signal stops at once";
-
-/// The signals that the command line has received.
-#[derive(Clone)]
-pub(crate) struct Signals {
-    /// Requested at the first signal.
-    pub shutdown: Shutdown,
-    received: Arc<watch::Sender<Vec<i32>>>,
-}
 
 /// The signals of the running command line.
 pub(crate) fn current() -> io::Result<Signals> {
@@ -51,46 +36,6 @@ pub(crate) fn exit_at_first(message: &'static str) -> Option<JoinHandle<()>> {
 }
 
 impl Signals {
-    fn listen() -> io::Result<Self> {
-        let (mut source, mut last) = (environment::current().signals()?, None);
-        let signals = Self { shutdown: Shutdown::default(), received: Arc::default() };
-        let Self { shutdown, received } = signals.clone();
-        environment::spawn(async move {
-            while let Some(signal) = source.next().await {
-                let now = Instant::now();
-                if is_new(last, now) {
-                    last = Some(now);
-                    received.send_modify(|received| received.push(signal));
-                    shutdown.request(StopReason::Interrupted { signal });
-                }
-            }
-        });
-        Ok(signals)
-    }
-
-    /// The number of the first signal. Returns at once if it has already arrived.
-    pub(crate) async fn first(&self) -> i32 {
-        self.nth(0).await
-    }
-
-    pub(crate) async fn second(&self) -> i32 {
-        self.nth(1).await
-    }
-
-    async fn nth(&self, index: usize) -> i32 {
-        let mut received = self.received.subscribe();
-        received.wait_for(|received| received.len() > index).await.map_or(SIGTERM, |received| received[index])
-    }
-
-    /// Runs work that changes nothing, and fails with `message` at the first signal.
-    pub(crate) async fn interruptible<T>(&self, message: &str, work: impl Future<Output = T>) -> CommandResult<T> {
-        tokio::select! {
-            biased;
-            signal = self.first() => Err(CommandError::from_message(ErrorKind::from_signal(signal), message)),
-            result = work => Ok(result),
-        }
-    }
-
     /// Runs work that stops by itself at the first signal. Reports `notice` at that signal, and prints `exit_message`
     /// and exits at the second. With an embedded cluster, the first signal exits.
     pub(crate) async fn graceful<E: 'static, T>(
@@ -155,24 +100,4 @@ pub(crate) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
     write_stderr(&format!("{}\n", sanitize(exit_message)));
     let code = 128 + if signal == SIGHUP { SIGTERM } else { signal };
     environment::current().exit(u8::try_from(code).unwrap_or(u8::MAX))
-}
-
-/// Signals within this interval count as one, because timeout(1) signals both the process and its group.
-const DEBOUNCE: Duration = Duration::from_millis(500);
-
-fn is_new(last: Option<Instant>, now: Instant) -> bool {
-    last.is_none_or(|last| now - last >= DEBOUNCE)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rapid_signals_count_as_one() {
-        let first = Instant::now();
-        assert!(is_new(None, first));
-        assert!(!is_new(Some(first), first + Duration::from_millis(20)));
-        assert!(is_new(Some(first), first + Duration::from_secs(1)));
-    }
 }

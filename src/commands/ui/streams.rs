@@ -1,0 +1,70 @@
+//! Messages on stderr and results on stdout, wrapped to the terminal.
+
+use std::io::{self, Write};
+
+use super::progress;
+use crate::commands::environment::{self, Stream};
+use crate::error::CommandResult;
+use crate::render::term::live;
+use crate::render::term::text::{sanitize, wrap_paragraphs};
+
+/// The minimum width for wrapping. A narrower terminal wraps the lines itself.
+const MIN_COLUMNS: usize = 40;
+
+/// Writes preformatted text to stderr, ignoring errors.
+pub(crate) fn write_stderr_verbatim(text: &str) {
+    progress::suspend(|| drop(environment::current().stderr().write_all(text.as_bytes())));
+}
+
+pub(crate) fn notice(message: &str) -> serde_json::Value {
+    serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message})
+}
+
+pub(crate) fn warn(warnings: &[String]) {
+    for warning in warnings {
+        write_stderr(&format!("Warning: {}\n", sanitize(warning)));
+    }
+}
+
+/// Prints notices to stderr, such as which Prometheus was discovered.
+pub(crate) fn inform(notices: &[String]) {
+    for notice in notices {
+        write_stderr(&format!("{}\n", sanitize(notice)));
+    }
+}
+
+/// Writes a message to stderr, word-wrapped if it is a terminal.
+pub(crate) fn write_stderr(text: &str) {
+    write_stderr_verbatim(&wrap_paragraphs(text, stderr_columns()));
+}
+
+pub(crate) fn stderr_size() -> Option<(u16, u16)> {
+    environment::is_terminal(Stream::Stderr).then(live::stderr_size).flatten()
+}
+
+/// The width of the terminal on stderr, or `usize::MAX`.
+pub(crate) fn stderr_columns() -> usize {
+    stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
+}
+
+/// Like `write_stderr`, for stdout.
+pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
+    print(&wrap_paragraphs(text, stdout_columns()))
+}
+
+/// Writes to stdout verbatim. A closed pipe is not an error.
+pub(crate) fn print(text: &str) -> CommandResult<()> {
+    let mut out = environment::current().stdout();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// The width of stdout. Unlimited if it is not a terminal, so piped output is never truncated.
+pub(crate) fn stdout_columns() -> usize {
+    if !environment::is_terminal(Stream::Stdout) {
+        return usize::MAX;
+    }
+    terminal_size::terminal_size_of(io::stdout()).map_or(80, |(columns, _)| usize::from(columns.0))
+}
