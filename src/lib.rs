@@ -21,6 +21,7 @@ pub mod repository;
 pub mod sandbox;
 pub mod source;
 pub mod store;
+mod workflows;
 
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -51,7 +51,7 @@ pub struct DeniedArgs {
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
     /// The workload, as TYPE/NAME or TYPE NAME, the revision or a prefix of it, and comma-separated symptoms
-    #[arg(value_names = ["TYPE/NAME", "REVISION", "SYMPTOMS"], num_args = 1..=4, required = true, add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    #[arg(value_names = ["TYPE/NAME", "REVISION", "SYMPTOMS"], num_args = 1..=4, required = true, add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
     pub words: Vec<String>,
 }
 

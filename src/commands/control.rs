@@ -1,18 +1,17 @@
 //! `kubectl kapr resume`, `rollback` and `abort`.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 
-use super::args::fleet::FleetArgs;
+use super::args::control::ControlArgs;
 use super::args::formats;
+use super::args::git::{FROM_GIT, GitArgs};
 use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use super::args::prometheus::PrometheusFlags;
-use super::args::recommendation::{Fitting, SourceArgs, fit_to_workload};
+use super::args::recommendation::SourceArgs;
 use super::args::workload::{parse, parse_all};
 use super::branch::runs::unmerged_cuts;
-use super::branch::{FROM_GIT, GitArgs};
 use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
@@ -37,6 +36,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::control;
 use crate::source::LoadedRecommendation;
+use crate::workflows::fitting::{Fitting, fit_to_workload};
 
 /// Resume an interrupted run, or approve its next step
 ///
@@ -57,7 +57,7 @@ pub struct ResumeArgs {
 ///
 /// That is its last run, or a later cut by a release. The running pods get their previous values in place, and the result lists what is left for git and the template.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::help::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
+#[command(after_help = crate::commands::args::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
 pub struct RollbackArgs {
     #[command(flatten)]
     pub common: ControlArgs,
@@ -86,39 +86,7 @@ pub struct AbortArgs {
     pub common: ControlArgs,
 }
 
-// The arguments that `resume`, `rollback` and `abort` share.
-#[derive(Args, Clone, Debug, Default)]
-pub struct ControlArgs {
-    /// One or more workloads, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
-    #[arg(value_name = "TYPE/NAME", required_unless_present = "filename", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
-    pub workload: Vec<String>,
-    /// Select workloads from the recommendations in this file, directory or URL (- for stdin); may be repeated
-    #[arg(short, long, value_name = "FILE")]
-    pub filename: Vec<String>,
-    /// Process the directory used in -f recursively
-    #[arg(short = 'R', long, requires = "filename")]
-    pub recursive: bool,
-    /// Take over from another process that holds the workload's lease
-    #[arg(long)]
-    pub supersede: bool,
-    /// Stop after this long; the run can be resumed
-    #[arg(long, value_name = "DURATION", value_parser = crate::core::record::run::policy::parse_timeout)]
-    pub timeout: Option<Duration>,
-    /// Skip the confirmation prompt
-    #[arg(short, long)]
-    pub yes: bool,
-    #[command(flatten)]
-    pub fleet: FleetArgs,
-}
-
 impl ControlArgs {
-    /// Whether the arguments can select more than one workload.
-    fn is_fleet(&self) -> bool {
-        // `TYPE NAME` is two words, but one workload. Only the syntax matters here, so any namespace will do.
-        let names_several = self.workload.len() > 1 && parse(&self.workload, "default").is_err();
-        self.fleet.is_set() || !self.filename.is_empty() || names_several
-    }
-
     async fn resolve(&self, session: &Session) -> CommandResult<Vec<ControlTarget>> {
         if !self.is_fleet() {
             return Ok(vec![parse(&self.workload, &session.connection.namespace)?.into()]);

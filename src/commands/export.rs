@@ -8,9 +8,9 @@ use tokio::time::timeout;
 
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
+use super::args::values_path::parse_values_paths;
 use super::args::workload::parse;
 use super::manifest_input::{diagnostic, read_input, require_template};
-use super::offline_source_scope;
 use super::session::Session;
 use super::status::history::read_workload_record;
 use super::ui::progress;
@@ -31,6 +31,7 @@ use crate::manifest::tree;
 use crate::manifest::workloads::WorkloadIndex;
 use crate::render::term::mode::Mode;
 use crate::source::SourceScope;
+use crate::workflows::recommendations::offline_source_scope;
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
@@ -38,7 +39,7 @@ use crate::source::SourceScope;
 /// needs no cluster access, except that `json6902` reads the container order from the workload unless --manifest is
 /// given. `ssa` reads the workload if it can, to choose a command that removes no field.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::help::examples::EXPORT)]
+#[command(after_help = crate::commands::args::examples::EXPORT)]
 pub struct ExportArgs {
     #[command(flatten)]
     pub source: SourceArgs,
@@ -270,19 +271,6 @@ async fn layout_from_cluster(session: &Session, recommendation: &Recommendation)
     layout.ok_or_else(|| {
         CommandError::from_message(ErrorKind::Unexpected, format!("the API server did not return {workload}"))
     })
-}
-
-/// Parses `--values-path` into a map from container name to the path of its resources in the Helm values.
-pub(crate) fn parse_values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {
-    let parse_one = |text: &String| match text.split_once('=') {
-        Some((name, path)) if !name.is_empty() && path.split('.').all(|key| !key.is_empty()) => {
-            Ok((name.to_owned(), path.to_owned()))
-        }
-        _ => {
-            Err(CommandError::usage(format!("--values-path {text:?}: write CONTAINER=PATH, such as app=web.resources")))
-        }
-    };
-    args.iter().map(parse_one).collect()
 }
 
 /// `is_applicable`: a server-side apply is safe for every workload of the output, all of which it would apply.

@@ -8,7 +8,6 @@ use clap::Args;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
 use super::manifest_input::{diagnostic, read_input, require_template};
-use super::offline_source_scope;
 use super::session::Session;
 use super::ui::progress;
 use super::ui::streams::{print, write_stderr};
@@ -24,6 +23,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
 use crate::source::{LoadedRecommendation, Origin, SourceError, document};
 use crate::store::Store as _;
+use crate::workflows::recommendations::offline_source_scope;
 
 /// Write recommended values into manifests, in a pipe
 ///

@@ -45,12 +45,12 @@ const MAX_JOB_NAME_LEN: usize = 52;
 /// to change. Pipe it to `kubectl apply -f -`, or keep it in git. The Job counts completed and failed workloads, and
 /// `kubectl kapr status -A` shows the state of each. Changes nothing.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::help::examples::JOB)]
+#[command(after_help = crate::commands::args::examples::JOB)]
 pub struct JobArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
     #[command(flatten)]
-    pub git: super::branch::GitArgs,
+    pub git: crate::commands::args::git::GitArgs,
     /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,

@@ -39,6 +39,7 @@ use std::sync::Arc;
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
 use self::args::fleet::FleetArgs;
+use self::args::git::GitArgs;
 use self::args::global::{KubeFlags, OutputFlags};
 use self::args::pod::NamedPods;
 use self::args::rollout::{DryRun, RolloutArgs};
@@ -50,7 +51,7 @@ use crate::core::base::exit::Exit;
 use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
-use crate::source::SourceScope;
+use crate::workflows::recommendations::offline_source_scope;
 
 /// Resize running pods in place as a canary, then keep the values or roll back
 #[derive(Parser, Debug)]
@@ -271,7 +272,7 @@ async fn dispatch(cli: Cli) -> CommandResult {
             ControlRequest { prometheus: Some(&prometheus), skip_analysis, ..request }.run(&kube, &output).await
         }
         Command::Rollback(RollbackArgs { common, allow_preemption, from, repo, offline }) => {
-            let branch = from.map(|_| branch::GitArgs { repo, offline, require_canary: false });
+            let branch = from.map(|_| GitArgs { repo, offline, require_canary: false });
             let request = ControlRequest::new(ControlAction::RollBack, &common);
             ControlRequest { allow_preemption, branch: branch.as_ref(), ..request }.run(&kube, &output).await
         }
@@ -300,33 +301,6 @@ async fn dispatch(cli: Cli) -> CommandResult {
             Ok(Exit::Done)
         }
     }
-}
-
-/// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. Without `-n`, an
-/// unreadable kubeconfig is an error, because the namespace is part of the revision.
-pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
-    use crate::cluster::client::kubeconfig::{choose, context_namespace, load};
-    let options = kube.connect_options();
-    let selects_entry = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
-    let needs_kubeconfig = options.namespace.is_none();
-    let loaded = load(&options, &environment::for_connections());
-    let context_namespace = loaded.as_ref().ok().and_then(|loaded| context_namespace(loaded, &options));
-    let selected = match loaded.map(|loaded| choose(&loaded, &options)) {
-        // The kubeconfig cannot be loaded.
-        Err(error) if needs_kubeconfig => return Err(error.into()),
-        // It was loaded, but the selection by --context, --cluster or --user failed.
-        Ok(Err(error)) if needs_kubeconfig && selects_entry => return Err(error.into()),
-        // Ignore any other error: the namespace is then `-n` or `default`.
-        result => result.ok().and_then(Result::ok),
-    };
-    let namespace = options
-        .namespace
-        .clone()
-        .or(context_namespace)
-        .or_else(|| environment::for_connections().pod_namespace())
-        .unwrap_or_else(|| "default".to_owned());
-    let context = options.context.clone().or_else(|| selected.and_then(|selected| selected.context));
-    Ok(SourceScope { namespace, is_namespace_given: options.namespace.is_some(), context })
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ use crate::render::prompt::Prompt;
 /// `rollout --persist` installs admission policies that write the values into the pod template at its next update.
 /// These commands show them, print them for an administrator, and remove them.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::help::examples::PERSIST)]
+#[command(after_help = crate::commands::args::examples::PERSIST)]
 pub struct PersistArgs {
     #[command(subcommand)]
     pub verb: PersistVerb,

@@ -7,11 +7,11 @@ use futures::stream::{StreamExt as _, iter};
 
 use super::args::fleet::FleetArgs;
 use super::args::formats;
+use super::args::git::GitArgs;
 use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFormat};
 use super::args::prices::PriceFlags;
 use super::args::recommendation::RecommendationArgs;
 use super::args::rollout::{DryRun, RolloutArgs};
-use super::branch::GitArgs;
 use super::fleet;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::session::{CONCURRENT_READS, Session, show};
@@ -33,7 +33,7 @@ use crate::render::review::{self, BranchReview};
 /// Lists the eligibility of each pod, the pods of each step, and changes that cannot be undone in place. Sends a server
 /// dry run of the resize for each distinct pod spec.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::help::examples::PLAN)]
+#[command(after_help = crate::commands::args::examples::PLAN)]
 pub struct PlanArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,

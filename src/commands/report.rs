@@ -36,7 +36,7 @@ use crate::store::RecordOwner;
 /// last run, or the one given by --run; without a workload, the last run of each. The page is self-contained. -o
 /// markdown, json and yaml have the same content. Changes nothing.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::help::examples::REPORT)]
+#[command(after_help = crate::commands::args::examples::REPORT)]
 pub struct ReportArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,

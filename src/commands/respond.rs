@@ -36,7 +36,7 @@ use crate::render::respond::reporter;
 /// code declines. After the command completes or declines, the next responder becomes active. The command is stopped if
 /// the eviction is withdrawn.
 #[derive(Args, Clone, Debug)]
-#[command(group = clap::ArgGroup::new("work").required(true), after_help = super::help::examples::RESPOND)]
+#[command(group = clap::ArgGroup::new("work").required(true), after_help = crate::commands::args::examples::RESPOND)]
 pub struct RespondArgs {
     /// Responder name, as listed in `spec.evictionResponders`
     #[arg(long, value_name = "DOMAIN/KEY", value_parser = parse_name)]

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use super::args::recommendation::injected;
 use super::session::{Session, read_concurrently};
 use super::ui::streams::{warn, write_stderr};
 use crate::clock::Clock as _;
@@ -19,6 +18,7 @@ use crate::core::record::persist::drop_injected;
 use crate::core::record::standing::Standing;
 use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::workflows::fitting::injected;
 
 /// A workload with its record, as it is now.
 pub(crate) struct Present {

@@ -20,9 +20,9 @@ use self::preflight::{Checked, check_all};
 use self::selection::{Selection, how_selected, select};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
+use super::args::git::{FROM_GIT, GitArgs};
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::policy::startup_mode;
-use super::branch::{FROM_GIT, GitArgs};
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
 use super::session::{Session, shared_flags};
@@ -58,11 +58,11 @@ use crate::store::{RecordOwner, Store as _};
 /// Running pods are kept, and new pods get the values. If git, Argo CD, Flux or Helm manages the manifest, the values
 /// must come from there: the command after `--` applies them while the workloads are held.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = super::help::examples::ADOPT)]
+#[command(after_help = crate::commands::args::examples::ADOPT)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct AdoptArgs {
     /// The workloads, as TYPE/NAME or TYPE NAME
-    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
     pub workload: Vec<String>,
     /// Select the namespace's workloads that have these labels and a validated run
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload", value_parser = super::args::selector::parse_selector)]

@@ -7,9 +7,10 @@ use tokio::sync::{Mutex, OnceCell};
 
 use super::after_deploy::Expected;
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
+use crate::commands::args::git::GitArgs;
 use crate::commands::args::recommendation::{SourceArgs, file_flags};
 use crate::commands::args::workload::parse_all;
-use crate::commands::branch::{BranchReader, GitArgs, merge};
+use crate::commands::branch::{BranchReader, merge};
 use crate::commands::commit::guard::check_deploy;
 use crate::commands::commit::planner::read_sources_ahead;
 use crate::commands::session::Session;

@@ -9,9 +9,9 @@ use clap::builder::{OsStringValueParser, PossibleValue, PossibleValuesParser, Re
 use clap::{ArgAction, Args, ValueHint};
 use clap_complete::ArgValueCandidates;
 
+use super::candidates;
 use crate::cluster::FIELD_MANAGER;
 use crate::cluster::client::connection::{ConnectOptions, Impersonation};
-use crate::commands::completion::candidates;
 use crate::core::base::url::without_credentials;
 use crate::render::connection_flags::{ConnectionFlags, INSECURE_SKIP_TLS_VERIFY};
 use crate::render::term::mode::{ColorFlag, ProgressFlag};

@@ -1,9 +1,12 @@
 //! Flags and arguments that several commands share.
 
 pub(crate) mod analysis;
-mod command_line;
+pub(crate) mod candidates;
+pub(crate) mod control;
+pub(crate) mod examples;
 pub(crate) mod fleet;
 pub(crate) mod formats;
+pub(crate) mod git;
 pub mod global;
 pub(crate) mod pod;
 pub(crate) mod policy;
@@ -14,4 +17,5 @@ pub(crate) mod repeated;
 pub(crate) mod resources;
 pub(crate) mod rollout;
 pub(crate) mod selector;
+pub(crate) mod values_path;
 pub(crate) mod workload;

@@ -3,12 +3,8 @@
 use clap::Args;
 use regex::Regex;
 
-use crate::cluster::resources::names;
-use crate::commands::session::Session;
 use crate::core::base::quote::quote;
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::core::model::workload::WorkloadRef;
-use crate::error::{CommandError, CommandResult};
 use crate::source::quantity;
 
 #[derive(Args, Clone, Debug, Default)]
@@ -29,30 +25,7 @@ impl ResourceFlags {
         !self.requests.is_empty() || !self.limits.is_empty() || !self.containers.is_empty()
     }
 
-    /// Converts the flags to `--set` values, one per container. Wildcards are matched against the pod template.
-    pub(crate) async fn to_set_values(
-        &self,
-        workload: &WorkloadRef,
-        session: Option<&Session>,
-    ) -> CommandResult<Vec<String>> {
-        let resources = self.resources().map_err(CommandError::usage)?;
-        let has_wildcard = self.containers.is_empty() || self.containers.iter().any(|name| name.contains('*'));
-        let containers = match session {
-            _ if !has_wildcard => self.containers.clone(),
-            Some(session) => {
-                // Called only for its error, which reports a missing workload.
-                session.workload(workload).await?;
-                self.select(&names::containers(&session.connection, workload).await?).map_err(CommandError::usage)?
-            }
-            None => {
-                return Err(CommandError::usage("this command cannot look up containers in a cluster")
-                    .hint("name the container, for example: -c app"));
-            }
-        };
-        Ok(containers.iter().map(|name| format!("{name}={resources}")).collect())
-    }
-
-    fn resources(&self) -> Result<Resources, String> {
+    pub(crate) fn resources(&self) -> Result<Resources, String> {
         let mut resources = Resources::default();
         for (flag, items) in [("requests", &self.requests), ("limits", &self.limits)] {
             for item in items {
@@ -72,7 +45,7 @@ impl ResourceFlags {
         Ok(resources)
     }
 
-    fn select(&self, available: &[String]) -> Result<Vec<String>, String> {
+    pub(crate) fn select(&self, available: &[String]) -> Result<Vec<String>, String> {
         let matches = |pattern: &str, name: &str| {
             let pattern = pattern.split('*').map(regex::escape).collect::<Vec<_>>().join(".*");
             Regex::new(&format!("^{pattern}$")).is_ok_and(|pattern| pattern.is_match(name))

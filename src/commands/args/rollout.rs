@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::fleet::FleetArgs;
+use super::git::GitArgs;
 use super::global::DEFAULT_HEADING;
 use super::recommendation::RecommendationArgs;
-use crate::commands::branch::GitArgs;
 use crate::core::preflight::RunSpec;
 use crate::core::rollout::fleet::Parallel;
 use crate::engine::preflight::PreflightDepth;
@@ -18,7 +18,7 @@ use crate::engine::preflight::PreflightDepth;
 /// more pods. Any failure rolls back every resized pod. If the values caused the failure, the revision is denied. Running
 /// the command again with the same recommendation resumes the run, from any machine.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::help::examples::ROLLOUT)]
+#[command(after_help = crate::commands::args::examples::ROLLOUT)]
 pub struct RolloutArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,

@@ -2,19 +2,19 @@
 
 use clap::Args;
 
-use super::pod::{NamedPods, refuse_pods, workload_of};
-use crate::commands::help::suggestions::UNDO;
-use crate::commands::session::Session;
+use super::pod::refuse_pods;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::operator::managed_type_error;
 use crate::error::CommandError;
 
+pub(crate) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
+
 /// The workload on the command line.
 #[derive(Args, Clone, Debug)]
 pub struct WorkloadArg {
     /// The workload, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
-    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required = true, add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required = true, add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
     pub workload: Vec<String>,
 }
 
@@ -22,7 +22,7 @@ pub struct WorkloadArg {
 #[derive(Args, Clone, Debug, Default)]
 pub struct OptionalWorkloadArg {
     /// The workload, as TYPE/NAME or TYPE NAME; defaults to all in the namespace
-    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
     pub workload: Vec<String>,
 }
 
@@ -35,18 +35,6 @@ impl WorkloadArg {
 impl OptionalWorkloadArg {
     pub(crate) fn resolve(&self, namespace: &str) -> Result<Option<WorkloadRef>, CommandError> {
         if self.workload.is_empty() { Ok(None) } else { parse(&self.workload, namespace).map(Some) }
-    }
-
-    /// Like [`Self::resolve`], but a pod stands for its workload.
-    pub(crate) async fn resolve_to_show(&self, session: &Session) -> Result<Option<WorkloadRef>, CommandError> {
-        let namespace = &session.connection.namespace;
-        let resolved = self.resolve(namespace);
-        if let Err(refusal) = &resolved
-            && let Some(pods) = refusal.error.downcast_ref::<NamedPods>()
-        {
-            return Box::pin(workload_of(session, namespace, &pods.first)).await.map(Some);
-        }
-        resolved
     }
 }
 

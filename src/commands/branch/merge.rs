@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
-use super::{GitArgs, Survey, records_in, workloads_in};
+use super::{Survey, records_in, workloads_in};
+use crate::commands::args::git::GitArgs;
 use crate::commands::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;

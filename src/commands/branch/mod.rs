@@ -11,56 +11,23 @@ mod survey;
 mod warnings;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-
-use clap::{Args, ValueHint};
 
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::Survey;
-use super::args::global::DEFAULT_HEADING;
+use super::args::git::GitArgs;
 use super::commit::planner::tools_for;
 use super::session::Session;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
 use crate::error::{CommandError, CommandResult};
-use crate::render::term::text::shell_quote;
 use crate::repository::Tools;
 use crate::repository::git::Git;
 use crate::store::Store as _;
 
-/// The value of `--from` that selects the checked-out branch.
-pub(crate) const FROM_GIT: &str = "git";
-
 /// The most files or fields that a message lists.
 const MAX_NAMES: usize = 3;
 
-// The flags of `--from git`.
-#[derive(Args, Clone, Debug, Default)]
-pub struct GitArgs {
-    /// With --from git: a directory in the git work tree
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DIR", requires = "from", value_hint = ValueHint::DirPath)]
-    pub repo: Option<PathBuf>,
-    /// With --from git: do not download charts or remote kustomize bases
-    #[arg(long, help_heading = DEFAULT_HEADING, requires = "from")]
-    pub offline: bool,
-    /// With --from git: refuse the whole branch unless every cut can get a canary
-    ///
-    /// Nothing is changed if a workload is refused, is below its kapr.dev/min, or has a cut that a resize cannot test. For
-    /// cuts, this implies --require-history 1h.
-    #[arg(long, help_heading = DEFAULT_HEADING, requires = "from")]
-    pub require_canary: bool,
-}
-
 impl GitArgs {
-    pub(crate) const fn is_set(&self) -> bool {
-        self.repo.is_some() || self.offline || self.require_canary
-    }
-
-    /// For a suggested command that reads the same work tree.
-    fn repo_flag(&self) -> String {
-        self.repo.as_ref().map(|repo| format!(" --repo {}", shell_quote(&repo.to_string_lossy()))).unwrap_or_default()
-    }
-
     pub(crate) async fn open(&self, session: &Session) -> CommandResult<(Git, BranchReader)> {
         let directory = self.repo.clone().unwrap_or_else(|| ".".into());
         let git = Git::open(&directory).await.map_err(|error| {

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{BranchReader, GitArgs, Reading, Survey};
+use super::{BranchReader, Reading, Survey};
+use crate::commands::args::git::GitArgs;
 use crate::commands::commit::planner::read_sources_ahead;
 use crate::commands::session::Session;
 use crate::commands::validated_values::Present;

@@ -33,9 +33,9 @@ use self::progress::Tally;
 use self::review::Proposed;
 use self::selection::{Edits, Selection, plan_edits, select, select_proposed};
 use super::args::formats;
+use super::args::values_path::parse_values_paths;
 use super::args::workload::parse_all;
 use super::branch::BranchReader;
-use super::export::parse_values_paths;
 use super::session::Session;
 use super::status::none_recorded;
 use super::ui::confirm::confirm_interruptibly;
@@ -56,11 +56,11 @@ use crate::repository::{PlacementOptions, Tools};
 /// its validated values, the restored ones after a rollback, or those of -f for a review. Each edit is verified with kubectl kustomize and helm template: the workload gets the
 /// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::help::examples::COMMIT)]
+#[command(after_help = crate::commands::args::examples::COMMIT)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct CommitArgs {
     /// The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run
-    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
     pub workloads: Vec<String>,
     /// Commit the values of these recommendations for a review: a file, directory, URL or -
     ///
@@ -68,7 +68,7 @@ pub struct CommitArgs {
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
     pub filename: Vec<String>,
     /// With git: only take the rejected values out of the checked-out branch
-    #[arg(long, value_name = "SOURCE", value_parser = [super::branch::FROM_GIT], conflicts_with = "filename")]
+    #[arg(long, value_name = "SOURCE", value_parser = [crate::commands::args::git::FROM_GIT], conflicts_with = "filename")]
     pub from: Option<String>,
     /// Process the directory given with -f recursively
     #[arg(short = 'R', long, requires = "filename")]

@@ -3,7 +3,6 @@
 //! kubectl gets plugin completions from an executable named `kubectl_complete-kapr`. krew installs only one executable,
 //! so this command writes the shim next to `kubectl-kapr`.
 
-pub(crate) mod candidates;
 pub(crate) mod shells;
 
 use std::io::{self, Write};

@@ -47,12 +47,12 @@ const MAX_PROMPT_NAMES: usize = 10;
 /// the cluster has the API but no controllers for it, kapr acts as the controllers. Without the API, kapr uses the
 /// eviction subresource. Ctrl-C withdraws pending evictions.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::help::examples::EVICT)]
+#[command(after_help = crate::commands::args::examples::EVICT)]
 pub struct EvictArgs {
     /// Pods to evict, or whole workloads
     ///
     /// Accepts pod/NAME…, pod NAME…, TYPE/NAME… or TYPE NAME….
-    #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::pods))]
+    #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::pods))]
     pub pods_or_workload: Vec<String>,
     /// Label selector of the pods to evict
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = super::args::selector::parse_selector)]

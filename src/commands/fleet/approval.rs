@@ -3,7 +3,6 @@
 use futures::stream::{StreamExt as _, iter};
 
 use super::survey::{Surveyed, failed};
-use crate::commands::args::recommendation::{Fitting, fit_to_workload};
 use crate::commands::pipeline::{Operation, Target};
 use crate::commands::session::CONCURRENT_READS;
 use crate::commands::ui::progress;
@@ -14,6 +13,7 @@ use crate::core::rollout::outcome::Outcome;
 use crate::error::{CommandResult, ErrorKind};
 use crate::render::control;
 use crate::render::term::mode::Mode;
+use crate::workflows::fitting::{Fitting, fit_to_workload};
 
 pub(super) struct ResumeCheck {
     /// A run that is rolling back is resumed, but must not count as a success.

@@ -1,8 +1,9 @@
 //! The layout of `-h` and `--help`: description, examples, then flags. `-h` fits on one screen.
 
-pub(crate) mod examples;
+mod command_line;
 mod groups;
 pub(crate) mod options;
+mod pod_hints;
 pub mod reference;
 pub(crate) mod suggestions;
 

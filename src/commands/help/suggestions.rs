@@ -5,9 +5,9 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
+use crate::commands::args::workload::UNDO;
 use crate::commands::{Cli, Command};
 
-pub(crate) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
 const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";
 const ROLLOUT: &str = "`kubectl kapr rollout` resizes the pods of a workload";
 

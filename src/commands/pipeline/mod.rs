@@ -15,10 +15,11 @@ use futures::future::join_all;
 
 use self::execute::{BackgroundTask, execute_run};
 use self::takeover::confirm_takeover;
+use super::args::control::ControlArgs;
 use super::args::fleet::FleetArgs;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::RolloutArgs;
-use super::control::{ControlArgs, ControlRequest, ControlTarget};
+use super::control::{ControlRequest, ControlTarget};
 use super::environment::is_env_set;
 use super::rollout;
 use super::session::Session;

@@ -44,11 +44,11 @@ const DEFAULT_HISTORY: &str = "14d";
 /// and lowered only with --lower-limits. The values obey the kapr.dev annotations and past runs, keep the quality of
 /// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::help::examples::RECOMMEND)]
+#[command(after_help = crate::commands::args::examples::RECOMMEND)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct RecommendArgs {
     /// The workloads, or only types such as deployments,cronjobs; defaults to all in the namespace
-    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
     pub workloads: Vec<String>,
     /// Label selector of the workloads
     #[arg(short = 'l', long, value_name = "SELECTOR")]

@@ -54,7 +54,7 @@ use crate::store::{KubeStore, RecordOwner, Store, StoreError};
 /// and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the workload
 /// of that pod. Usage comes from the metrics API, as for `kubectl top`. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = super::help::examples::STATUS, mut_arg("workload", |arg| arg.num_args(0..).help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
+#[command(after_help = crate::commands::args::examples::STATUS, mut_arg("workload", |arg| arg.num_args(0..).help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct StatusArgs {
     #[command(flatten)]

@@ -1,0 +1,37 @@
+//! Finds the workload of a pod that the user has named.
+
+use crate::cluster::resources::owners::{self, PodOwner};
+use crate::commands::args::pod::NamedPods;
+use crate::commands::args::workload::OptionalWorkloadArg;
+use crate::commands::session::Session;
+use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::workload::WorkloadRef;
+use crate::error::{CommandError, CommandResult};
+
+pub(crate) async fn workload_of(session: &Session, namespace: &str, pod: &str) -> CommandResult<WorkloadRef> {
+    match owners::of_pod(&session.connection.read, namespace, pod).await? {
+        Some(PodOwner::Workload(workload)) => Ok(workload),
+        Some(PodOwner::Unsupported { kind, name }) => {
+            Err(CommandError::refused(format!("pod/{pod} belongs to {kind} {name}, which kapr cannot resize")))
+        }
+        Some(PodOwner::NoController) => {
+            Err(CommandError::refused(format!("pod/{pod} has no controller, so it belongs to no workload")))
+        }
+        None => Err(CommandError::refused(format!("pod/{pod} not found in namespace {namespace}"))
+            .hint(hint!["it may have been replaced; to list the pods: ", Suggestion::list("pods", namespace)])),
+    }
+}
+
+impl OptionalWorkloadArg {
+    /// Like [`Self::resolve`], but a pod stands for its workload.
+    pub(crate) async fn resolve_to_show(&self, session: &Session) -> Result<Option<WorkloadRef>, CommandError> {
+        let namespace = &session.connection.namespace;
+        let resolved = self.resolve(namespace);
+        if let Err(refusal) = &resolved
+            && let Some(pods) = refusal.error.downcast_ref::<NamedPods>()
+        {
+            return Box::pin(workload_of(session, namespace, &pods.first)).await.map(Some);
+        }
+        resolved
+    }
+}

@@ -1,0 +1,342 @@
+//! Loads the recommendations that `-f`, `--set` or `--from` name.
+
+use std::io::{self, Read};
+use std::sync::PoisonError;
+
+use super::fitting::{Fit, Fitting, fit_to_workload};
+use crate::cluster::resources::names;
+use crate::commands::args::git::FROM_GIT;
+use crate::commands::args::global::KubeFlags;
+use crate::commands::args::recommendation::{RecommendationArgs, SourceArgs};
+use crate::commands::args::resources::ResourceFlags;
+use crate::commands::args::workload::{parse_all, parse_in_file};
+use crate::commands::environment::{self, Scope, Stream};
+use crate::commands::session::Session;
+use crate::commands::ui::progress;
+use crate::commands::ui::streams::write_stderr;
+use crate::core::base::digest::MAX_NAME_LEN;
+use crate::core::base::quote::quote;
+use crate::core::model::recommendation::{Recommendation, is_valid_name};
+use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::RunSpec;
+use crate::core::preflight::recommender::Delivery;
+use crate::core::record::run::policy::{Policy, PolicyPatch};
+use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::term::text::sanitize;
+use crate::source::set::{example_for, names_no_container};
+use crate::source::{LoadedRecommendation, SourceScope, Sources, document, from_set, load};
+
+impl SourceArgs {
+    /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
+    pub async fn read(
+        &self,
+        scope: &SourceScope,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<LoadedRecommendation>> {
+        let namespace = &scope.namespace;
+        let parse = if self.filename.is_empty() { parse_all } else { parse_in_file };
+        let mut named = parse(&self.workload, namespace)?;
+        let mut recommendations = self.load_from_source(scope, &named, session).await?;
+        for named in named.iter_mut().filter(|_| !scope.is_namespace_given && !self.filename.is_empty()) {
+            // Without -n, a name that the file has in only one namespace needs none.
+            let listed = recommendations.iter().map(|loaded| &loaded.recommendation.workload);
+            let same_name = listed.filter(|other| (other.kind, &other.name) == (named.kind, &named.name));
+            if let [only] = same_name.collect::<Vec<_>>()[..] {
+                named.clone_from(only);
+            }
+        }
+        recommendations.retain(|loaded| named.is_empty() || named.contains(&loaded.recommendation.workload));
+        let is_missing =
+            |named: &&WorkloadRef| recommendations.iter().all(|loaded| loaded.recommendation.workload != **named);
+        let missing = named.iter().find(is_missing);
+        if missing.is_some() || recommendations.is_empty() {
+            let named = missing.map(ToString::to_string).unwrap_or_default();
+            return Err(CommandError::usage(format!(
+                "no recommendation was found for {named} in namespace {namespace:?}"
+            )));
+        }
+        let Some(session) = session else { return Ok(recommendations) };
+        let (mut fitted, mut first_refusal) = (Vec::with_capacity(recommendations.len()), None);
+        let notify = self.notifier();
+        let fitting = Fitting { delivery: self.delivery, strict: self.strict, notify, is_for_recorded_run: false };
+        let has_several = named.is_empty() && recommendations.len() > 1;
+        for mut loaded in recommendations {
+            let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
+            let refusal = match fit_to_workload(&mut loaded, session, fitting).await {
+                Ok(Fit::Done) => {
+                    fitted.push(loaded);
+                    continue;
+                }
+                Ok(Fit::Ignored(error)) if has_several => error,
+                Err(error) if is_skippable && error.kind == ErrorKind::Refused => error,
+                Ok(Fit::Ignored(error)) | Err(error) => return Err(error),
+            };
+            notify(&format!("skipped from {}: {}", loaded.origin, refusal.error));
+            first_refusal.get_or_insert(refusal);
+        }
+        match first_refusal {
+            Some(error) if fitted.is_empty() => Err(error),
+            _ => Ok(fitted),
+        }
+    }
+
+    /// Whether the cluster is known to have none of the selected workloads.
+    pub(crate) async fn selects_only_missing_workloads(&self, session: &Session) -> bool {
+        let scope = session.source_scope();
+        let workloads = if self.workload.is_empty() {
+            let loaded = Self { quiet: true, ..self.clone() }.read(&scope, None).await.unwrap_or_default();
+            loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
+        } else {
+            parse_all(&self.workload, &scope.namespace).unwrap_or_default()
+        };
+        for workload in &workloads {
+            if !matches!(session.cluster.workload(workload).await, Ok(None)) {
+                return false;
+            }
+        }
+        !workloads.is_empty()
+    }
+
+    fn notifier(&self) -> fn(&str) {
+        if self.quiet { |_| {} } else { |text| write_stderr(&format!("{}\n", sanitize(text))) }
+    }
+
+    async fn load_from_source(
+        &self,
+        scope: &SourceScope,
+        all_named: &[WorkloadRef],
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<LoadedRecommendation>> {
+        if all_named.len() > 1 && self.filename.is_empty() {
+            return Err(CommandError::usage("only one workload may be named, unless they are selected from -f FILE"));
+        }
+        let named = all_named.first();
+        let namespace = &scope.namespace;
+        let require_workload = |flag: &str| {
+            let message = format!("{flag} requires a workload: specify TYPE/NAME, such as deployment/web");
+            named.cloned().ok_or_else(|| CommandError::usage(message))
+        };
+        match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
+            ([], [], None) if self.resources.is_set() => {
+                let workload = require_workload("--requests or --limits")?;
+                Ok(vec![from_set(&self.resources.to_set_values(&workload, session).await?, workload)?])
+            }
+            _ if self.resources.is_set() => Err(CommandError::usage(
+                "--requests, --limits and --containers cannot be used with -f, --set or --from",
+            )),
+            ([], [], None) => {
+                let message = "no recommendation was given: pass a file with -f, or values with --set";
+                let example = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
+                let plan = Suggestion::kapr("plan").operand(example).in_namespace(namespace);
+                let plan = plan.with_flags(" --set app=requests.cpu=250m,limits.memory=256Mi");
+                let recommend = named.into_iter().fold(Suggestion::kapr("recommend"), Suggestion::operand);
+                Err(CommandError::usage(message)
+                    .hint(hint!["for example: ", plan])
+                    .hint(hint!["to compute values from usage history: ", recommend.in_namespace(namespace)]))
+            }
+            ([], set, None) => {
+                let workload = require_workload("--set")?;
+                Ok(vec![from_set(&with_container_names(set, &workload, session).await?, workload)?])
+            }
+            ([], [], Some(from)) => from_cluster(from, namespace, session).await,
+            (files, [], None) => {
+                let sources = Sources {
+                    files,
+                    recursive: self.recursive,
+                    notice: self.notifier(),
+                    scope,
+                    validates_containers: self.validates_containers || session.is_some(),
+                    strict: self.strict,
+                    named: all_named,
+                };
+                Ok(load(&sources, &mut ReplayedStdin::default()).await?)
+            }
+            _ => Err(CommandError::usage("-f, --set and --from are mutually exclusive")),
+        }
+    }
+}
+
+impl RecommendationArgs {
+    /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
+    pub async fn read(&self, scope: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
+        let flags = self.policy.patch();
+        let delivery = Delivery::resize(flags.allow_one_way == Some(true));
+        let recommendations = SourceArgs { delivery, ..self.source.clone() }.read(scope, session).await?;
+        let spec =
+            |loaded: LoadedRecommendation| self.spec(loaded.recommendation, &loaded.policy, loaded.origin.to_string());
+        self.with_analysis_resolved(recommendations.into_iter().map(spec).collect(), session)
+    }
+
+    /// The flags override the source's `policy`.
+    pub(crate) fn spec(&self, recommendation: Recommendation, policy: &PolicyPatch, origin: String) -> RunSpec {
+        let flags = self.policy.patch();
+        let sets_steps = [&flags, policy].iter().any(|patch| patch.steps.is_some() || patch.pause.is_some());
+        let policy = flags.apply_to(policy.apply_to(Policy::default()));
+        let has_explicit_pace = sets_steps || policy.analysis.is_enabled();
+        RunSpec { recommendation, policy, has_explicit_pace, origin, branch: None }
+    }
+
+    /// Adds the Prometheus of the environment variables, and validates the analysis.
+    pub(crate) fn with_analysis_resolved(
+        &self,
+        mut specs: Vec<RunSpec>,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<RunSpec>> {
+        // The variables name the user's own Prometheus, which knows nothing of a demo.
+        let uses_variables = session.is_none_or(|session| !session.is_embedded);
+        for analysis in specs.iter_mut().filter(|_| uses_variables).map(|spec| &mut spec.policy.analysis) {
+            analysis.prometheus =
+                self.policy.analysis.prometheus.or_variables(std::mem::take(&mut analysis.prometheus))?;
+        }
+        match specs.iter().find_map(|spec| spec.policy.analysis.validation_error()) {
+            Some(diagnostic) => Err(CommandError::usage(format!("analysis: {diagnostic}"))),
+            None => Ok(specs),
+        }
+    }
+}
+
+/// Adds the container name to `--set` values that omit it, if the workload has only one container.
+async fn with_container_names(
+    set: &[String],
+    workload: &WorkloadRef,
+    session: Option<&Session>,
+) -> CommandResult<Vec<String>> {
+    let Some(unnamed) = set.iter().find(|text| names_no_container(text)) else { return Ok(set.to_vec()) };
+    let Some(session) = session else {
+        let message = format!(
+            "--set {} requires a container name, because this command does not read the cluster",
+            quote(unnamed)
+        );
+        return Err(CommandError::usage(message).hint(example_for("app", unnamed)));
+    };
+    // Fails with a helpful error if the workload does not exist.
+    session.workload(workload).await?;
+    let containers = names::containers(&session.connection, workload).await?;
+    let [only] = containers.as_slice() else {
+        let message = format!(
+            "--set {} names no container, and {workload} has these containers: {}",
+            quote(unnamed),
+            containers.join(", ")
+        );
+        let first = containers.first().map_or("app", String::as_str);
+        return Err(CommandError::usage(message).hint(example_for(first, unnamed)));
+    };
+    let with_name = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
+    Ok(set.iter().map(with_name).collect())
+}
+
+/// Replays standard input from the start, so that each cluster reads the same recommendations.
+#[derive(Default)]
+struct ReplayedStdin {
+    position: usize,
+}
+
+impl Read for ReplayedStdin {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let scope = Scope::current();
+        let mut buffered = scope.stdin.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = if self.position < buffered.len() {
+            (&buffered[self.position..]).read(into)?
+        } else {
+            // The progress bar would overwrite what the user types.
+            if scope.environment.is_terminal(Stream::Stdin) {
+                progress::clear();
+            }
+            let count = scope.environment.stdin().read(into)?;
+            buffered.extend_from_slice(&into[..count]);
+            count
+        };
+        self.position += count;
+        Ok(count)
+    }
+}
+
+/// Loads `--from`, with the same parser as for files.
+async fn from_cluster(
+    from: &str,
+    namespace: &str,
+    session: Option<&Session>,
+) -> CommandResult<Vec<LoadedRecommendation>> {
+    const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
+    if from == FROM_GIT {
+        return Err(CommandError::usage("only plan, rollout, job and adopt take --from git"));
+    }
+    let vpa = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, MAX_NAME_LEN));
+    let Some((_, name)) = vpa else {
+        return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME or git")));
+    };
+    let Some(session) = session else {
+        let get = Suggestion::list("vpa", namespace).operand(name).with_flags(" -o yaml");
+        return Err(CommandError::usage("--from cannot be used, because this command does not read the cluster")
+            .hint(hint!["save `", get, "` to a file and pass it with -f"]));
+    };
+    let text = session.cluster.vpa(namespace, name).await.map_err(|error| {
+        CommandError::from(error)
+            .hint("if there is no VerticalPodAutoscaler, pass a file with -f, or values with --set")
+    })?;
+    let text = text.ok_or_else(|| {
+        CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
+            .hint(Suggestion::list("vpa", namespace))
+    })?;
+    // The user never sees the VPA's JSON, so errors omit the line and column.
+    let refused = |reason: &str| CommandError::refused(format!("vpa/{name}: {reason}"));
+    let parsed = document::read(&format!("vpa/{name}"), &text, namespace);
+    let parsed = parsed.map_err(|diagnostic| refused(diagnostic.message()))?;
+    match parsed.unusable.first() {
+        Some(unusable) => Err(refused(&unusable.error.text)),
+        None => Ok(parsed.recommendations),
+    }
+}
+
+impl ResourceFlags {
+    /// Converts the flags to `--set` values, one per container. Wildcards are matched against the pod template.
+    pub(crate) async fn to_set_values(
+        &self,
+        workload: &WorkloadRef,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<String>> {
+        let resources = self.resources().map_err(CommandError::usage)?;
+        let has_wildcard = self.containers.is_empty() || self.containers.iter().any(|name| name.contains('*'));
+        let containers = match session {
+            _ if !has_wildcard => self.containers.clone(),
+            Some(session) => {
+                // Called only for its error, which reports a missing workload.
+                session.workload(workload).await?;
+                self.select(&names::containers(&session.connection, workload).await?).map_err(CommandError::usage)?
+            }
+            None => {
+                return Err(CommandError::usage("this command cannot look up containers in a cluster")
+                    .hint("name the container, for example: -c app"));
+            }
+        };
+        Ok(containers.iter().map(|name| format!("{name}={resources}")).collect())
+    }
+}
+
+/// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. Without `-n`, an
+/// unreadable kubeconfig is an error, because the namespace is part of the revision.
+pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
+    use crate::cluster::client::kubeconfig::{choose, context_namespace, load};
+    let options = kube.connect_options();
+    let selects_entry = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
+    let needs_kubeconfig = options.namespace.is_none();
+    let loaded = load(&options, &environment::for_connections());
+    let context_namespace = loaded.as_ref().ok().and_then(|loaded| context_namespace(loaded, &options));
+    let selected = match loaded.map(|loaded| choose(&loaded, &options)) {
+        // The kubeconfig cannot be loaded.
+        Err(error) if needs_kubeconfig => return Err(error.into()),
+        // It was loaded, but the selection by --context, --cluster or --user failed.
+        Ok(Err(error)) if needs_kubeconfig && selects_entry => return Err(error.into()),
+        // Ignore any other error: the namespace is then `-n` or `default`.
+        result => result.ok().and_then(Result::ok),
+    };
+    let namespace = options
+        .namespace
+        .clone()
+        .or(context_namespace)
+        .or_else(|| environment::for_connections().pod_namespace())
+        .unwrap_or_else(|| "default".to_owned());
+    let context = options.context.clone().or_else(|| selected.and_then(|selected| selected.context));
+    Ok(SourceScope { namespace, is_namespace_given: options.namespace.is_some(), context })
+}
