@@ -5,6 +5,7 @@
 
 #![warn(unreachable_pub)]
 
+pub mod cli;
 pub mod clock;
 pub mod cluster;
 pub mod commands;
@@ -26,7 +27,7 @@ mod workflows;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use crate::commands::environment::ProcessEnvironment;
+use crate::cli::environment::ProcessEnvironment;
 use crate::core::base::exit::Exit;
 
 /// The main thread has only 1 MiB on Windows, and a debug build needs three. Unused pages cost no memory.
@@ -41,7 +42,7 @@ pub fn main() -> ExitCode {
 }
 
 fn cannot_start(error: &std::io::Error) -> ExitCode {
-    commands::ui::streams::write_stderr(&format!("error: cannot start: {error}\n"));
+    cli::ui::streams::write_stderr(&format!("error: cannot start: {error}\n"));
     ExitCode::from(Exit::Unexpected.code())
 }
 

@@ -4,13 +4,13 @@ use std::ops::RangeInclusive;
 
 use clap::Args;
 
-use super::args::formats;
-use super::args::pod::NamedPods;
-use super::args::workload::{WorkloadArg, parse};
-use super::session::{Session, show};
 use super::status::history::{WorkloadRecord, read_workload_record};
-use super::ui::streams::{print, print_wrapped, stdout_columns, write_stderr};
 use super::validated_values::Present;
+use crate::cli::args::formats;
+use crate::cli::args::pod::NamedPods;
+use crate::cli::args::workload::{WorkloadArg, parse};
+use crate::cli::session::{Session, show};
+use crate::cli::ui::streams::{print, print_wrapped, stdout_columns, write_stderr};
 use crate::clock::Clock;
 use crate::core::base::exit::Exit;
 use crate::core::model::resources::format_values;
@@ -51,7 +51,7 @@ pub struct DeniedArgs {
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
     /// The workload, as TYPE/NAME or TYPE NAME, the revision or a prefix of it, and comma-separated symptoms
-    #[arg(value_names = ["TYPE/NAME", "REVISION", "SYMPTOMS"], num_args = 1..=4, required = true, add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_names = ["TYPE/NAME", "REVISION", "SYMPTOMS"], num_args = 1..=4, required = true, add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub words: Vec<String>,
 }
 

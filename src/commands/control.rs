@@ -4,21 +4,20 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::args::control::ControlArgs;
-use super::args::formats;
-use super::args::git::{FROM_GIT, GitArgs};
-use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
-use super::args::prometheus::PrometheusFlags;
-use super::args::recommendation::SourceArgs;
-use super::args::workload::{parse, parse_all};
 use super::branch::runs::unmerged_cuts;
 use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
-use super::session::Session;
-use super::ui::progress;
+use crate::cli::args::control::ControlArgs;
+use crate::cli::args::formats;
+use crate::cli::args::git::{FROM_GIT, GitArgs};
+use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::args::recommendation::SourceArgs;
+use crate::cli::args::workload::{names_other_type, parse, parse_all};
+use crate::cli::session::Session;
+use crate::cli::ui::progress;
 use crate::clock::Clock as _;
-use crate::commands::args::workload::names_other_type;
 use crate::core::base::exit::Exit;
 use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -57,7 +56,7 @@ pub struct ResumeArgs {
 ///
 /// That is its last run, or a later cut by a release. The running pods get their previous values in place, and the result lists what is left for git and the template.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::commands::args::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
+#[command(after_help = crate::cli::args::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
 pub struct RollbackArgs {
     #[command(flatten)]
     pub common: ControlArgs,

@@ -6,16 +6,16 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tokio::time::timeout;
 
-use super::args::global::{KubeFlags, OutputFlags};
-use super::args::recommendation::SourceArgs;
-use super::args::values_path::parse_values_paths;
-use super::args::workload::parse;
 use super::manifest_input::{diagnostic, read_input, require_template};
-use super::session::Session;
 use super::status::history::read_workload_record;
-use super::ui::progress;
-use super::ui::streams::{print, write_stderr};
 use super::validated_values::{Present, drop_injected_sidecars};
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::recommendation::SourceArgs;
+use crate::cli::args::values_path::parse_values_paths;
+use crate::cli::args::workload::parse;
+use crate::cli::session::Session;
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::{print, write_stderr};
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::revision::Revision;
@@ -39,7 +39,7 @@ use crate::workflows::recommendations::offline_source_scope;
 /// needs no cluster access, except that `json6902` reads the container order from the workload unless --manifest is
 /// given. `ssa` reads the workload if it can, to choose a command that removes no field.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::args::examples::EXPORT)]
+#[command(after_help = crate::cli::args::examples::EXPORT)]
 pub struct ExportArgs {
     #[command(flatten)]
     pub source: SourceArgs,
@@ -171,7 +171,7 @@ async fn from_sources(
     let recommendations = progress::during(mode, "reading recommendations", None, source.read(scope, session)).await?;
     let is_unfitted = recommendations.iter().any(|item| item.recommender_options.is_some());
     if is_unfitted && args.manifest.is_none() {
-        crate::commands::ui::streams::inform(&["kapr.dev annotations are not checked without --manifest".to_owned()]);
+        crate::cli::ui::streams::inform(&["kapr.dev annotations are not checked without --manifest".to_owned()]);
     }
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);

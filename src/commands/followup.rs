@@ -2,10 +2,10 @@
 
 use futures::stream::{StreamExt as _, iter};
 
-use super::args::prometheus::PrometheusFlags;
-use super::session::{CONCURRENT_READS, Session};
-use super::ui::progress;
-use super::ui::streams::inform;
+use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::session::{CONCURRENT_READS, Session};
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::releases;

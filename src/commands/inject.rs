@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 
 use clap::Args;
 
-use super::args::global::{KubeFlags, OutputFlags};
-use super::args::recommendation::SourceArgs;
 use super::manifest_input::{diagnostic, read_input, require_template};
-use super::session::Session;
-use super::ui::progress;
-use super::ui::streams::{print, write_stderr};
 use super::validated_values::{Present, recommendation_of};
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::recommendation::SourceArgs;
+use crate::cli::session::Session;
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::{print, write_stderr};
 use crate::core::base::exit::Exit;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Suggestion, hint};
@@ -45,7 +45,7 @@ pub struct InjectArgs {
     #[arg(long, value_name = "VALUES")]
     pub set: Vec<String>,
     #[command(flatten)]
-    pub resources: super::args::resources::ResourceFlags,
+    pub resources: crate::cli::args::resources::ResourceFlags,
     /// Use each workload's validated values that still stand in the cluster
     #[arg(long, conflicts_with_all = ["workload", "recommendation", "set", "requests", "limits", "containers"])]
     pub proven: bool,

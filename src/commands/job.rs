@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use clap::Args;
 use jiff::Timestamp;
 
-use super::args::formats;
-use super::args::global::DEFAULT_HEADING;
-use super::args::recommendation::RecommendationArgs;
-use super::args::rollout::RolloutArgs;
 use super::fleet;
 use super::pipeline::Clusters;
-use super::session::Session;
-use super::ui::progress;
-use super::ui::streams::{inform, print, warn, write_stderr};
+use crate::cli::args::formats;
+use crate::cli::args::global::DEFAULT_HEADING;
+use crate::cli::args::recommendation::RecommendationArgs;
+use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::session::Session;
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::{inform, print, warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
 use crate::core::base::digest::hex_digest;
@@ -45,12 +45,12 @@ const MAX_JOB_NAME_LEN: usize = 52;
 /// to change. Pipe it to `kubectl apply -f -`, or keep it in git. The Job counts completed and failed workloads, and
 /// `kubectl kapr status -A` shows the state of each. Changes nothing.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::commands::args::examples::JOB)]
+#[command(after_help = crate::cli::args::examples::JOB)]
 pub struct JobArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
     #[command(flatten)]
-    pub git: crate::commands::args::git::GitArgs,
+    pub git: crate::cli::args::git::GitArgs,
     /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,

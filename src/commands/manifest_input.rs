@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use crate::commands::environment;
+use crate::cli::environment;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::source::SourceError;

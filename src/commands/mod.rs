@@ -3,14 +3,12 @@
 
 pub(crate) mod adopt;
 pub(crate) mod allow;
-pub mod args;
 pub mod branch;
 pub(crate) mod check;
 pub(crate) mod commit;
 pub(crate) mod completion;
 pub(crate) mod control;
 pub(crate) mod demo;
-pub mod environment;
 pub(crate) mod eviction;
 pub(crate) mod export;
 pub(crate) mod fleet;
@@ -28,9 +26,7 @@ pub(crate) mod respond;
 pub(crate) mod revision;
 pub(crate) mod rollout;
 pub(crate) mod sandbox;
-pub(crate) mod session;
 pub(crate) mod status;
-pub(crate) mod ui;
 mod validated_values;
 
 use std::ffi::OsString;
@@ -38,15 +34,16 @@ use std::sync::Arc;
 
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
-use self::args::fleet::FleetArgs;
-use self::args::git::GitArgs;
-use self::args::global::{KubeFlags, OutputFlags};
-use self::args::pod::NamedPods;
-use self::args::rollout::{DryRun, RolloutArgs};
 use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
-use self::environment::{Environment, Stream};
-use self::session::Session;
-use self::ui::streams::{print, stderr_columns, write_stderr_verbatim};
+use crate::cli::args;
+use crate::cli::args::fleet::FleetArgs;
+use crate::cli::args::git::GitArgs;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::pod::NamedPods;
+use crate::cli::args::rollout::{DryRun, RolloutArgs};
+use crate::cli::environment::{self, Environment, Stream};
+use crate::cli::session::Session;
+use crate::cli::ui::streams::{print, stderr_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult, ErrorKind};

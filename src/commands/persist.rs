@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 
-use super::args::formats;
-use super::args::policy::persist as persist_modes;
-use super::args::workload::{OptionalWorkloadArg, WorkloadArg};
-use super::session::{Session, show};
 use super::status::not_found;
-use super::ui::confirm::confirm;
-use super::ui::streams::{print, write_stderr};
 use super::validated_values::{Present, drop_injected_sidecars};
+use crate::cli::args::formats;
+use crate::cli::args::policy::persist as persist_modes;
+use crate::cli::args::workload::{OptionalWorkloadArg, WorkloadArg};
+use crate::cli::session::{Session, show};
+use crate::cli::ui::confirm::confirm;
+use crate::cli::ui::streams::{print, write_stderr};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
@@ -34,7 +34,7 @@ use crate::render::prompt::Prompt;
 /// `rollout --persist` installs admission policies that write the values into the pod template at its next update.
 /// These commands show them, print them for an administrator, and remove them.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::commands::args::examples::PERSIST)]
+#[command(after_help = crate::cli::args::examples::PERSIST)]
 pub struct PersistArgs {
     #[command(subcommand)]
     pub verb: PersistVerb,

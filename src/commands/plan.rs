@@ -5,18 +5,18 @@ use std::time::Duration;
 use clap::Args;
 use futures::stream::{StreamExt as _, iter};
 
-use super::args::fleet::FleetArgs;
-use super::args::formats;
-use super::args::git::GitArgs;
-use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFormat};
-use super::args::prices::PriceFlags;
-use super::args::recommendation::RecommendationArgs;
-use super::args::rollout::{DryRun, RolloutArgs};
 use super::fleet;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
-use super::session::{CONCURRENT_READS, Session, show};
-use super::ui::progress;
-use super::ui::streams::{inform, notice, print, stdout_columns};
+use crate::cli::args::fleet::FleetArgs;
+use crate::cli::args::formats;
+use crate::cli::args::git::GitArgs;
+use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFormat};
+use crate::cli::args::prices::PriceFlags;
+use crate::cli::args::recommendation::RecommendationArgs;
+use crate::cli::args::rollout::{DryRun, RolloutArgs};
+use crate::cli::session::{CONCURRENT_READS, Session, show};
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::{inform, notice, print, stdout_columns};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::exit::Exit;
 use crate::core::preflight::error::PreflightError;
@@ -33,7 +33,7 @@ use crate::render::review::{self, BranchReview};
 /// Lists the eligibility of each pod, the pods of each step, and changes that cannot be undone in place. Sends a server
 /// dry run of the resize for each distinct pod spec.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::args::examples::PLAN)]
+#[command(after_help = crate::cli::args::examples::PLAN)]
 pub struct PlanArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,

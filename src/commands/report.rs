@@ -3,21 +3,21 @@
 use clap::Args;
 use futures::stream::{self, StreamExt as _};
 
-use super::args::formats;
-use super::args::global::OutputFormat;
-use super::args::prices::PriceFlags;
-use super::args::prometheus::PrometheusFlags;
-use super::args::workload::OptionalWorkloadArg;
 use super::followup;
-use super::session::Session;
 use super::status::history::{WorkloadRecord, read_workload_record};
 use super::status::{list_records, none_recorded};
-use super::ui::printer::document;
-use super::ui::progress;
-use super::ui::streams::print;
+use crate::cli::args::formats;
+use crate::cli::args::global::OutputFormat;
+use crate::cli::args::prices::PriceFlags;
+use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::args::workload::OptionalWorkloadArg;
+use crate::cli::environment::{self, Stream};
+use crate::cli::session::Session;
+use crate::cli::ui::printer::document;
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::print;
 use crate::clock::Clock as _;
 use crate::cluster::resources::keda::autoscalers;
-use crate::commands::environment::{self, Stream};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::{ConflictingController, WorkloadRef};
@@ -36,7 +36,7 @@ use crate::store::RecordOwner;
 /// last run, or the one given by --run; without a workload, the last run of each. The page is self-contained. -o
 /// markdown, json and yaml have the same content. Changes nothing.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::commands::args::examples::REPORT)]
+#[command(after_help = crate::cli::args::examples::REPORT)]
 pub struct ReportArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,

@@ -6,13 +6,13 @@ use clap::Args;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::args::global::KubeFlags;
-use super::args::{formats, selector};
-use super::environment;
-use super::environment::signals::Signals;
-use super::session::Session;
-use super::ui::screen::Screen;
-use super::ui::signals;
+use crate::cli::args::global::KubeFlags;
+use crate::cli::args::{formats, selector};
+use crate::cli::environment;
+use crate::cli::environment::signals::Signals;
+use crate::cli::session::Session;
+use crate::cli::ui::screen::Screen;
+use crate::cli::ui::signals;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::client::kubeconfig::child::ChildKubeconfig;
 use crate::cluster::eviction::Lifecycle as _;
@@ -36,7 +36,7 @@ use crate::render::respond::reporter;
 /// code declines. After the command completes or declines, the next responder becomes active. The command is stopped if
 /// the eviction is withdrawn.
 #[derive(Args, Clone, Debug)]
-#[command(group = clap::ArgGroup::new("work").required(true), after_help = crate::commands::args::examples::RESPOND)]
+#[command(group = clap::ArgGroup::new("work").required(true), after_help = crate::cli::args::examples::RESPOND)]
 pub struct RespondArgs {
     /// Responder name, as listed in `spec.evictionResponders`
     #[arg(long, value_name = "DOMAIN/KEY", value_parser = parse_name)]

@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use super::args::recommendation::RecommendationArgs;
-use super::ui::progress;
-use super::ui::streams::print;
+use crate::cli::args::recommendation::RecommendationArgs;
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::core::model::revision::{Revision, canonical};
 use crate::error::CommandResult;
@@ -19,7 +19,7 @@ pub struct RevisionArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
     /// Print the canonical text whose SHA-256 is the revision
-    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING)]
+    #[arg(long, help_heading = crate::cli::args::global::DEFAULT_HEADING)]
     pub canonical: bool,
 }
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::session::{Session, read_concurrently};
-use super::ui::streams::{warn, write_stderr};
+use crate::cli::session::{Session, read_concurrently};
+use crate::cli::ui::streams::{warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::core::model::pod::PodView;

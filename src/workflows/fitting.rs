@@ -1,9 +1,9 @@
 //! Fits a recommender's output to the live workload.
 
+use crate::cli::session::Session;
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::{keda, namespaces};
-use crate::commands::session::Session;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;

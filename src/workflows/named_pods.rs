@@ -1,9 +1,9 @@
 //! Finds the workload of a pod that the user has named.
 
+use crate::cli::args::pod::NamedPods;
+use crate::cli::args::workload::OptionalWorkloadArg;
+use crate::cli::session::Session;
 use crate::cluster::resources::owners::{self, PodOwner};
-use crate::commands::args::pod::NamedPods;
-use crate::commands::args::workload::OptionalWorkloadArg;
-use crate::commands::session::Session;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};

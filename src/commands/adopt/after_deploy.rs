@@ -6,9 +6,9 @@ use futures::stream::{StreamExt as _, iter};
 use tokio::time::{Instant, sleep};
 
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY};
+use crate::cli::session::Session;
+use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
-use crate::commands::session::Session;
-use crate::commands::ui::streams::inform;
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;

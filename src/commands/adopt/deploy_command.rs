@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::watch;
 
-use crate::commands::environment::{self, Stream};
-use crate::commands::ui::signals::{self, exit_with_signal};
-use crate::commands::ui::streams::inform;
+use crate::cli::environment::{self, Stream};
+use crate::cli::ui::signals::{self, exit_with_signal};
+use crate::cli::ui::streams::inform;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::record::run::outcome::StopReason;

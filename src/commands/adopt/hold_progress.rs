@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use crate::commands::ui::streams::inform;
+use crate::cli::ui::streams::inform;
 use crate::engine::DeployGate;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);

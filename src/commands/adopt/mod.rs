@@ -18,18 +18,18 @@ use tokio::sync::Semaphore;
 use self::deploy_command::DeployCommand;
 use self::preflight::{Checked, check_all};
 use self::selection::{Selection, how_selected, select};
-use super::args::fleet::ContextsArg;
-use super::args::formats;
-use super::args::git::{FROM_GIT, GitArgs};
-use super::args::global::{KubeFlags, OutputFlags};
-use super::args::policy::startup_mode;
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
-use super::session::{Session, shared_flags};
-use super::ui::confirm::confirm;
-use super::ui::screen::Screen;
-use super::ui::streams::stderr_columns;
-use super::ui::{progress, signals};
+use crate::cli::args::fleet::ContextsArg;
+use crate::cli::args::formats;
+use crate::cli::args::git::{FROM_GIT, GitArgs};
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::policy::startup_mode;
+use crate::cli::session::{Session, shared_flags};
+use crate::cli::ui::confirm::confirm;
+use crate::cli::ui::screen::Screen;
+use crate::cli::ui::streams::stderr_columns;
+use crate::cli::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{command, hint};
@@ -58,14 +58,14 @@ use crate::store::{RecordOwner, Store as _};
 /// Running pods are kept, and new pods get the values. If git, Argo CD, Flux or Helm manages the manifest, the values
 /// must come from there: the command after `--` applies them while the workloads are held.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::commands::args::examples::ADOPT)]
+#[command(after_help = crate::cli::args::examples::ADOPT)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct AdoptArgs {
     /// The workloads, as TYPE/NAME or TYPE NAME
-    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub workload: Vec<String>,
     /// Select the namespace's workloads that have these labels and a validated run
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload", value_parser = super::args::selector::parse_selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload", value_parser = crate::cli::args::selector::parse_selector)]
     pub selector: Option<String>,
     /// The workloads of these recommendations: a file, directory, URL or -
     ///

@@ -5,7 +5,7 @@ use futures::stream::{StreamExt as _, iter};
 use super::after_deploy::Expected;
 use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_held};
 use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, fail_if_locked, label};
-use crate::commands::ui::progress;
+use crate::cli::ui::progress;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;

@@ -1,6 +1,6 @@
 //! The end of an `adopt` command: every workload's error, one summary, and the worst outcome as the exit code.
 
-use crate::commands::ui::streams::{print, stderr_columns, stdout_columns, write_stderr_verbatim};
+use crate::cli::ui::streams::{print, stderr_columns, stdout_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::core::rollout::adopt::summary::worst_exit;
 use crate::core::rollout::outcome::Outcome;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::cli::session::Session;
 use crate::clock::Clock as _;
-use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::review::{Decision, Gate, HoldObstacle, Review};
 use crate::core::rollout::adopt::options::AdoptOptions;

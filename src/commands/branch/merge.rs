@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
 use super::{Survey, records_in, workloads_in};
-use crate::commands::args::git::GitArgs;
-use crate::commands::session::Session;
+use crate::cli::args::git::GitArgs;
+use crate::cli::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;

@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::Survey;
-use super::args::git::GitArgs;
 use super::commit::planner::tools_for;
-use super::session::Session;
+use crate::cli::args::git::GitArgs;
+use crate::cli::session::Session;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
 use crate::error::{CommandError, CommandResult};

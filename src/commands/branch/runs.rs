@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BranchReader, Reading, Survey};
-use crate::commands::args::git::GitArgs;
+use crate::cli::args::git::GitArgs;
+use crate::cli::session::Session;
 use crate::commands::commit::planner::read_sources_ahead;
-use crate::commands::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::survey::Touched;
 use super::{MAX_NAMES, Survey, records_in};
-use crate::commands::session::Session;
+use crate::cli::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, format_values};

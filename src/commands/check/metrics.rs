@@ -5,11 +5,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::{Check, Group};
+use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::environment::{self, Scope};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::resources::provider;
 use crate::cluster::service_client::ServiceClient;
-use crate::commands::args::prometheus::PrometheusFlags;
-use crate::commands::environment::{self, Scope};
 use crate::core::analysis::clusters::MixedClusters;
 use crate::core::analysis::evaluator::{NAMES, evaluators};
 use crate::core::analysis::metric_names::MEMORY;

@@ -2,7 +2,7 @@
 
 use super::choice::Chooser;
 use super::output::CommitItem;
-use crate::commands::session::Session;
+use crate::cli::session::Session;
 use crate::commands::validated_values::Present;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};

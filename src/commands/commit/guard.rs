@@ -8,10 +8,10 @@ use std::path::Path;
 
 use super::planner::{Planner, tools_for};
 use super::proposal::Proposal;
+use crate::cli::session::Session;
+use crate::cli::ui::signals;
+use crate::cli::ui::streams::warn;
 use crate::commands::branch::{BranchReader, Survey, workloads_in};
-use crate::commands::session::Session;
-use crate::commands::ui::signals;
-use crate::commands::ui::streams::warn;
 use crate::commands::validated_values::Present;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};

@@ -32,16 +32,16 @@ use self::planner::{Planner, tools_for};
 use self::progress::Tally;
 use self::review::Proposed;
 use self::selection::{Edits, Selection, plan_edits, select, select_proposed};
-use super::args::formats;
-use super::args::values_path::parse_values_paths;
-use super::args::workload::parse_all;
 use super::branch::BranchReader;
-use super::session::Session;
 use super::status::none_recorded;
-use super::ui::confirm::confirm_interruptibly;
-use super::ui::progress::during;
-use super::ui::signals;
-use super::ui::streams::write_stderr;
+use crate::cli::args::formats;
+use crate::cli::args::values_path::parse_values_paths;
+use crate::cli::args::workload::parse_all;
+use crate::cli::session::Session;
+use crate::cli::ui::confirm::confirm_interruptibly;
+use crate::cli::ui::progress::during;
+use crate::cli::ui::signals;
+use crate::cli::ui::streams::write_stderr;
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{hint, new_branch};
@@ -56,11 +56,11 @@ use crate::repository::{PlacementOptions, Tools};
 /// its validated values, the restored ones after a rollback, or those of -f for a review. Each edit is verified with kubectl kustomize and helm template: the workload gets the
 /// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::args::examples::COMMIT)]
+#[command(after_help = crate::cli::args::examples::COMMIT)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct CommitArgs {
     /// The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run
-    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub workloads: Vec<String>,
     /// Commit the values of these recommendations for a review: a file, directory, URL or -
     ///
@@ -68,7 +68,7 @@ pub struct CommitArgs {
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
     pub filename: Vec<String>,
     /// With git: only take the rejected values out of the checked-out branch
-    #[arg(long, value_name = "SOURCE", value_parser = [crate::commands::args::git::FROM_GIT], conflicts_with = "filename")]
+    #[arg(long, value_name = "SOURCE", value_parser = [crate::cli::args::git::FROM_GIT], conflicts_with = "filename")]
     pub from: Option<String>,
     /// Process the directory given with -f recursively
     #[arg(short = 'R', long, requires = "filename")]
@@ -238,7 +238,7 @@ async fn confirm_and_commit(
             .hint(hint!["commit them on a branch for a pull request: ", new_branch(session.clock.now())]));
     }
     if !args.yes {
-        crate::commands::ui::streams::write_stderr_verbatim(&output::preview(items));
+        crate::cli::ui::streams::write_stderr_verbatim(&output::preview(items));
         let branch =
             checkout.branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |name| format!("branch {name}"));
         let action = if args.no_commit {
@@ -254,7 +254,7 @@ async fn confirm_and_commit(
     if args.no_commit {
         let command = chooser.stage_all(items).await?;
         output::print(session, git, items, refused, String::new)?;
-        crate::commands::ui::streams::write_stderr_verbatim(&format!(
+        crate::cli::ui::streams::write_stderr_verbatim(&format!(
             "the edits are staged; commit them first:\n  {command}\n"
         ));
     } else {

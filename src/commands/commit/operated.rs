@@ -6,11 +6,11 @@ use futures::FutureExt as _;
 use serde_json::{Value, json};
 
 use super::planner::with_owners;
+use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::ClusterError;
 use crate::cluster::resources::operators::{TopOwner, pod_groups, top_owner};
 use crate::cluster::resources::other_pods::cron_jobs;
 use crate::commands::branch::workloads_in;
-use crate::commands::session::{Session, read_concurrently};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;

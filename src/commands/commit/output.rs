@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use similar::TextDiff;
 
 use super::selection::workload_label;
-use crate::commands::environment::{self, Stream};
-use crate::commands::session::Session;
-use crate::commands::ui::printer::document;
-use crate::commands::ui::streams::{print as print_text, stderr_columns, warn, write_stderr};
+use crate::cli::environment::{self, Stream};
+use crate::cli::session::Session;
+use crate::cli::ui::printer::document;
+use crate::cli::ui::streams::{print as print_text, stderr_columns, warn, write_stderr};
 use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::recommendation::Recommendation;

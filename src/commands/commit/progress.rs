@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::commands::session::Session;
-use crate::commands::ui::progress;
-use crate::commands::ui::streams::write_stderr;
+use crate::cli::session::Session;
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::write_stderr;
 use crate::render::term::mode::Progress;
 use crate::render::term::text::plural;
 use crate::repository::Tools;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::commands::args::workload::parse_with;
+use crate::cli::args::workload::parse_with;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::render::term::text::sanitize;

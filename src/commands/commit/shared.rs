@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::choice::{Choice, Chooser};
 use super::review::Proposed;
-use crate::commands::ui::streams::write_stderr;
+use crate::cli::ui::streams::write_stderr;
 use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, Resources, format_values};

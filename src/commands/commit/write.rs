@@ -4,7 +4,7 @@ use super::choice::Chooser;
 use super::output::CommitItem;
 use super::planner::interrupted;
 use super::selection::workload_label;
-use crate::commands::ui::streams::{warn, write_stderr};
+use crate::cli::ui::streams::{warn, write_stderr};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{EditSummary, prefixed};
 use crate::render::term::text::{plural, sanitize, shell_quote};

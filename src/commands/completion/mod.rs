@@ -75,7 +75,7 @@ pub(crate) fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), Comp
         CompletionAction::Powershell => print_script("powershell", out),
         CompletionAction::Install { .. } if cfg!(windows) => Err(CompletionError::Windows),
         CompletionAction::Install { uninstall } => {
-            let path = super::environment::current().variable("PATH").unwrap_or_default();
+            let path = crate::cli::environment::current().variable("PATH").unwrap_or_default();
             let folder = std::env::split_paths(&path)
                 .find(|folder| folder.join(BINARY).is_file())
                 .ok_or(CompletionError::NotOnPath)?;

@@ -5,12 +5,12 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{DemoCluster, finish_demo};
+use crate::cli::args::global::OutputFlags;
+use crate::cli::session::Session;
+use crate::cli::ui::streams::write_stderr;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::assignments::KubeAssignments;
-use crate::commands::args::global::OutputFlags;
 use crate::commands::eviction::{self, EvictArgs, ModeFlag};
-use crate::commands::session::Session;
-use crate::commands::ui::streams::write_stderr;
 use crate::core::base::exit::Exit;
 use crate::core::eviction::respond::task::HookOutcome;
 use crate::engine::respond::{Responder, ShutdownPhase};

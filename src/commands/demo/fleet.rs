@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::{DemoCluster, finish_demo, roll_out_file};
-use crate::commands::args::fleet::FleetArgs;
-use crate::commands::args::global::OutputFlags;
-use crate::commands::args::policy::PolicyFlags;
-use crate::commands::ui::streams::write_stderr;
+use crate::cli::args::fleet::FleetArgs;
+use crate::cli::args::global::OutputFlags;
+use crate::cli::args::policy::PolicyFlags;
+use crate::cli::ui::streams::write_stderr;
 use crate::core::base::exit::Exit;
 use crate::core::rollout::fleet::{MaxFailed, Parallel};
 use crate::error::CommandResult;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::{DemoCluster, analysis_flags, finish_demo, roll_out_file};
-use crate::commands::args::analysis::AnalysisFlags;
-use crate::commands::args::fleet::FleetArgs;
-use crate::commands::args::global::OutputFlags;
-use crate::commands::args::policy::PolicyFlags;
+use crate::cli::args::analysis::AnalysisFlags;
+use crate::cli::args::fleet::FleetArgs;
+use crate::cli::args::global::OutputFlags;
+use crate::cli::args::policy::PolicyFlags;
+use crate::cli::ui::streams::write_stderr;
 use crate::commands::recommend::{self, RecommendArgs};
 use crate::commands::sandbox::{SHOP, SHOP_PODS};
-use crate::commands::ui::streams::write_stderr;
 use crate::core::base::exit::Exit;
 use crate::core::recommend::Margins;
 use crate::error::CommandResult;

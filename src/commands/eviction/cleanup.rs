@@ -1,8 +1,8 @@
 //! Cleanup of `EvictionRequest`s left by crashed processes.
 
+use crate::cli::session::Session;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
-use crate::commands::session::Session;
 use crate::core::eviction::objects::RequestView;
 use crate::core::eviction::selection::orphaned_requests;
 use crate::core::eviction::write::Write;

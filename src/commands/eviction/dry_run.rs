@@ -3,14 +3,14 @@
 use serde_json::json;
 
 use super::plan::{self, NamespacePlan};
+use crate::cli::args::rollout::DryRun;
+use crate::cli::session::{Session, show};
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::write_stderr;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::missing_permissions;
 use crate::cluster::resources::pdbs::PdbList;
 use crate::cluster::{KubeLifecycle, WriteMode};
-use crate::commands::args::rollout::DryRun;
-use crate::commands::session::{Session, show};
-use crate::commands::ui::progress;
-use crate::commands::ui::streams::write_stderr;
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::mode::Mode;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cli::session::Session;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::cluster::resources::jobs;
 use crate::cluster::resources::quotas::quotas;
-use crate::commands::session::Session;
 use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::selection::last_ready_pods;

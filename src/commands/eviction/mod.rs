@@ -17,12 +17,12 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::plan::NamespacePlan;
-use super::args::formats;
-use super::args::rollout::DryRun;
-use super::session::Session;
-use super::ui::confirm::confirm;
-use super::ui::streams::write_stderr;
-use super::ui::{progress, signals};
+use crate::cli::args::formats;
+use crate::cli::args::rollout::DryRun;
+use crate::cli::session::Session;
+use crate::cli::ui::confirm::confirm;
+use crate::cli::ui::streams::write_stderr;
+use crate::cli::ui::{progress, signals};
 use crate::cluster::KubeLifecycle;
 use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
@@ -47,15 +47,15 @@ const MAX_PROMPT_NAMES: usize = 10;
 /// the cluster has the API but no controllers for it, kapr acts as the controllers. Without the API, kapr uses the
 /// eviction subresource. Ctrl-C withdraws pending evictions.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::args::examples::EVICT)]
+#[command(after_help = crate::cli::args::examples::EVICT)]
 pub struct EvictArgs {
     /// Pods to evict, or whole workloads
     ///
     /// Accepts pod/NAME…, pod NAME…, TYPE/NAME… or TYPE NAME….
-    #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::pods))]
+    #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::pods))]
     pub pods_or_workload: Vec<String>,
     /// Label selector of the pods to evict
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = super::args::selector::parse_selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = crate::cli::args::selector::parse_selector)]
     pub selector: Option<String>,
     /// Evict the pods of these cordoned nodes
     ///

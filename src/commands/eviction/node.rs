@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::{SelectedPods, parse_arguments, replacement_warnings_by_owner};
 use super::{DryRun, EvictArgs};
+use crate::cli::args::selector;
+use crate::cli::session::Session;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::nodes::{self, NamespacedPod};
-use crate::commands::args::selector;
-use crate::commands::session::Session;
 use crate::core::eviction::selection;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::suggestion::{Suggestion, hint};

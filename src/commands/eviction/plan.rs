@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::loss_warnings::format_pod_names;
+use super::loss_warnings::{self, format_pod_names};
 use super::selection::{self, SelectedPods};
-use super::{EvictArgs, ModeFlag, budget_warnings, loss_warnings, node, surge};
+use super::{EvictArgs, ModeFlag, budget_warnings, node, surge};
+use crate::cli::session::Session;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
 use crate::cluster::resources::pdbs::PdbList;
-use crate::commands::session::Session;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy, stay_message};

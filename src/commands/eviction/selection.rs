@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::EvictArgs;
 use super::loss_warnings::format_pod_names;
+use crate::cli::args::{selector, workload};
+use crate::cli::session::Session;
 use crate::clock::Clock as _;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
-use crate::commands::args::{selector, workload};
-use crate::commands::session::Session;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ControllerRef, TargetPod};
 use crate::core::eviction::off_target::ExpectedValues;

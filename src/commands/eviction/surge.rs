@@ -8,11 +8,11 @@ use futures::stream::{StreamExt as _, iter};
 
 use super::EvictArgs;
 use super::loss_warnings::format_pod_names;
+use crate::cli::args::rollout::DryRun;
+use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::eviction::client::KubeLifecycle;
 use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
 use crate::commands::CommandResult;
-use crate::commands::args::rollout::DryRun;
-use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
 use crate::engine::eviction::SurgePlan;

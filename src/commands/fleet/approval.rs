@@ -3,9 +3,9 @@
 use futures::stream::{StreamExt as _, iter};
 
 use super::survey::{Surveyed, failed};
+use crate::cli::session::CONCURRENT_READS;
+use crate::cli::ui::progress;
 use crate::commands::pipeline::{Operation, Target};
-use crate::commands::session::CONCURRENT_READS;
-use crate::commands::ui::progress;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::WorkloadOutcome;
 use crate::core::rollout::fleet::approval::{self, Incomplete};

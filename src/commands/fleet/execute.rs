@@ -10,12 +10,12 @@ use tokio::time::Instant;
 
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
 use super::{Options, planned_duration, schedule_slots};
+use crate::cli::args::recommendation::SourceArgs;
+use crate::cli::ui::screen::Screen;
+use crate::cli::ui::signals;
 use crate::clock::Clock as _;
-use crate::commands::args::recommendation::SourceArgs;
 use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::commands::pipeline::{Preflight, Prepared, recheck};
-use crate::commands::ui::screen::Screen;
-use crate::commands::ui::signals;
 use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
 use crate::core::rollout::event::Event as RunEvent;

@@ -2,11 +2,11 @@
 
 use super::survey::{Surveyed, await_room, survey};
 use super::{planned_duration, prompt, show_plan};
+use crate::cli::session::shared_flags;
+use crate::cli::ui::confirm::confirm;
+use crate::cli::ui::streams::{print, stdout_columns, warn};
 use crate::commands::pipeline::{Clusters, Target, run_confirmed_in_sequence};
 use crate::commands::plan::PlanSummary;
-use crate::commands::session::shared_flags;
-use crate::commands::ui::confirm::confirm;
-use crate::commands::ui::streams::{print, stdout_columns, warn};
 use crate::core::base::exit::Exit;
 use crate::core::rollout::fleet::Parallel;
 use crate::engine::preflight::PreflightDepth;

@@ -3,13 +3,13 @@
 use futures::stream::{StreamExt as _, iter};
 use tokio::time::Instant;
 
-use crate::commands::args::rollout::RolloutArgs;
+use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::session::{CONCURRENT_READS, Session};
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::inform;
 use crate::commands::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
-use crate::commands::session::{CONCURRENT_READS, Session};
-use crate::commands::ui::progress;
-use crate::commands::ui::streams::inform;
 use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;

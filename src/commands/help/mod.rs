@@ -10,8 +10,8 @@ pub(crate) mod suggestions;
 use clap::builder::Resettable;
 use clap::{Arg, Args as _, Command};
 
-use super::args::formats;
-use super::args::policy::PolicyFlags;
+use crate::cli::args::formats;
+use crate::cli::args::policy::PolicyFlags;
 use crate::render::term::shell::Shell;
 
 /// The help template, with examples before usage and flags.

@@ -2,8 +2,8 @@
 
 use clap::{Arg, Args as _, Command};
 
-use crate::commands::args::global::{KubeFlags, OutputFlags};
-use crate::commands::args::prometheus::PrometheusFlags;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::prometheus::PrometheusFlags;
 
 pub(super) const FOOTER: &str = "Use \"kubectl kapr options\" for the connection, output and Prometheus flags.";
 

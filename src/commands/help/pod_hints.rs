@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use super::command_line::CommandLine;
-use crate::commands::args::global::{KubeFlags, OutputFlags};
-use crate::commands::args::pod::{NamedPods, is_pod_type, pod_name};
-use crate::commands::session::Session;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::pod::{NamedPods, is_pod_type, pod_name};
+use crate::cli::session::Session;
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;

@@ -186,7 +186,7 @@ mod tests {
     use clap::{CommandFactory as _, Parser, Subcommand};
 
     use super::*;
-    use crate::commands::args::global::{KubeFlags, OutputFlags};
+    use crate::cli::args::global::{KubeFlags, OutputFlags};
 
     #[derive(Parser)]
     #[command(name = "kubectl-kapr", bin_name = "kubectl kapr")]

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::commands::args::workload::UNDO;
+use crate::cli::args::workload::UNDO;
 use crate::commands::{Cli, Command};
 
 const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";

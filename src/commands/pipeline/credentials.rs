@@ -1,9 +1,9 @@
 //! Asks for consent before local credentials are sent to a Prometheus from a record or a downloaded recommendation.
 
 use super::Warn;
-use crate::commands::environment::Scope;
-use crate::commands::session::Session;
-use crate::commands::ui::confirm::{can_prompt, confirm};
+use crate::cli::environment::Scope;
+use crate::cli::session::Session;
+use crate::cli::ui::confirm::{can_prompt, confirm};
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::workload::WorkloadRef;

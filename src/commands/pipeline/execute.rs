@@ -6,12 +6,12 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 
 use super::{Prepared, Target};
+use crate::cli::session::Session;
+use crate::cli::ui::screen::Screen;
+use crate::cli::ui::signals;
+use crate::cli::ui::streams::write_stderr_verbatim;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::events::EventRecorder;
-use crate::commands::session::Session;
-use crate::commands::ui::screen::Screen;
-use crate::commands::ui::signals;
-use crate::commands::ui::streams::write_stderr_verbatim;
 use crate::core::base::level::Level;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::preflight::consent::ConsentDecision;

@@ -6,10 +6,10 @@ use futures::stream::{StreamExt as _, iter};
 use tokio::time::timeout;
 
 use super::Target;
+use crate::cli::session::CONCURRENT_READS;
+use crate::cli::ui::signals;
+use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
-use crate::commands::session::CONCURRENT_READS;
-use crate::commands::ui::signals;
-use crate::commands::ui::streams::warn;
 use crate::core::preflight::RunSpec;
 use crate::core::rollout::final_check::check_again;
 use crate::core::rollout::outcome::{Goal, Outcome};

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 
+use crate::cli::session::Session;
+use crate::cli::ui::confirm::confirm_interruptibly;
 use crate::clock::Clock as _;
-use crate::commands::session::Session;
-use crate::commands::ui::confirm::confirm_interruptibly;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
 use crate::core::record::lease::{LeaseView, format_holder};

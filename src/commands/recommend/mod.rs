@@ -9,13 +9,13 @@ use clap::Args;
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
 use self::selection::Selection;
-use super::args::formats;
-use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
-use super::args::prices::PriceFlags;
-use super::args::prometheus::PrometheusFlags;
-use super::session::{CONCURRENT_READS, Session, show};
-use super::ui::progress;
-use super::ui::streams::{inform, print, stderr_columns, write_stderr_verbatim};
+use crate::cli::args::formats;
+use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
+use crate::cli::args::prices::PriceFlags;
+use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::session::{CONCURRENT_READS, Session, show};
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::{inform, print, stderr_columns, write_stderr_verbatim};
 use crate::clock::Clock as _;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{UsageTarget, WorkloadUsage};
@@ -44,11 +44,11 @@ const DEFAULT_HISTORY: &str = "14d";
 /// and lowered only with --lower-limits. The values obey the kapr.dev annotations and past runs, keep the quality of
 /// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::args::examples::RECOMMEND)]
+#[command(after_help = crate::cli::args::examples::RECOMMEND)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct RecommendArgs {
     /// The workloads, or only types such as deployments,cronjobs; defaults to all in the namespace
-    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub workloads: Vec<String>,
     /// Label selector of the workloads
     #[arg(short = 'l', long, value_name = "SELECTOR")]

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
 use super::RecommendArgs;
+use crate::cli::args::workload::parse_all;
+use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::resources::namespaces;
-use crate::commands::args::workload::parse_all;
-use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::core::model::resources::Amounts;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};

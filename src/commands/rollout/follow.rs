@@ -3,9 +3,9 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::commands::args::rollout::RolloutArgs;
+use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::session::Session;
 use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
-use crate::commands::session::Session;
 use crate::core::preflight::RunSpec;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::run::policy::Pause;

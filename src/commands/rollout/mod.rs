@@ -4,18 +4,19 @@ pub(crate) mod follow;
 
 use tokio::time::Instant;
 
-use super::args::formats;
-use super::args::global::{KubeFlags, OutputFlags};
-use super::args::rollout::{DryRun, RolloutArgs};
 use super::branch::rollout::Loaded;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{
     Clusters, Coverage, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped,
 };
-use super::session::Session;
-use super::ui::progress;
-use super::ui::streams::{inform, warn};
-use super::{branch, environment, fleet, plan};
+use super::{branch, fleet, plan};
+use crate::cli::args::formats;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::rollout::{DryRun, RolloutArgs};
+use crate::cli::environment;
+use crate::cli::session::Session;
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::{inform, warn};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::command;
 use crate::core::preflight::start_decision::StartDecision;

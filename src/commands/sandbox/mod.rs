@@ -11,10 +11,10 @@ use clap::Args;
 use clap::builder::{PossibleValue, TypedValueParser};
 
 use self::tutorial::Tutorial;
-use super::args::global::choice;
-use super::ui::streams::{print, write_stderr};
-use crate::commands::environment::{self, Stream};
-use crate::commands::ui::signals;
+use crate::cli::args::global::choice;
+use crate::cli::environment::{self, Stream};
+use crate::cli::ui::signals;
+use crate::cli::ui::streams::{print, write_stderr};
 use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::shell::Shell;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::embedded_error;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::session::Session;
 use crate::clock::Clock as _;
-use crate::commands::args::global::{KubeFlags, OutputFlags};
-use crate::commands::session::Session;
 use crate::core::model::pod::FIELD_MANAGER;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};

@@ -2,11 +2,11 @@
 
 use super::StatusArgs;
 use super::history::{self, HistoryArgs};
-use crate::commands::args::fleet::ContextsArg;
-use crate::commands::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::fleet::ContextsArg;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::session::Session;
+use crate::cli::ui::streams::print;
 use crate::commands::pipeline::Clusters;
-use crate::commands::session::Session;
-use crate::commands::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 

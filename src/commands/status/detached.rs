@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::json;
 
+use crate::cli::session::Session;
+use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::eviction::nodes::{detached_pods, pods_in};
 use crate::cluster::eviction::owners;
-use crate::commands::session::Session;
-use crate::commands::ui::streams::warn;
 use crate::core::base::exit::Exit;
 use crate::core::eviction::objects::OwnerRef;
 use crate::core::eviction::owner::OwnerState;

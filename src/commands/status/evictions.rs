@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
+use crate::cli::session::Session;
+use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::cluster::eviction::pending::read;
-use crate::commands::session::Session;
-use crate::commands::ui::streams::warn;
 use crate::core::eviction::pending::{PendingEviction, pending};
 use crate::render::eviction::pending::section;
 use crate::render::format::document::Document;

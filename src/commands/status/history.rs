@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use clap::Args;
 
 use super::{list_records, none_recorded, not_found};
+use crate::cli::args::fleet::ContextsArg;
+use crate::cli::args::formats;
+use crate::cli::args::workload::OptionalWorkloadArg;
+use crate::cli::session::{Session, show};
+use crate::cli::ui::streams::{warn, write_stderr};
 use crate::clock::Clock;
-use crate::commands::args::fleet::ContextsArg;
-use crate::commands::args::formats;
-use crate::commands::args::workload::OptionalWorkloadArg;
-use crate::commands::session::{Session, show};
-use crate::commands::ui::streams::{warn, write_stderr};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
 use crate::core::record::lease::LeaseHolder;

@@ -10,17 +10,17 @@ use super::{
     StatusArgs, detached, evictions, list_records, name_line, read_present, record_only_warning, table,
     table_or_notice, verify, with_verdicts,
 };
+use crate::cli::args::formats;
+use crate::cli::args::global::OutputFormat;
+use crate::cli::args::workload::parse_all;
+use crate::cli::session::{Session, show};
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::{warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::discovery::namespace_exists;
 use crate::cluster::resources::inventory::{Inventory, ListedWorkload};
-use crate::commands::args::formats;
-use crate::commands::args::global::OutputFormat;
-use crate::commands::args::workload::parse_all;
 use crate::commands::followup;
-use crate::commands::session::{Session, show};
-use crate::commands::ui::progress;
-use crate::commands::ui::streams::{warn, write_stderr};
 use crate::core::base::exit::Exit;
 use crate::core::eviction::pending::PendingEviction;
 use crate::core::model::suggestion::{command, hint};

@@ -14,17 +14,16 @@ use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
 use jiff::Timestamp;
 
-use super::args::fleet::ContextsArg;
-use super::args::formats;
-use super::args::global::OutputFormat;
-use super::args::prometheus::PrometheusFlags;
-use super::args::workload::{OptionalWorkloadArg, full_name};
 use super::followup;
-use super::session::{CONCURRENT_READS, Session, show};
-use super::ui::streams::{stdout_columns, write_stderr};
+use crate::cli::args::fleet::ContextsArg;
+use crate::cli::args::formats;
+use crate::cli::args::global::OutputFormat;
+use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::args::workload::{OptionalWorkloadArg, full_name, parse_all};
+use crate::cli::session::{CONCURRENT_READS, Session, show};
+use crate::cli::ui::streams::{stdout_columns, write_stderr};
 use crate::clock::Clock;
 use crate::cluster::resources::inventory::Inventory;
-use crate::commands::args::workload::parse_all;
 use crate::core::base::exit::Exit;
 use crate::core::eviction::pending::PendingEviction;
 use crate::core::model::pod::PodView;
@@ -54,13 +53,13 @@ use crate::store::{KubeStore, RecordOwner, Store, StoreError};
 /// and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the workload
 /// of that pod. Usage comes from the metrics API, as for `kubectl top`. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::args::examples::STATUS, mut_arg("workload", |arg| arg.num_args(0..).help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
+#[command(after_help = crate::cli::args::examples::STATUS, mut_arg("workload", |arg| arg.num_args(0..).help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct StatusArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
     /// List the workloads that have these labels
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with_all = ["workload", "watch"], value_parser = super::args::selector::parse_selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with_all = ["workload", "watch"], value_parser = crate::cli::args::selector::parse_selector)]
     pub selector: Option<String>,
     /// Watch for changes until the run ends
     #[arg(short, long)]

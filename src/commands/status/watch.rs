@@ -10,12 +10,12 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
-use crate::commands::args::global::OutputFormat;
-use crate::commands::environment::{self, Stream};
-use crate::commands::session::Session;
-use crate::commands::ui::screen::Screen;
-use crate::commands::ui::streams::{print, warn, write_stderr};
-use crate::commands::ui::{printer, signals};
+use crate::cli::args::global::OutputFormat;
+use crate::cli::environment::{self, Stream};
+use crate::cli::session::Session;
+use crate::cli::ui::screen::Screen;
+use crate::cli::ui::streams::{print, warn, write_stderr};
+use crate::cli::ui::{printer, signals};
 use crate::core::base::exit::Exit;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::Status;

@@ -147,8 +147,9 @@ fn collect(path: &Path, collector: &mut Collector) {
     if path.is_dir() {
         path.read_dir().unwrap().for_each(|entry| collect(&entry.unwrap().path(), collector));
     } else if path.extension().is_some_and(|extension| extension == "rs") {
-        collector.is_output_file =
-            ["src/render", "src/commands", "src/error.rs"].iter().any(|folder| path.starts_with(folder));
+        collector.is_output_file = ["src/render", "src/cli", "src/workflows", "src/commands", "src/error.rs"]
+            .iter()
+            .any(|folder| path.starts_with(folder));
         collector.visit_file(&syn::parse_file(&std::fs::read_to_string(path).unwrap()).unwrap());
     }
 }

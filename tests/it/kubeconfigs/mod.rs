@@ -10,10 +10,10 @@ use std::process::Stdio;
 
 use clap::{Args as _, FromArgMatches as _};
 use http::Request;
+use kapr::cli::args::global::KubeFlags;
 use kapr::cluster::client::connection::{Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
 use kapr::cluster::errors::format_error;
-use kapr::commands::args::global::KubeFlags;
 use rstest::rstest;
 use serde_json::Value;
 

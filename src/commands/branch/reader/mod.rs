@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde_json::Value;
 
 use super::deployed::{Deployed, Problem};
+use crate::cli::environment::signals::Signals;
+use crate::cli::session::Session;
+use crate::cli::ui::signals;
 use crate::cluster::gitops;
 use crate::commands::commit::planner::{blocking, live_source};
-use crate::commands::environment::signals::Signals;
-use crate::commands::session::Session;
-use crate::commands::ui::signals;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::values::{BranchValues, UpstreamValues};

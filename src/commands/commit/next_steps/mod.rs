@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::CommitArgs;
 use super::output::CommitItem;
-use crate::commands::args::recommendation::SourceArgs;
+use crate::cli::args::recommendation::SourceArgs;
 use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::{Program, Suggestion, from_git};

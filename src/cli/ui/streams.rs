@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::progress;
-use crate::commands::environment::{self, Stream};
+use crate::cli::environment::{self, Stream};
 use crate::error::CommandResult;
 use crate::render::term::live;
 use crate::render::term::text::{sanitize, wrap_paragraphs};

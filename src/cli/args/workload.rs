@@ -14,7 +14,7 @@ pub(crate) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
 #[derive(Args, Clone, Debug)]
 pub struct WorkloadArg {
     /// The workload, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
-    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required = true, add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required = true, add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub workload: Vec<String>,
 }
 
@@ -22,7 +22,7 @@ pub struct WorkloadArg {
 #[derive(Args, Clone, Debug, Default)]
 pub struct OptionalWorkloadArg {
     /// The workload, as TYPE/NAME or TYPE NAME; defaults to all in the namespace
-    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub workload: Vec<String>,
 }
 

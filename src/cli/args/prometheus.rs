@@ -7,7 +7,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Args, Command, FromArgMatches as _};
 
 use super::global::choice;
-use crate::commands::environment;
+use crate::cli::environment;
 use crate::core::analysis::sigv4::SigV4;
 use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
 use crate::error::{CommandError, CommandResult};

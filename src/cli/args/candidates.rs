@@ -7,14 +7,14 @@ use std::time::Duration;
 use clap::{Args as _, Command, FromArgMatches as _};
 use clap_complete::CompletionCandidate;
 
+use super::global::KubeFlags;
+use super::workload::parse;
+use crate::cli::environment;
 use crate::cluster::client::connection::{ConnectOptions, Connection, Invocation};
 use crate::cluster::client::environment::{Environment, PluginTerminal};
 use crate::cluster::client::kubeconfig::entries::KubeconfigEntries;
 use crate::cluster::client::kubeconfig::{self, MergedKubeconfig};
 use crate::cluster::resources::names;
-use crate::commands::args::global::KubeFlags;
-use crate::commands::args::workload::parse;
-use crate::commands::environment;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 

@@ -17,7 +17,7 @@ pub struct SourceArgs {
     /// The workload, such as deployment/web
     ///
     /// As TYPE/NAME or TYPE NAME. With -f, it is optional, and several select from the file.
-    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub workload: Vec<String>,
     /// File, directory, URL or - with recommendations
     ///
@@ -37,7 +37,7 @@ pub struct SourceArgs {
     ///
     /// If the workload has several containers, prefix the container name: app=requests.cpu=250m. Repeat the flag for
     /// each container.
-    #[arg(long, value_name = "VALUES", add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::set_values))]
+    #[arg(long, value_name = "VALUES", add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::set_values))]
     pub set: Vec<String>,
     #[command(flatten)]
     pub resources: ResourceFlags,

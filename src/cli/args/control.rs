@@ -11,7 +11,7 @@ use super::workload::parse;
 #[derive(Args, Clone, Debug, Default)]
 pub struct ControlArgs {
     /// One or more workloads, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
-    #[arg(value_name = "TYPE/NAME", required_unless_present = "filename", add = clap_complete::ArgValueCompleter::new(crate::commands::args::candidates::workloads))]
+    #[arg(value_name = "TYPE/NAME", required_unless_present = "filename", add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
     pub workload: Vec<String>,
     /// Select workloads from the recommendations in this file, directory or URL (- for stdin); may be repeated
     #[arg(short, long, value_name = "FILE")]

@@ -18,7 +18,7 @@ use crate::engine::preflight::PreflightDepth;
 /// more pods. Any failure rolls back every resized pod. If the values caused the failure, the revision is denied. Running
 /// the command again with the same recommendation resumes the run, from any machine.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::commands::args::examples::ROLLOUT)]
+#[command(after_help = crate::cli::args::examples::ROLLOUT)]
 pub struct RolloutArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,

@@ -1,6 +1,6 @@
 //! Everything that a command line takes from its process, like kubectl's `IOStreams` and `Factory`.
 //!
-//! [`super::run`] makes its [`Environment`] the current one of its task, so several command lines can run in one
+//! `commands::run` makes its [`Environment`] the current one of its task, so several command lines can run in one
 //! process. Commands must start tasks with `spawn` and threads with `inherit`, which pass it on.
 
 mod process;
@@ -129,7 +129,7 @@ impl Drop for AbortTasks {
 }
 
 /// Runs `work` with `environment` as the current one.
-pub(super) async fn scope<T>(environment: Arc<dyn Environment>, work: impl Future<Output = T>) -> T {
+pub(crate) async fn scope<T>(environment: Arc<dyn Environment>, work: impl Future<Output = T>) -> T {
     let guard = AbortTasks(Scope::new(environment));
     SCOPE.scope(Arc::clone(&guard.0), work).await
 }

@@ -12,8 +12,8 @@ use tokio::task::JoinHandle;
 
 use super::screen::Screen;
 use super::streams::write_stderr;
-use crate::commands::environment::signals::{SIGHUP, Signals};
-use crate::commands::environment::{self, Scope};
+use crate::cli::environment::signals::{SIGHUP, Signals};
+use crate::cli::environment::{self, Scope};
 use crate::core::base::exit::SIGTERM;
 use crate::render::term::text::sanitize;
 

@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::commands::environment;
+use crate::cli::environment;
 use crate::render::term::live::RESTORE;
 
 /// The live view's writer to stderr, which can be suspended.

@@ -6,7 +6,7 @@ use tokio::task::JoinHandle;
 
 use super::signals;
 use super::streams::{stderr_columns, write_stderr, write_stderr_verbatim};
-use crate::commands::environment::{self, Stream};
+use crate::cli::environment::{self, Stream};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::prompt::Prompt;
 

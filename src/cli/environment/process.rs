@@ -65,7 +65,7 @@ impl Environment for ProcessEnvironment {
     fn signals(&self) -> io::Result<BoxStream<'static, i32>> {
         use tokio::signal::unix::{SignalKind, signal};
 
-        use crate::commands::environment::signals::SIGHUP;
+        use crate::cli::environment::signals::SIGHUP;
         use crate::core::base::exit::SIGTERM;
         let listen = |number| {
             let mut listener = signal(SignalKind::from_raw(number))?;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::Timestamp;
 
+use crate::cli::environment;
 use crate::clock::{Clock, CorrectedClock};
-use crate::commands::environment;
 use crate::core::rollout::event::Event;
 use crate::render::{Reporter, TICK};
 

@@ -7,16 +7,16 @@ use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::Semaphore;
 
-use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
-use super::environment::{self, Scope, Stream, is_env_set};
-use super::ui::printer::{document, summary_writer};
-use super::ui::progress;
-use super::ui::screen::Screen;
-use super::ui::streams::{
+use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
+use crate::cli::environment::{self, Scope, Stream, is_env_set};
+use crate::cli::ui::printer::{document, summary_writer};
+use crate::cli::ui::progress;
+use crate::cli::ui::screen::Screen;
+use crate::cli::ui::streams::{
     notice, print, print_wrapped, stderr_columns, stderr_size, stdout_columns, warn, write_stderr,
     write_stderr_verbatim,
 };
-use super::ui::terminal::Terminal;
+use crate::cli::ui::terminal::Terminal;
 use crate::clock::{Clock, CorrectedClock};
 use crate::cluster::KubeCluster;
 use crate::cluster::client::connection::{Connection, Invocation};

@@ -8,7 +8,7 @@ use futures::stream::StreamExt as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::commands::environment;
+use crate::cli::environment;
 use crate::core::base::exit::SIGTERM;
 use crate::core::record::run::outcome::StopReason;
 use crate::engine::Shutdown;

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::io::{self, Write};
 
 use super::streams::stdout_columns;
-use crate::commands::args::global::OutputFormat;
-use crate::commands::environment;
+use crate::cli::args::global::OutputFormat;
+use crate::cli::environment;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::format::document::Document;
 use crate::render::format::jsonpath;
