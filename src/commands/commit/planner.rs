@@ -10,8 +10,6 @@ use serde_json::Value;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::operated::CustomResource;
-use super::output::CommitItem;
-use super::progress::Tally;
 use super::proposal::Proposal;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::{Session, read_concurrently};
@@ -243,19 +241,19 @@ impl Planner {
     pub(super) async fn verify_hook(
         &self,
         session: &Session,
-        item: &CommitItem,
+        workload: &WorkloadRef,
+        placement: Placement,
         planned: Edits,
         actual: Edits,
         signals: &Signals,
     ) -> CommandResult<Result<(), String>> {
-        let reading = self.sources(session, &item.recommendation.workload);
+        let reading = self.sources(session, workload);
         let Sources { own, of_operator } = signals.interruptible("interrupted", Box::pin(reading)).await??;
-        let (workload, live) = match item.placement.custom_resource.clone().zip(of_operator) {
+        let (workload, live) = match placement.custom_resource.clone().zip(of_operator) {
             Some(custom) => custom,
-            None => (item.recommendation.workload.clone(), own),
+            None => (workload.clone(), own),
         };
         let repository = self.repository.clone();
-        let placement = item.placement.clone();
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
             repository.verify_hook(&workload, &live, &placement, planned, &actual)
@@ -268,7 +266,7 @@ impl Planner {
         &self,
         session: &Session,
         expected: Vec<Recommendation>,
-        tally: Arc<Tally>,
+        on_done: impl Fn() + Send + Sync + 'static,
         signals: &Signals,
     ) -> CommandResult<Vec<Promise>> {
         let mut requests = Vec::new();
@@ -287,7 +285,7 @@ impl Planner {
         let options = PlacementOptions { allow_shared: false, ..self.options.clone() };
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            repository.render_ahead(&requests, &options, || tally.add_rendered())
+            repository.render_ahead(&requests, &options, on_done)
         };
         blocking(&self.tools, signals, work).await
     }
@@ -297,7 +295,7 @@ impl Planner {
         &self,
         session: &Session,
         promises: Vec<Promise>,
-        items: &mut [CommitItem],
+        placed: impl Iterator<Item = (&WorkloadRef, &mut Placement)>,
         signals: &Signals,
     ) -> CommandResult<bool> {
         let (repository, options) = (self.repository.clone(), self.options.clone());
@@ -309,14 +307,14 @@ impl Planner {
             return Ok(false);
         }
 
-        for item in items.iter_mut().filter(|item| item.placement.is_schema_unchecked) {
-            let reading = live_source(session, self.cluster_id.as_deref(), &item.recommendation.workload);
+        for (workload, placed) in placed.filter(|(_, placed)| placed.is_schema_unchecked) {
+            let reading = live_source(session, self.cluster_id.as_deref(), workload);
             let live = signals.interruptible("interrupted", reading).await??;
-            let (repository, placement) = (self.repository.clone(), item.placement.clone());
+            let (repository, placement) = (self.repository.clone(), placed.clone());
             let check =
                 move || repository.lock().unwrap_or_else(PoisonError::into_inner).check_schema_once(&placement, &live);
             match blocking(&self.tools, signals, check).await? {
-                SchemaCheck::Passed => item.placement.is_schema_unchecked = false,
+                SchemaCheck::Passed => placed.is_schema_unchecked = false,
                 SchemaCheck::NotChecked => {}
                 SchemaCheck::Failed => return Ok(false),
             }

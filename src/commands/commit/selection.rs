@@ -146,7 +146,8 @@ pub(super) async fn plan_edits(
     let Chooser { session, planner, signals, .. } = *chooser;
     let mut promises = Vec::new();
     let mut edits = Box::pin(plan_each(chooser, selected, proposed, tally, &mut promises)).await?;
-    if planner.confirm(session, promises, &mut edits.items, signals).await? {
+    let placed = edits.items.iter_mut().map(|item| (&item.recommendation.workload, &mut item.placement));
+    if planner.confirm(session, promises, placed, signals).await? {
         return Ok(edits);
     }
 
@@ -270,7 +271,8 @@ async fn render_ahead(
     let questions =
         workloads.iter().zip(&expected).map(|(present, values)| admission::ask(session, present, values).map(Ok));
     let planner = planner.allowing_followers(proposed.is_some());
-    let rendering = planner.render_ahead(session, expected.clone(), tally.clone(), signals);
+    let tally = tally.clone();
+    let rendering = planner.render_ahead(session, expected.clone(), move || tally.add_rendered(), signals);
     let (promises, _) = tokio::join!(rendering, signals.interruptible("interrupted", read_concurrently(questions)));
     promises
 }

@@ -205,7 +205,10 @@ impl Chooser<'_> {
     ) -> CommandResult<Result<(), String>> {
         let mut planned = change.before(&actual.keys().cloned().collect()).await;
         planned.extend(item.placement.files.clone());
-        let verdict = self.planner.verify_hook(self.session, item, planned, actual.clone(), self.signals).await?;
+        let workload = &item.recommendation.workload;
+        let placement = item.placement.clone();
+        let verdict =
+            self.planner.verify_hook(self.session, workload, placement, planned, actual.clone(), self.signals).await?;
         Ok(verdict
             .map_err(|problem| format!("a git hook has changed {}, and {problem}", changed_by_hook(item, actual))))
     }
