@@ -4,8 +4,6 @@ use std::ops::RangeInclusive;
 
 use clap::Args;
 
-use super::status::history::{WorkloadRecord, read_workload_record};
-use super::validated_values::Present;
 use crate::cli::args::formats;
 use crate::cli::args::pod::NamedPods;
 use crate::cli::args::workload::{WorkloadArg, parse};
@@ -25,6 +23,8 @@ use crate::core::status::followup::acceptance::acceptable;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
 use crate::render::status::withdrawn::{self, Liftable};
+use crate::workflows::records::{WorkloadRecord, read_workload_record};
+use crate::workflows::validated_values::Present;
 
 /// The number of hex digits that `allow` accepts as a revision: from a short prefix to the full hash.
 const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;

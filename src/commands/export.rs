@@ -6,9 +6,6 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tokio::time::timeout;
 
-use super::manifest_input::{diagnostic, read_input, require_template};
-use super::status::history::read_workload_record;
-use super::validated_values::{Present, drop_injected_sidecars};
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::args::values_path::parse_values_paths;
@@ -31,7 +28,10 @@ use crate::manifest::tree;
 use crate::manifest::workloads::WorkloadIndex;
 use crate::render::term::mode::Mode;
 use crate::source::SourceScope;
+use crate::workflows::manifest_input::{diagnostic, read_input, require_template};
 use crate::workflows::recommendations::offline_source_scope;
+use crate::workflows::records::read_workload_record;
+use crate::workflows::validated_values::{Present, drop_injected_sidecars};
 
 /// Print a recommendation as a patch or as values for your manifests
 ///

@@ -5,8 +5,6 @@ use std::fmt::Write as _;
 
 use clap::Args;
 
-use super::manifest_input::{diagnostic, read_input, require_template};
-use super::validated_values::{Present, recommendation_of};
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
@@ -23,7 +21,9 @@ use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
 use crate::source::{LoadedRecommendation, Origin, SourceError, document};
 use crate::store::Store as _;
+use crate::workflows::manifest_input::{diagnostic, read_input, require_template};
 use crate::workflows::recommendations::offline_source_scope;
+use crate::workflows::validated_values::{Present, recommendation_of};
 
 /// Write recommended values into manifests, in a pipe
 ///

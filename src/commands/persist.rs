@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 
-use super::status::not_found;
-use super::validated_values::{Present, drop_injected_sidecars};
 use crate::cli::args::formats;
 use crate::cli::args::policy::persist as persist_modes;
 use crate::cli::args::workload::{OptionalWorkloadArg, WorkloadArg};
@@ -28,6 +26,8 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::persist as persist_view;
 use crate::render::persist::{PersistView, PolicyWithRole};
 use crate::render::prompt::Prompt;
+use crate::workflows::records::not_found;
+use crate::workflows::validated_values::{Present, drop_injected_sidecars};
 
 /// Manage the admission policies that persist validated values
 ///

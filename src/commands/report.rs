@@ -3,9 +3,6 @@
 use clap::Args;
 use futures::stream::{self, StreamExt as _};
 
-use super::followup;
-use super::status::history::{WorkloadRecord, read_workload_record};
-use super::status::{list_records, none_recorded};
 use crate::cli::args::formats;
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::prices::PriceFlags;
@@ -29,6 +26,8 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::report;
 use crate::render::status::list::StatusRow;
 use crate::store::RecordOwner;
+use crate::workflows::followup;
+use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, read_workload_record};
 
 /// Write a shareable HTML report of recorded runs
 ///

@@ -2,6 +2,7 @@
 
 mod after_deploy;
 pub(crate) mod deploy_command;
+mod guard;
 mod hold_progress;
 mod preflight;
 mod selection;
@@ -30,28 +31,24 @@ use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::stderr_columns;
 use crate::cli::ui::{progress, signals};
-use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
-use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::preflight::startup::description;
-use crate::core::record::lease::{LeaseHolder, format_holder};
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::fleet::Parallel;
 use crate::core::rollout::intent::RunIntent;
 use crate::core::rollout::outcome::{Goal, Outcome};
-use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
-use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::engine::{DeployGate, RunRequest, Shutdown};
+use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{AdoptReporter, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
 use crate::render::term::mode::{OutputFlag, Progress};
 use crate::render::term::text::plural;
-use crate::store::{RecordOwner, Store as _};
 
 /// Write validated values into the pod template without replacing pods
 ///
@@ -296,19 +293,6 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
         (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
     let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
     if scope.is_empty() { workload.to_string() } else { format!("{workload} ({scope})") }
-}
-
-/// Fails if another process holds the lease. That error is more useful than the preflight refusal.
-pub(crate) async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
-    let workload = session.workload(reference).await?;
-    let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
-    let LeaseHolder::Held { identity, expired_age: None, .. } = holder else { return Ok(()) };
-    Err(CommandError::from_message(
-        ErrorKind::LeaseHeld,
-        format!("{reference} is locked by {}", format_holder(&identity)),
-    )
-    .hint(hint!["to follow it: ", command("status -w", reference)])
-    .hint(hint!["if that process has died, this command takes over within a minute: ", command("resume", reference)]))
 }
 
 fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], not_held: Vec<String>) -> Prompt {

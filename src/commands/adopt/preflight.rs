@@ -4,7 +4,7 @@ use futures::stream::{StreamExt as _, iter};
 
 use super::after_deploy::Expected;
 use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_held};
-use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, fail_if_locked, label};
+use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::ui::progress;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -13,6 +13,7 @@ use crate::core::rollout::adopt::{Adoptable, preflight};
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
+use crate::workflows::records::fail_if_locked;
 
 /// The selected workloads after their preflight.
 #[derive(Default)]

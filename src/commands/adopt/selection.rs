@@ -6,6 +6,7 @@ use futures::stream::{StreamExt as _, iter};
 use tokio::sync::{Mutex, OnceCell};
 
 use super::after_deploy::Expected;
+use super::guard::check_deploy;
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::recommendation::{SourceArgs, file_flags};
@@ -14,14 +15,13 @@ use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::warn;
 use crate::commands::branch::{BranchReader, merge};
-use crate::commands::commit::guard::check_deploy;
-use crate::commands::commit::planner::read_sources_ahead;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
+use crate::workflows::live_source::read_sources_ahead;
 
 #[derive(Default)]
 pub(super) struct Selection<'a> {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::commit::proposal::Proposal;
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
@@ -12,6 +11,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::git_commits::RemoteBranch;
 use crate::repository::git_history::LogEntry;
+use crate::workflows::proposal::Proposal;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Deployed {

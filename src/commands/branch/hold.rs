@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
-use crate::commands::validated_values::Present;
 use crate::core::review::{Decision, Gate, HoldObstacle, Review};
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::adopt::{Adoptable, never_held};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::CommandResult;
+use crate::workflows::validated_values::Present;
 
 pub(super) async fn obstacle(
     session: &Session,

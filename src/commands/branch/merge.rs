@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
-use super::{Survey, records_in, workloads_in};
+use super::{Survey, records_in};
 use crate::cli::args::git::GitArgs;
 use crate::cli::session::Session;
 use crate::core::model::resources::ContainerResources;
@@ -13,6 +13,7 @@ use crate::core::record::journal::Run;
 use crate::core::review::{Action, Gate, Passage};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
+use crate::workflows::live_source::workloads_in;
 
 /// A merge that may go ahead.
 pub(crate) struct Merge {

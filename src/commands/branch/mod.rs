@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::Survey;
-use super::commit::planner::tools_for;
 use crate::cli::args::git::GitArgs;
 use crate::cli::session::Session;
 use crate::core::model::workload::WorkloadRef;
@@ -23,6 +22,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::repository::Tools;
 use crate::repository::git::Git;
 use crate::store::Store as _;
+use crate::workflows::renderers::tools_for;
 
 /// The most files or fields that a message lists.
 const MAX_NAMES: usize = 3;
@@ -37,11 +37,6 @@ impl GitArgs {
         let reader = BranchReader::open(session, &git, tools).await?;
         Ok((git, reader))
     }
-}
-
-/// The workloads that have a pod template in the namespace.
-pub(crate) async fn workloads_in(session: &Session, namespace: &str) -> CommandResult<Vec<WorkloadRef>> {
-    session.list_workloads(Some(namespace), "").await
 }
 
 /// The records of the selected namespace. Names those that cannot be read: a plan works without them.

@@ -3,17 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Survey;
 use super::survey::{Touched, combined};
-use super::{Survey, workloads_in};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::args::workload::parse_all;
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::print;
-use crate::commands::adopt::fail_if_locked;
 use crate::commands::pipeline::Target;
 use crate::commands::plan;
-use crate::commands::validated_values::recommendation_of;
 use crate::core::preflight::RunSpec;
 use crate::core::record::journal::GIT_ORIGIN;
 use crate::core::record::run::policy::PolicyPatch;
@@ -22,6 +20,9 @@ use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::pull_request::plan::markdown;
 use crate::render::review::BranchReview;
+use crate::workflows::live_source::workloads_in;
+use crate::workflows::records::fail_if_locked;
+use crate::workflows::validated_values::recommendation_of;
 
 /// The digits of a commit's ID in a run's origin.
 const SHORT_ID: usize = 10;

@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{BranchReader, Reading, Survey};
 use crate::cli::args::git::GitArgs;
 use crate::cli::session::Session;
-use crate::commands::commit::planner::read_sources_ahead;
-use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
@@ -16,6 +14,8 @@ use crate::render::commit_message::reasons_in;
 use crate::render::review::{BranchReview, BranchRun};
 use crate::repository::git::Git;
 use crate::store::{ListedRecord, Store as _};
+use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::validated_values::Present;
 
 #[derive(Default)]
 pub(crate) struct Cuts {

@@ -15,8 +15,6 @@ use crate::cli::ui::signals;
 use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
-use crate::commands::commit::planner::read_sources_ahead;
-use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
@@ -30,6 +28,8 @@ use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
 use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
+use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::validated_values::Present;
 
 /// The kinds of `workloads_in`.
 const SURVEYED_KINDS: [WorkloadKind; 4] =

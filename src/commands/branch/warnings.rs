@@ -6,7 +6,6 @@ use std::fmt;
 use super::survey::Touched;
 use super::{MAX_NAMES, Survey, records_in};
 use crate::cli::session::Session;
-use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::command;
@@ -14,6 +13,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
+use crate::workflows::validated_values::Present;
 
 /// The most files that a warning lists as not checked. JSON has all.
 const MAX_UNCHECKED: usize = 10;

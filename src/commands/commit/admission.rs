@@ -3,10 +3,10 @@
 use super::choice::Chooser;
 use super::output::CommitItem;
 use crate::cli::session::Session;
-use crate::commands::validated_values::Present;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::error::{CommandError, CommandResult};
+use crate::workflows::validated_values::Present;
 
 /// Warns about values to which admission objects. `--strict` refuses to write them.
 pub(super) async fn check(chooser: &Chooser<'_>, present: &Present, item: CommitItem) -> CommandResult<CommitItem> {

@@ -5,14 +5,14 @@ use jiff::Timestamp;
 
 use super::choice::Chooser;
 use super::output::CommitItem;
-use super::proposal::Proposal;
-use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_values, restrict_to_keys};
 use crate::core::record::journal::{RunStarted, RunSummary};
 use crate::core::record::standing::source_history::{SourceChange, SourceHistory};
 use crate::core::record::standing::{Restored, foreign_values};
 use crate::error::CommandResult;
 use crate::render::commit_message::{run_marker, undo_marker};
+use crate::workflows::proposal::Proposal;
+use crate::workflows::validated_values::Present;
 
 /// The most commits that are read for a workload. Each takes two renders.
 const MAX_COMMITS: usize = 25;

@@ -2,15 +2,11 @@
 
 mod admission;
 mod choice;
-pub(super) mod guard;
 mod history;
 mod next_steps;
-pub(super) mod operated;
 mod output;
 mod overwrite;
-pub(super) mod planner;
 mod progress;
-pub(super) mod proposal;
 mod refusal;
 mod review;
 mod selection;
@@ -28,12 +24,10 @@ use clap::{Args, ValueHint};
 use self::choice::Chooser;
 use self::next_steps::{Checkout, Committed};
 use self::output::{CommitItem, Refused};
-use self::planner::{Planner, tools_for};
 use self::progress::Tally;
 use self::review::Proposed;
 use self::selection::{Edits, Selection, plan_edits, select, select_proposed};
 use super::branch::BranchReader;
-use super::status::none_recorded;
 use crate::cli::args::formats;
 use crate::cli::args::values_path::parse_values_paths;
 use crate::cli::args::workload::parse_all;
@@ -49,6 +43,9 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
 use crate::repository::git::Git;
 use crate::repository::{PlacementOptions, Tools};
+use crate::workflows::planner::Planner;
+use crate::workflows::records::none_recorded;
+use crate::workflows::renderers::tools_for;
 
 /// Commit values to a git repository, one commit per workload
 ///

@@ -2,13 +2,13 @@
 
 use super::CommitArgs;
 use super::output::CommitItem;
-use super::planner::Refusal;
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::error::CommandError;
 use crate::render::term::text::shell_quote;
 use crate::repository::PlacementOptions;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
+use crate::workflows::planner::Refusal;
 
 /// The most sources that are offered.
 const MAX_SOURCES: usize = 16;

@@ -5,11 +5,9 @@ use std::collections::BTreeSet;
 
 use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
-use super::proposal::{Proposal, file_name};
 use super::shared::Fitted;
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
-use crate::commands::validated_values::Present;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
@@ -20,6 +18,8 @@ use crate::manifest::inject::InjectedChange;
 use crate::render::commit_message::Review;
 use crate::repository::git::Git;
 use crate::source::LoadedRecommendation;
+use crate::workflows::proposal::{Proposal, file_name};
+use crate::workflows::validated_values::Present;
 
 /// The recommendations of `-f`, and the earlier proposals of the checkout in their namespaces.
 pub(super) struct Proposed {

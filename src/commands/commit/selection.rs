@@ -6,16 +6,12 @@ use futures::FutureExt as _;
 
 use super::choice::{Choice, Chooser};
 use super::output::{CommitItem, Refused};
-use super::planner::read_sources_ahead;
 use super::progress::Tally;
 use super::review::Proposed;
 use super::{CommitArgs, admission, refusal};
 use crate::cli::args::workload::parse_all;
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::{warn, write_stderr};
-use crate::commands::status::history::read_workload_record;
-use crate::commands::status::list_records;
-use crate::commands::validated_values::{Present, recommendation_of};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::safety::unhealthy_refusal;
 use crate::core::record::evidence::recheck;
@@ -26,6 +22,9 @@ use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::{Placement, Promise, Repository};
+use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::records::{list_records, read_workload_record};
+use crate::workflows::validated_values::{Present, recommendation_of};
 
 /// The most workloads whose renders and Helm releases are in memory at once.
 const RENDERED_AHEAD: usize = 128;

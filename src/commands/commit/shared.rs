@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use super::choice::{Choice, Chooser};
 use super::review::Proposed;
 use crate::cli::ui::streams::write_stderr;
-use crate::commands::validated_values::Present;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, Resources, format_values};
 use crate::core::model::shared_block::highest;
@@ -15,6 +14,7 @@ use crate::core::record::standing::ProposalVerdict;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::error::{PlacementError, SharedBlock, Sharer};
+use crate::workflows::validated_values::Present;
 
 /// The most sharers that a message names.
 const MAX_NAMES: usize = 3;

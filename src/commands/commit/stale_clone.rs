@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use super::choice::{Choice, Chooser, evidence};
-use crate::commands::validated_values::Present;
 use crate::core::model::resources::{format_values, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::review::Retraction;
@@ -12,6 +11,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::undo_marker;
 use crate::render::term::text::shell_quote;
 use crate::repository::git_commits::RemoteBranch;
+use crate::workflows::validated_values::Present;
 
 impl Chooser<'_> {
     pub(super) async fn require_current_clone(&self, present: &Present) -> CommandResult<()> {

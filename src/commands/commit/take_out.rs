@@ -7,12 +7,9 @@
 
 use super::choice::{Choice, Chooser, evidence};
 use super::history::History;
-use super::planner::Planner;
-use super::proposal::{Proposal, file_name};
 use super::review::Proposed;
 use crate::commands::branch::Reading;
 use crate::commands::branch::reader::BranchSource;
-use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::standing::{ProposalVerdict, Standing};
@@ -21,6 +18,9 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
 use crate::repository::TakeOut;
 use crate::repository::files::is_yaml;
+use crate::workflows::planner::Planner;
+use crate::workflows::proposal::{Proposal, file_name};
+use crate::workflows::validated_values::Present;
 
 /// What git may not keep for one workload.
 #[derive(Default)]

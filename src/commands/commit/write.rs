@@ -2,7 +2,6 @@
 
 use super::choice::Chooser;
 use super::output::CommitItem;
-use super::planner::interrupted;
 use super::selection::workload_label;
 use crate::cli::ui::streams::{warn, write_stderr};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -11,6 +10,7 @@ use crate::render::term::text::{plural, sanitize, shell_quote};
 use crate::repository::Repository;
 use crate::repository::files::Edits;
 use crate::repository::git_change::PendingChange;
+use crate::workflows::renderers::interrupted;
 
 /// The file in the git directory that has the message for the edits of `--no-commit`.
 const MESSAGE_FILE: &str = "KAPR_MSG";

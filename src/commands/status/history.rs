@@ -5,22 +5,17 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use super::{list_records, none_recorded, not_found};
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
 use crate::cli::args::workload::OptionalWorkloadArg;
 use crate::cli::session::{Session, show};
 use crate::cli::ui::streams::{warn, write_stderr};
 use crate::clock::Clock;
-use crate::core::model::workload::WorkloadRef;
-use crate::core::record::journal::Record;
-use crate::core::record::lease::LeaseHolder;
 use crate::core::status::history::history_entries;
-use crate::engine::lease_holder;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
 use crate::render::status::list::StatusRow;
-use crate::store::{RecordOwner, Store, Version};
+use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, read_workload_record};
 
 /// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
 ///
@@ -99,28 +94,4 @@ async fn list_all_runs(session: &Session) -> CommandResult {
         session.output.apply_no_headers(history::table_of_all(&runs, wide, columns, now))
     };
     show(session, || history::json_of_all(context, &runs, &records), table)
-}
-
-/// The record and lease holder of a workload. The record can outlive a deleted workload.
-pub(crate) struct WorkloadRecord {
-    pub record: Record,
-    pub holder: LeaseHolder,
-}
-
-/// Reads the record, with a notice if its workload was deleted. Fails if neither exists.
-pub(crate) async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
-    let Some(workload) = session.find_workload(reference).await? else {
-        let records = session.store.list(Some(&reference.namespace)).await?;
-        let orphaned = records.into_iter().find(|(owner, _)| owner.workload == *reference);
-        let Some((_, stored)) = orphaned else { return Err(not_found(session, reference).await) };
-        write_stderr(&format!("{reference} was deleted; showing its remaining record\n"));
-        return Ok(WorkloadRecord { record: stored?.record, holder: LeaseHolder::Vacant });
-    };
-    let owner = RecordOwner::of(&workload);
-    let stored = session.store.read(&owner).await?;
-    if matches!(stored.version, Version::Foreign { .. }) {
-        write_stderr(&format!("ignoring the record of an earlier {reference} that was deleted\n"));
-    }
-    let holder = lease_holder(session.store.read_lease(&owner).await, session.clock.now());
-    Ok(WorkloadRecord { record: stored.record, holder })
 }

@@ -7,8 +7,8 @@ use jiff::Timestamp;
 
 use super::contexts::{combined_exit, warn_failed};
 use super::{
-    StatusArgs, detached, evictions, list_records, name_line, read_present, record_only_warning, table,
-    table_or_notice, verify, with_verdicts,
+    StatusArgs, detached, evictions, name_line, read_present, record_only_warning, table, table_or_notice, verify,
+    with_verdicts,
 };
 use crate::cli::args::formats;
 use crate::cli::args::global::OutputFormat;
@@ -20,7 +20,6 @@ use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::discovery::namespace_exists;
 use crate::cluster::resources::inventory::{Inventory, ListedWorkload};
-use crate::commands::followup;
 use crate::core::base::exit::Exit;
 use crate::core::eviction::pending::PendingEviction;
 use crate::core::model::suggestion::{command, hint};
@@ -34,6 +33,8 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::followup::Row;
 use crate::render::status::list::{self, StatusRow};
 use crate::render::status::overview::Overview;
+use crate::workflows::followup;
+use crate::workflows::records::list_records;
 
 #[derive(Default)]
 struct Listing {

@@ -10,11 +10,9 @@ pub(crate) mod watch;
 use std::collections::BTreeSet;
 
 use clap::Args;
-use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
 use jiff::Timestamp;
 
-use super::followup;
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
 use crate::cli::args::global::OutputFormat;
@@ -36,16 +34,18 @@ use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::undo::Undo;
 use crate::core::status::followup::{FollowUp, Purpose};
 use crate::core::status::{Status, next_subcommands, scheduled_check_exit};
+use crate::engine::StatusReader;
 use crate::engine::final_check::read_cached;
-use crate::engine::{StatusReader, lease_holder};
-use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::error::{CommandError, CommandResult};
 use crate::render::followup as verdicts;
 use crate::render::followup::Row;
 use crate::render::status::list::StatusRow;
 use crate::render::status::workload::{self, StatusView};
 use crate::render::status::{json, list as runs};
 use crate::render::term::text::plural;
-use crate::store::{KubeStore, RecordOwner, Store, StoreError};
+use crate::store::{KubeStore, RecordOwner};
+use crate::workflows::followup;
+use crate::workflows::records::{new_row, none_recorded, not_found};
 
 /// Show what workloads use, what is wrong with them, and their runs
 ///
@@ -143,16 +143,6 @@ fn reader(session: &Session) -> StatusReader<'_, KubeStore> {
     }
 }
 
-/// The error for a missing workload. Reads it again, because `Session::workload` builds that error.
-pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
-    match session.workload(reference).await {
-        Err(error) => error,
-        Ok(_) => {
-            CommandError::from_message(ErrorKind::Unexpected, format!("{reference} was just recreated; try again"))
-        }
-    }
-}
-
 /// Prints the status in the requested format.
 fn print_status(
     args: &StatusArgs,
@@ -236,23 +226,8 @@ async fn verify(args: &StatusArgs, session: &Session, rows: &mut Vec<StatusRow>)
     Ok(())
 }
 
-fn new_row(
-    RecordOwner { workload, uid }: RecordOwner,
-    record: Result<Record, String>,
-    holder: LeaseHolder,
-) -> StatusRow {
-    StatusRow { context: None, workload, uid, record, holder, subcommands: None, final_check: None, follow_up: None }
-}
-
 fn owner_of(row: &StatusRow) -> RecordOwner {
     RecordOwner { workload: row.workload.clone(), uid: row.uid.clone() }
-}
-
-/// The message for an empty list.
-pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
-    let scope =
-        if all_namespaces { String::new() } else { format!(" in namespace {:?}", session.connection.namespace) };
-    format!("no runs are recorded{scope}")
 }
 
 fn table_or_notice(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {
@@ -267,26 +242,6 @@ fn table_or_notice(session: &Session, rows: &[StatusRow], all_namespaces: bool) 
 fn table(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {
     let wide = session.output.output.name() == "wide";
     session.output.apply_no_headers(runs::table(rows, all_namespaces, wide, stdout_columns(), session.clock.now()))
-}
-
-/// A row for every record. The lease holder is read only for records with an unfinished run.
-pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> CommandResult<Vec<StatusRow>> {
-    let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
-    let records = session.store.list(namespace).await?;
-    let rows = records.into_iter().map(|(owner, stored)| async move {
-        let is_active = stored.as_ref().is_ok_and(|stored| stored.record.active().is_some());
-        let lease = if is_active { session.store.read_lease(&owner).await } else { Ok(None) };
-        let holder = lease_holder(lease, session.clock.now());
-        let record = match stored {
-            Ok(stored) => Ok(stored.record),
-            Err(StoreError::Unreadable { reason, .. }) => Err(reason),
-            Err(error) => Err(error.to_string()),
-        };
-        new_row(owner, record, holder)
-    });
-    let mut rows = join_all(rows).await;
-    rows.sort_by(|a, b| a.workload.cmp(&b.workload));
-    Ok(rows)
 }
 
 /// Compares each row that has a run with its workload and pods. Those that the inventory lacks are read.

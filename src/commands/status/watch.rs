@@ -146,7 +146,7 @@ async fn print_changed_records(session: &Session, all_namespaces: bool) -> Comma
             rechecked_at = Instant::now();
         }
         let needs_header = printed.is_empty();
-        let mut rows = super::list_records(session, all_namespaces).await?;
+        let mut rows = crate::workflows::records::list_records(session, all_namespaces).await?;
         retain_changed(&mut rows, &mut recorded);
         super::read_present(session, &mut rows, None).await;
         retain_changed(&mut rows, &mut printed);
@@ -154,7 +154,7 @@ async fn print_changed_records(session: &Session, all_namespaces: bool) -> Comma
         if !rows.is_empty() {
             print(&format_rows(session, &rows, all_namespaces, needs_header)?)?;
         } else if is_first_list {
-            let none_recorded = super::none_recorded(session, all_namespaces);
+            let none_recorded = crate::workflows::records::none_recorded(session, all_namespaces);
             write_stderr(&format!("{none_recorded}; waiting for one (Ctrl-C to stop)\n"));
         }
         is_first_list = false;

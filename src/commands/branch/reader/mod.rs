@@ -15,7 +15,6 @@ use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
 use crate::cli::ui::signals;
 use crate::cluster::gitops;
-use crate::commands::commit::planner::{blocking, live_source};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::values::{BranchValues, UpstreamValues};
@@ -28,6 +27,8 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
 use crate::repository::{PlacementOptions, Renderer, Tools};
+use crate::workflows::live_source::live_source;
+use crate::workflows::renderers::blocking;
 
 pub(crate) struct BranchReader {
     session: Session,

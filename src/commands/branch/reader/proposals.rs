@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::commands::branch::deployed::Deployed;
-use crate::commands::commit::proposal::Proposal;
 use crate::core::model::resources::ContainerResources;
 use crate::repository::committed::SourceQuery;
+use crate::workflows::proposal::Proposal;
 
 pub(super) struct Proposals {
     /// Oldest first, up to the first other commit that changes the workload's files.

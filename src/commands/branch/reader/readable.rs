@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::BranchReader;
-use crate::commands::branch::workloads_in;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::committed::SourceQuery;
 use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
+use crate::workflows::live_source::workloads_in;
 
 impl BranchReader {
     /// Why the workload, or another one of its release, would be unreadable.

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use super::CommitArgs;
 use super::output::CommitItem;
 use crate::cli::args::recommendation::SourceArgs;
-use crate::commands::validated_values::Present;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::{Program, Suggestion, from_git};
 use crate::core::model::workload::WorkloadRef;
@@ -19,6 +18,7 @@ use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::forge::can_be_github;
 use crate::repository::git::Git;
 use crate::repository::git_commits::USUAL_DEFAULT_BRANCHES;
+use crate::workflows::validated_values::Present;
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
 pub(super) struct Checkout {

@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use futures::FutureExt as _;
 use serde_json::{Value, json};
 
-use super::planner::with_owners;
 use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::ClusterError;
 use crate::cluster::resources::operators::{TopOwner, pod_groups, top_owner};
 use crate::cluster::resources::other_pods::cron_jobs;
-use crate::commands::branch::workloads_in;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;
 use crate::repository::live::LiveSource;
 use crate::repository::operated::Operated;
+use crate::workflows::live_source::{with_owners, workloads_in};
 
 /// A custom resource with its live workloads.
 pub(crate) struct CustomResource {
@@ -71,7 +70,7 @@ impl CustomResource {
     }
 
     /// Whether it configures this live workload.
-    pub(super) fn has(&self, workload: &Value) -> bool {
+    pub(crate) fn has(&self, workload: &Value) -> bool {
         let identity = |one: &Value| [one["kind"].clone(), one["metadata"]["name"].clone()];
         self.workloads.iter().any(|own| identity(own) == identity(workload))
     }
@@ -95,7 +94,7 @@ impl CustomResource {
         changes.filter(|change| change.before != change.after).reduce(RequestsChange::plus)
     }
 
-    pub(super) fn operating(&self, workload: Value) -> Operated {
+    pub(crate) fn operating(&self, workload: Value) -> Operated {
         Operated { owner: self.owner.reference.clone(), workload, workloads: self.workloads.clone() }
     }
 }

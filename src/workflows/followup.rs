@@ -18,7 +18,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::store::RecordOwner;
 
 /// Refuses flags that would have no effect.
-pub(super) fn validate(verify: bool, prometheus: &PrometheusFlags) -> CommandResult<()> {
+pub(crate) fn validate(verify: bool, prometheus: &PrometheusFlags) -> CommandResult<()> {
     if !verify && prometheus.source().is_some() {
         return Err(CommandError::usage("the Prometheus flags have no effect without --verify").hint("add --verify"));
     }
@@ -26,7 +26,7 @@ pub(super) fn validate(verify: bool, prometheus: &PrometheusFlags) -> CommandRes
 }
 
 /// The workloads whose revisions show a recent cut. That of a run may be among them.
-pub(super) async fn cut_workloads(session: &Session, all_namespaces: bool) -> CommandResult<Vec<RecordOwner>> {
+pub(crate) async fn cut_workloads(session: &Session, all_namespaces: bool) -> CommandResult<Vec<RecordOwner>> {
     let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
     let mut all = Vec::new();
     for listed in releases::list(&session.connection.read, namespace).await {
@@ -45,7 +45,7 @@ pub(super) async fn cut_workloads(session: &Session, all_namespaces: bool) -> Co
 }
 
 /// One result for each of `records`. A workload that cannot be read is an error, because it may have regressed.
-pub(super) async fn read(
+pub(crate) async fn read(
     session: &Session,
     prometheus: &PrometheusFlags,
     records: &[(RecordOwner, &Record)],

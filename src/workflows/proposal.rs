@@ -36,7 +36,7 @@ pub(crate) struct Proposal {
 }
 
 /// The last two parts of the path of a recommendation file.
-pub(super) fn file_name(loaded: &LoadedRecommendation) -> String {
+pub(crate) fn file_name(loaded: &LoadedRecommendation) -> String {
     let parts =
         loaded.origin.source.split(['/', '\\']).filter(|part| !["", ".", ".."].contains(part)).collect::<Vec<_>>();
     parts[parts.len().saturating_sub(2)..].join("/")
@@ -44,19 +44,19 @@ pub(super) fn file_name(loaded: &LoadedRecommendation) -> String {
 
 impl Proposal {
     /// The proposal that a commit of this recommendation makes. It stands in for commits that the history does not show.
-    pub(super) fn of(loaded: &LoadedRecommendation) -> Self {
+    pub(crate) fn of(loaded: &LoadedRecommendation) -> Self {
         let (workload, values) = (loaded.recommendation.workload.clone(), loaded.recommendation.containers().clone());
         let (commit, uid, replaced) = ("HEAD".to_owned(), String::new(), ContainerResources::new());
         Self { commit, workload, values, replaced, uid, from: file_name(loaded), file: None }
     }
 
     /// Its `--file`, which is the source only of the workload that it was made for.
-    pub(super) fn file_for(&self, workload: &WorkloadView) -> Option<String> {
+    pub(crate) fn file_for(&self, workload: &WorkloadView) -> Option<String> {
         self.file.clone().filter(|_| self.uid == workload.uid)
     }
 
     /// Those of the commits in `range`, newest first.
-    pub(super) async fn all(git: &Git, range: &str) -> Result<Vec<Self>, GitError> {
+    pub(crate) async fn all(git: &Git, range: &str) -> Result<Vec<Self>, GitError> {
         let messages = git.messages(range, WORKLOAD, &[]).await?;
         Ok(messages.iter().flat_map(|(commit, message)| Self::in_message(commit, message)).collect())
     }
@@ -82,7 +82,7 @@ impl Proposal {
         lines.chunk_by(|_, next| !next.starts_with(WORKLOAD)).rev().filter_map(read).collect()
     }
 
-    pub(super) fn trailers(&self) -> String {
+    pub(crate) fn trailers(&self) -> String {
         let mut text = format!("{WORKLOAD}{}/{}\n", self.workload.namespace, self.workload);
         let kind = self.workload.kind;
         if kind.is_custom() {
@@ -112,15 +112,15 @@ mod tests {
 
     #[test]
     fn a_proposal_of_version_0_4_is_read_whole() {
-        let message = include_str!("../../../tests/fixtures/0.4.0/proposed.txt");
+        let message = include_str!("../../tests/fixtures/0.4.0/proposed.txt");
         let proposal = Proposal::in_message("0a1b", message).remove(0);
         assert_eq!(proposal.values, containers(&[("app", "requests.cpu=50m,requests.memory=72Mi")]));
         assert!(message.ends_with(&proposal.trailers()), "{proposal:?}");
     }
 
     #[rstest::rstest]
-    #[case(include_str!("../../../tests/fixtures/0.5.0/proposed.txt"))]
-    #[case(include_str!("../../../tests/fixtures/0.6.0/proposed.txt"))]
+    #[case(include_str!("../../tests/fixtures/0.5.0/proposed.txt"))]
+    #[case(include_str!("../../tests/fixtures/0.6.0/proposed.txt"))]
     fn a_proposal_of_version_0_5_or_0_6_is_read_whole(#[case] message: &str) {
         let proposal = Proposal::in_message("0a1b", message).remove(0);
         assert_eq!(proposal.values, containers(&[("app", "requests.cpu=40m")]));

@@ -1,32 +1,29 @@
-//! The planning phase of `commit`: reads each workload's owner from the cluster, then searches for the edit on a
-//! blocking thread. Also the helpers that let a signal interrupt `commit`.
+//! Plans an edit: reads the workload's owner from the cluster, then searches the repository on a blocking thread.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use futures::TryFutureExt as _;
-use serde_json::Value;
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::operated::CustomResource;
-use super::proposal::Proposal;
 use crate::cli::environment::signals::Signals;
-use crate::cli::session::{Session, read_concurrently};
-use crate::cluster::{discovery, gitops};
+use crate::cli::session::Session;
+use crate::cluster::gitops;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::error::{CommandError, CommandResult};
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
-use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
+use crate::repository::live::LiveSource;
 use crate::repository::{
-    Advice, Capabilities, Placement, PlacementOptions, Promise, Renderer, Repository, Request, SchemaCheck, TakeOut,
-    Tools,
+    Advice, Placement, PlacementOptions, Promise, Renderer, Repository, Request, SchemaCheck, TakeOut, Tools,
 };
+use crate::workflows::live_source::live_source;
+use crate::workflows::operated::CustomResource;
+use crate::workflows::proposal::Proposal;
+use crate::workflows::renderers::blocking;
 
 /// By namespace.
 type CustomResources = BTreeMap<String, Vec<CustomResource>>;
@@ -53,39 +50,6 @@ struct Sources {
 pub(crate) struct Refusal {
     pub error: PlacementError,
     pub advice: Advice,
-}
-
-pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
-    CommandError::from_message(ErrorKind::from_signal(signal), message)
-}
-
-/// The renderers, with what charts may ask about the session's cluster.
-pub(crate) async fn tools_for(session: &Session) -> Tools {
-    let api_versions = discovery::api_versions(&session.connection.read).await.unwrap_or_else(|error| {
-        session.warn(&[format!("charts are rendered without the cluster's API versions: {error}")]);
-        BTreeSet::new()
-    });
-    let capabilities = Capabilities { kube_version: Some(session.version.git_version.clone()), api_versions };
-    Tools { capabilities: Arc::new(capabilities), ..Tools::default() }
-}
-
-/// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.
-pub(crate) async fn blocking<T: Send + 'static>(
-    tools: &Tools,
-    signals: &Signals,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> CommandResult<T> {
-    let mut task = tokio::task::spawn_blocking(work);
-    tokio::select! {
-        // Ctrl-C also kills the renderer, which must not count as a failed render.
-        biased;
-        signal = signals.first() => {
-            tools.cancelled.store(true, Ordering::Relaxed);
-            drop(task.await);
-            Err(interrupted(signal, "interrupted while rendering"))
-        }
-        result = &mut task => result.map_err(|error| CommandError::new(ErrorKind::Unexpected, error)),
-    }
 }
 
 impl Planner {
@@ -115,38 +79,38 @@ impl Planner {
         })
     }
 
-    pub(super) const fn options(&self) -> &PlacementOptions {
+    pub(crate) const fn options(&self) -> &PlacementOptions {
         &self.options
     }
 
     /// A planner for the same repository, as if `--file` had named this path.
-    pub(super) fn with_file(&self, file: Option<String>) -> Self {
+    pub(crate) fn with_file(&self, file: Option<String>) -> Self {
         let file = file.filter(|_| self.options.values_file.is_none());
         Self { options: PlacementOptions { file, ..self.options.clone() }, ..self.clone() }
     }
 
     /// For values that no pod has yet, so that no pod was to be kept.
-    pub(super) fn allowing_followers(&self, allow_followers: bool) -> Self {
+    pub(crate) fn allowing_followers(&self, allow_followers: bool) -> Self {
         Self { options: PlacementOptions { allow_followers, ..self.options.clone() }, ..self.clone() }
     }
 
     /// For the values of `-f`. Those of a run stay with the workload that was resized.
-    pub(super) fn following_operators(self) -> Self {
+    pub(crate) fn following_operators(self) -> Self {
         Self { custom_resources: Some(Arc::default()), ..self }
     }
 
     /// A planner whose edits may also change these containers, and with `allow_shared` any others.
-    pub(super) fn sharing(&self, sharers: BTreeSet<Sharer>, allow_shared: bool) -> Self {
+    pub(crate) fn sharing(&self, sharers: BTreeSet<Sharer>, allow_shared: bool) -> Self {
         Self { options: PlacementOptions { allow_shared, sharers, ..self.options.clone() }, ..self.clone() }
     }
 
-    pub(super) fn with_take_out(&self, take_out: Option<TakeOut>) -> Self {
+    pub(crate) fn with_take_out(&self, take_out: Option<TakeOut>) -> Self {
         Self { options: PlacementOptions { take_out, ..self.options.clone() }, ..self.clone() }
     }
 
     /// Those of a proposal's `values` that the workload's source in the last commit still has. `None` if the source cannot
     /// be read, or has uncommitted changes.
-    pub(super) async fn still_in_git(
+    pub(crate) async fn still_in_git(
         &self,
         session: &Session,
         (proposal, live): (&Proposal, &WorkloadView),
@@ -238,7 +202,7 @@ impl Planner {
     }
 
     /// See [`Repository::verify_hook`]. The outer error ends the command.
-    pub(super) async fn verify_hook(
+    pub(crate) async fn verify_hook(
         &self,
         session: &Session,
         workload: &WorkloadRef,
@@ -262,7 +226,7 @@ impl Planner {
     }
 
     /// See [`Repository::render_ahead`].
-    pub(super) async fn render_ahead(
+    pub(crate) async fn render_ahead(
         &self,
         session: &Session,
         expected: Vec<Recommendation>,
@@ -291,7 +255,7 @@ impl Planner {
     }
 
     /// Checks the result of all edits where the single ones took a shortcut, and returns whether it passes.
-    pub(super) async fn confirm(
+    pub(crate) async fn confirm(
         &self,
         session: &Session,
         promises: Vec<Promise>,
@@ -321,67 +285,4 @@ impl Planner {
         }
         Ok(true)
     }
-}
-
-/// Reads the workload, its GitOps owner, and the installed Helm release. For a Flux `HelmRelease`, also reads the
-/// owner that deploys it.
-pub(crate) async fn live_source(
-    session: &Session,
-    cluster_id: Option<&str>,
-    workload: &WorkloadRef,
-) -> CommandResult<LiveSource> {
-    let text = session.cluster.manifest(workload).await?.unwrap_or_default();
-    Ok(with_owners(session, cluster_id, serde_json::from_str(&text).unwrap_or_default()).await)
-}
-
-/// Fills a snapshot with what [`live_source`] reads. That reports a failure later.
-pub(crate) async fn read_sources_ahead(session: &Session, workloads: impl IntoIterator<Item = &WorkloadRef>) {
-    let reads = workloads.into_iter().map(|workload| live_source(session, None, workload).map_ok(drop));
-    let _ = read_concurrently(reads).await;
-}
-
-pub(super) async fn with_owners(session: &Session, cluster_id: Option<&str>, object: Value) -> LiveSource {
-    let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-    // If the cluster ID is not readable, the workload's UID also tells clusters apart.
-    let cluster = cluster_id.map_or(workload_uid, str::to_owned);
-    let context = session.connection.context.clone();
-    let mut live = LiveSource { workload: object, cluster, context, ..LiveSource::default() };
-    let owner = live.owner();
-    if let Some(owner) = &owner {
-        live.owners.extend(owner_object(session, owner).await);
-        let parent =
-            live.owners.first().filter(|_| owner.kind == OwnerKind::HelmRelease).and_then(GitOpsOwner::owner_of);
-        if let Some(parent) = parent {
-            live.owners.extend(owner_object(session, &parent).await);
-        }
-    }
-    // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
-    let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
-    let flux_helm_release = owner.as_ref().filter(|owner| owner.kind == OwnerKind::HelmRelease);
-    let owner_namespace = flux_helm_release.and_then(|owner| owner.namespace.as_deref());
-    let namespace = storage_namespace.or(owner_namespace).or(live.release_namespace());
-    // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
-    let may_be_helm = owner.is_none() || flux_helm_release.is_some();
-    if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| may_be_helm) {
-        live.release = gitops::helm_release(&session.connection, namespace, name).await;
-    }
-    if live.release.is_some() && owner.is_none() {
-        live.release_names = session.cluster.release_names(&session.connection).await;
-    }
-    live
-}
-
-async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {
-    for version in owner.kind.versions() {
-        let gvk = [owner.kind.group(), version, owner.kind.kind()];
-        match gitops::get_custom_resource(&session.connection, gvk, owner.namespace.as_deref(), &owner.name).await {
-            Ok(None) => {}
-            Ok(found) => return found,
-            Err(error) => {
-                session.warn_once(format!("only the repository shows what {owner} deploys: {error}"));
-                break;
-            }
-        }
-    }
-    None
 }

@@ -6,13 +6,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::planner::{Planner, tools_for};
-use super::proposal::Proposal;
 use crate::cli::session::Session;
 use crate::cli::ui::signals;
 use crate::cli::ui::streams::warn;
-use crate::commands::branch::{BranchReader, Survey, workloads_in};
-use crate::commands::validated_values::Present;
+use crate::commands::branch::{BranchReader, Survey};
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{Suggestion, hint};
@@ -25,6 +22,11 @@ use crate::repository::git::{Git, GitError};
 use crate::repository::git_commits::RemoteBranch;
 use crate::repository::{PlacementOptions, Tools};
 use crate::source::LoadedRecommendation;
+use crate::workflows::live_source::workloads_in;
+use crate::workflows::planner::Planner;
+use crate::workflows::proposal::Proposal;
+use crate::workflows::renderers::tools_for;
+use crate::workflows::validated_values::Present;
 
 const REFUSAL: &str = "the command was not run, because it could deploy values that no canary has validated";
 

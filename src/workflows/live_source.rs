@@ -1,0 +1,78 @@
+//! Reads what the cluster knows about the source of a workload's manifest.
+
+use futures::TryFutureExt as _;
+use serde_json::Value;
+
+use crate::cli::session::{Session, read_concurrently};
+use crate::cluster::gitops;
+use crate::core::model::workload::WorkloadRef;
+use crate::error::CommandResult;
+use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
+
+/// Reads the workload, its GitOps owner, and the installed Helm release. For a Flux `HelmRelease`, also reads the
+/// owner that deploys it.
+pub(crate) async fn live_source(
+    session: &Session,
+    cluster_id: Option<&str>,
+    workload: &WorkloadRef,
+) -> CommandResult<LiveSource> {
+    let text = session.cluster.manifest(workload).await?.unwrap_or_default();
+    Ok(with_owners(session, cluster_id, serde_json::from_str(&text).unwrap_or_default()).await)
+}
+
+/// Fills a snapshot with what [`live_source`] reads. That reports a failure later.
+pub(crate) async fn read_sources_ahead(session: &Session, workloads: impl IntoIterator<Item = &WorkloadRef>) {
+    let reads = workloads.into_iter().map(|workload| live_source(session, None, workload).map_ok(drop));
+    let _ = read_concurrently(reads).await;
+}
+
+pub(crate) async fn with_owners(session: &Session, cluster_id: Option<&str>, object: Value) -> LiveSource {
+    let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
+    // If the cluster ID is not readable, the workload's UID also tells clusters apart.
+    let cluster = cluster_id.map_or(workload_uid, str::to_owned);
+    let context = session.connection.context.clone();
+    let mut live = LiveSource { workload: object, cluster, context, ..LiveSource::default() };
+    let owner = live.owner();
+    if let Some(owner) = &owner {
+        live.owners.extend(owner_object(session, owner).await);
+        let parent =
+            live.owners.first().filter(|_| owner.kind == OwnerKind::HelmRelease).and_then(GitOpsOwner::owner_of);
+        if let Some(parent) = parent {
+            live.owners.extend(owner_object(session, &parent).await);
+        }
+    }
+    // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
+    let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
+    let flux_helm_release = owner.as_ref().filter(|owner| owner.kind == OwnerKind::HelmRelease);
+    let owner_namespace = flux_helm_release.and_then(|owner| owner.namespace.as_deref());
+    let namespace = storage_namespace.or(owner_namespace).or(live.release_namespace());
+    // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
+    let may_be_helm = owner.is_none() || flux_helm_release.is_some();
+    if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| may_be_helm) {
+        live.release = gitops::helm_release(&session.connection, namespace, name).await;
+    }
+    if live.release.is_some() && owner.is_none() {
+        live.release_names = session.cluster.release_names(&session.connection).await;
+    }
+    live
+}
+
+async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {
+    for version in owner.kind.versions() {
+        let gvk = [owner.kind.group(), version, owner.kind.kind()];
+        match gitops::get_custom_resource(&session.connection, gvk, owner.namespace.as_deref(), &owner.name).await {
+            Ok(None) => {}
+            Ok(found) => return found,
+            Err(error) => {
+                session.warn_once(format!("only the repository shows what {owner} deploys: {error}"));
+                break;
+            }
+        }
+    }
+    None
+}
+
+/// The workloads that have a pod template in the namespace.
+pub(crate) async fn workloads_in(session: &Session, namespace: &str) -> CommandResult<Vec<WorkloadRef>> {
+    session.list_workloads(Some(namespace), "").await
+}
