@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use clap::Args;
 use jiff::Timestamp;
 
-use super::fleet;
-use super::pipeline::Clusters;
 use crate::cli::args::formats;
 use crate::cli::args::global::DEFAULT_HEADING;
 use crate::cli::args::recommendation::RecommendationArgs;
@@ -29,6 +27,8 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
 use crate::render::term::text::plural;
+use crate::workflows::fleet;
+use crate::workflows::pipeline::Clusters;
 
 /// The image that the release workflow pushes. A build from source uses the name that `release/image` tags.
 const DEFAULT_IMAGE: &str = match option_env!("KAPR_RELEASE_IMAGE") {

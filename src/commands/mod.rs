@@ -3,7 +3,6 @@
 
 pub(crate) mod adopt;
 pub(crate) mod allow;
-pub mod branch;
 pub(crate) mod check;
 pub(crate) mod commit;
 pub(crate) mod completion;
@@ -11,12 +10,10 @@ pub(crate) mod control;
 pub(crate) mod demo;
 pub(crate) mod eviction;
 pub(crate) mod export;
-pub(crate) mod fleet;
 pub mod help;
 pub(crate) mod inject;
 pub(crate) mod job;
 pub(crate) mod persist;
-pub(crate) mod pipeline;
 mod plan;
 pub(crate) mod recommend;
 pub(crate) mod report;
@@ -31,7 +28,7 @@ use std::sync::Arc;
 
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
-use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
+use self::control::{ResumeArgs, RollbackArgs};
 use crate::cli::args;
 use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::git::GitArgs;
@@ -45,6 +42,7 @@ use crate::core::base::exit::Exit;
 use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::workflows::pipeline::control::ControlRequest;
 use crate::workflows::recommendations::offline_source_scope;
 
 /// Resize running pods in place as a canary, then keep the values or roll back

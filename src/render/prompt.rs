@@ -10,7 +10,7 @@ const LABEL_WIDTH: usize = 13;
 
 /// What the user is asked to confirm. `Display` is the single-line form for errors.
 #[derive(Clone, Debug, Default)]
-pub struct Prompt {
+pub(crate) struct Prompt {
     /// The operation, with its workload, namespace and context.
     title: String,
     fields: Vec<(&'static str, String)>,
@@ -18,25 +18,25 @@ pub struct Prompt {
 }
 
 impl Prompt {
-    pub fn new(title: impl Into<String>) -> Self {
+    pub(crate) fn new(title: impl Into<String>) -> Self {
         Self { title: title.into(), ..Self::default() }
     }
 
     #[must_use]
-    pub fn field(self, label: &'static str, value: impl Into<String>) -> Self {
+    pub(crate) fn field(self, label: &'static str, value: impl Into<String>) -> Self {
         self.fields(label, [value.into()])
     }
 
     /// Adds one line per value. Only the first line has the label.
     #[must_use]
-    pub fn fields(mut self, label: &'static str, values: impl IntoIterator<Item = String>) -> Self {
+    pub(crate) fn fields(mut self, label: &'static str, values: impl IntoIterator<Item = String>) -> Self {
         let labels = std::iter::once(label).chain(std::iter::repeat(""));
         self.fields.extend(labels.zip(values));
         self
     }
 
     #[must_use]
-    pub fn warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
+    pub(crate) fn warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
         self.warnings.extend(warnings);
         self
     }
@@ -50,7 +50,7 @@ impl Prompt {
     }
 
     /// The sanitized text, wrapped to `columns`. The caller appends the yes/no question.
-    pub fn render(&self, columns: usize) -> String {
+    pub(crate) fn render(&self, columns: usize) -> String {
         let line = |label: &str, value: &str| wrap_hanging(&format!("{label}{}", sanitize(value)), columns) + "\n";
         let fields = self.fields.iter().map(|(label, value)| line(&pad(&format!("  {label}  "), LABEL_WIDTH), value));
         let warnings = self.warnings.iter().map(|warning| line("Warning: ", warning));

@@ -19,8 +19,6 @@ use tokio::sync::Semaphore;
 use self::deploy_command::DeployCommand;
 use self::preflight::{Checked, check_all};
 use self::selection::{Selection, how_selected, select};
-use super::pipeline::Clusters;
-use super::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
 use crate::cli::args::git::{FROM_GIT, GitArgs};
@@ -49,6 +47,8 @@ use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
 use crate::render::term::mode::{OutputFlag, Progress};
 use crate::render::term::text::plural;
+use crate::workflows::pipeline::Clusters;
+use crate::workflows::pipeline::execute::{RunEnvironment, execute_run_in};
 
 /// Write validated values into the pod template without replacing pods
 ///

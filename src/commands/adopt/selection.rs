@@ -14,13 +14,13 @@ use crate::cli::args::workload::parse_all;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::warn;
-use crate::commands::branch::{BranchReader, merge};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
+use crate::workflows::branch::{BranchReader, merge};
 use crate::workflows::live_source::read_sources_ahead;
 
 #[derive(Default)]

@@ -10,7 +10,6 @@ use super::next_steps::Checkout;
 use super::output::CommitItem;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
-use crate::commands::branch::BranchReader;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::persist::defaulting::with_live_requests;
@@ -21,6 +20,7 @@ use crate::render::commit_message::CommitEvidence;
 use crate::repository::Placement;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
+use crate::workflows::branch::BranchReader;
 use crate::workflows::planner::{Planner, Refusal};
 use crate::workflows::validated_values::{Present, recommendation_of};
 

@@ -8,8 +8,6 @@
 use super::choice::{Choice, Chooser, evidence};
 use super::history::History;
 use super::review::Proposed;
-use crate::commands::branch::Reading;
-use crate::commands::branch::reader::BranchSource;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::standing::{ProposalVerdict, Standing};
@@ -18,6 +16,8 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
 use crate::repository::TakeOut;
 use crate::repository::files::is_yaml;
+use crate::workflows::branch::Reading;
+use crate::workflows::branch::reader::BranchSource;
 use crate::workflows::planner::Planner;
 use crate::workflows::proposal::{Proposal, file_name};
 use crate::workflows::validated_values::Present;

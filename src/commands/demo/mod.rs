@@ -12,7 +12,6 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use self::scenarios::{BATCH, BATCH_REPLICAS, Scenario, Script, WEB, WEB_REPLICAS};
-use super::pipeline::Clusters;
 use super::rollout;
 use super::sandbox::{SCRAPE_INTERVAL, embedded_error};
 use super::status::{self, StatusArgs};
@@ -34,6 +33,7 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::shell::Shell;
 use crate::sandbox::{Behavior, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, SandboxServer};
+use crate::workflows::pipeline::Clusters;
 
 /// Watch a rollout on an embedded cluster; no cluster or network required
 ///

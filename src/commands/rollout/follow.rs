@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::session::Session;
-use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
 use crate::core::preflight::RunSpec;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::run::policy::Pause;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
+use crate::workflows::pipeline::execute::{BackgroundTask, RunHandle};
 
 /// The polling interval. Recommenders write at most once a minute.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

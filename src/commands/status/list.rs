@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use jiff::Timestamp;
 
-use super::contexts::{combined_exit, warn_failed};
 use super::{
     StatusArgs, detached, evictions, name_line, read_present, record_only_warning, table, table_or_notice, verify,
     with_verdicts,
@@ -33,6 +32,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::followup::Row;
 use crate::render::status::list::{self, StatusRow};
 use crate::render::status::overview::Overview;
+use crate::workflows::contexts::{combined_exit, warn_failed};
 use crate::workflows::followup;
 use crate::workflows::records::list_records;
 

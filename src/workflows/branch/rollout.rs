@@ -9,9 +9,7 @@ use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::args::workload::parse_all;
 use crate::cli::session::{Session, read_concurrently};
-use crate::cli::ui::streams::print;
-use crate::commands::pipeline::Target;
-use crate::commands::plan;
+use crate::cli::ui::streams::{notice, print, stdout_columns};
 use crate::core::preflight::RunSpec;
 use crate::core::record::journal::GIT_ORIGIN;
 use crate::core::record::run::policy::PolicyPatch;
@@ -19,8 +17,10 @@ use crate::core::review::{Action, Gate};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::pull_request::plan::markdown;
-use crate::render::review::BranchReview;
+use crate::render::review::{self, BranchReview};
 use crate::workflows::live_source::workloads_in;
+use crate::workflows::pipeline::Target;
+use crate::workflows::pipeline::dry_run::{read_histories, read_only_preflight};
 use crate::workflows::records::fail_if_locked;
 use crate::workflows::validated_values::recommendation_of;
 
@@ -79,7 +79,7 @@ pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandRes
             if is_markdown {
                 print(&markdown(&[review], &[], &[format!("{:#}", error.error)], None))?;
             } else if rollout.dry_run != DryRun::None {
-                plan::print_review(session, &review, None)?;
+                print_review(session, &review, None)?;
             }
             Err(error)
         }
@@ -128,11 +128,11 @@ async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin:
 async fn require_preflights(args: &RolloutArgs, session: &Session, specs: &[RunSpec]) -> CommandResult<()> {
     let targets = specs.iter().map(|spec| args.target(session, spec.clone())).collect::<Vec<Target<'_>>>();
     session.start_informers(targets.iter().map(Target::workload));
-    let histories = plan::read_histories(&targets).await;
+    let histories = read_histories(&targets).await;
 
     let checks = specs.iter().zip(histories).map(async |(spec, history)| {
         let history_error = history.as_ref().err().cloned();
-        let report = match plan::read_only_preflight(session, args, spec, history, args.survey_depth()).await {
+        let report = match read_only_preflight(session, args, spec, history, args.survey_depth()).await {
             Err(PreflightFailure::Refused(error)) => return Ok(Some(error)),
             report => report?,
         };
@@ -154,4 +154,18 @@ async fn require_preflights(args: &RolloutArgs, session: &Session, specs: &[RunS
 fn one_line(error: &CommandError) -> String {
     let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
     format!("{:#}{hint}", error.error)
+}
+
+/// Prints the decisions on a branch, and then the `message`. In JSON, they are one `Notice`.
+pub(crate) fn print_review(session: &Session, review: &BranchReview, message: Option<&str>) -> CommandResult<()> {
+    match session.output.output {
+        OutputFormat::Json => {
+            let mut line = notice(message.unwrap_or("the decisions on the branch"));
+            line["review"] = review::json(review);
+            return print(&format!("{line}\n"));
+        }
+        OutputFormat::Table | OutputFormat::Wide => print(&review::table(review, stdout_columns()))?,
+        _ => {}
+    }
+    message.map_or(Ok(()), |message| session.print_notice(message))
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::branch::deployed::Deployed;
 use crate::core::model::resources::ContainerResources;
 use crate::repository::committed::SourceQuery;
+use crate::workflows::branch::deployed::Deployed;
 use crate::workflows::proposal::Proposal;
 
 pub(super) struct Proposals {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{BranchReader, BranchSource, Reading};
-use crate::commands::branch::MAX_NAMES;
 use crate::core::base::name_list::name_list;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::report::RequestsChange;
@@ -11,6 +10,7 @@ use crate::error::CommandResult;
 use crate::repository::committed::SourceQuery;
 use crate::repository::committed::objects::RenderedObject;
 use crate::repository::operated::pod_requests_change;
+use crate::workflows::branch::MAX_NAMES;
 use crate::workflows::operated::{CustomResource, cron_jobs_in};
 
 pub(crate) struct OtherSource {

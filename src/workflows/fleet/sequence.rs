@@ -5,13 +5,13 @@ use super::{planned_duration, prompt, show_plan};
 use crate::cli::session::shared_flags;
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{print, stdout_columns, warn};
-use crate::commands::pipeline::{Clusters, Target, run_confirmed_in_sequence};
-use crate::commands::plan::PlanSummary;
 use crate::core::base::exit::Exit;
 use crate::core::rollout::fleet::Parallel;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
 use crate::render::fleet::PlanTable;
+use crate::workflows::pipeline::dry_run::PlanSummary;
+use crate::workflows::pipeline::{Clusters, Target, run_confirmed_in_sequence};
 
 /// Changes nothing if any workload would be refused, except for values that an earlier run has denied, or that only new
 /// pods can get: those are left out.

@@ -14,8 +14,6 @@ use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::signals;
 use crate::clock::Clock as _;
-use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
-use crate::commands::pipeline::{Preflight, Prepared, recheck};
 use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
 use crate::core::rollout::event::Event as RunEvent;
@@ -29,6 +27,8 @@ use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{plural, sanitize};
 use crate::render::{Reporter, fleet};
+use crate::workflows::pipeline::execute::{RunEnvironment, execute_run_in};
+use crate::workflows::pipeline::{Preflight, Prepared, recheck};
 
 /// Forwards the events of one run to the fleet's view.
 struct MemberReporter {

@@ -5,7 +5,6 @@ use futures::stream::{StreamExt as _, iter};
 use super::survey::{Surveyed, failed};
 use crate::cli::session::CONCURRENT_READS;
 use crate::cli::ui::progress;
-use crate::commands::pipeline::{Operation, Target};
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::WorkloadOutcome;
 use crate::core::rollout::fleet::approval::{self, Incomplete};
@@ -14,6 +13,7 @@ use crate::error::{CommandResult, ErrorKind};
 use crate::render::control;
 use crate::render::term::mode::Mode;
 use crate::workflows::fitting::{Fitting, fit_to_workload};
+use crate::workflows::pipeline::{Operation, Target};
 
 pub(super) struct ResumeCheck {
     /// A run that is rolling back is resumed, but must not count as a success.

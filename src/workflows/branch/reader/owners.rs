@@ -5,7 +5,6 @@ use std::sync::{Arc, PoisonError};
 use serde_json::Value;
 
 use super::{BranchReader, Reading};
-use crate::commands::branch::deployed::{Deployed, Problem};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::values::BranchValues;
 use crate::error::CommandResult;
@@ -13,6 +12,7 @@ use crate::repository::committed::lineage::{Comparison, LineageChanges, OwnerCha
 use crate::repository::committed::{Rendition, SourceQuery, settings};
 use crate::repository::deploy::HEAD;
 use crate::repository::error::PlacementError;
+use crate::workflows::branch::deployed::{Deployed, Problem};
 
 pub(crate) struct FullReading {
     pub reading: Reading,

@@ -3,9 +3,12 @@
 //! A command resolves its arguments to targets. They run one after another, or `fleet` schedules them; either way, each
 //! passes through [`Target::preflight`] just before it starts.
 
+pub(crate) mod control;
 pub(crate) mod credentials;
+pub(crate) mod dry_run;
 pub(crate) mod execute;
 pub(crate) mod recheck;
+pub(crate) mod rollout;
 mod takeover;
 
 use std::collections::BTreeSet;
@@ -13,10 +16,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
+use self::control::{ControlRequest, ControlTarget};
 use self::execute::{BackgroundTask, execute_run};
 use self::takeover::confirm_takeover;
-use super::control::{ControlRequest, ControlTarget};
-use super::rollout;
 use crate::cli::args::control::ControlArgs;
 use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
@@ -165,14 +167,14 @@ pub(crate) fn warn_skipped(context: Option<&str>, error: &CommandError) {
 }
 
 /// One operation on one workload in one cluster.
-pub struct Target<'a> {
+pub(crate) struct Target<'a> {
     pub session: &'a Session,
     pub operation: Operation<'a>,
     /// How long the survey of a fleet has taken for it, which counts toward the time limit of its preflight.
     pub survey_time: Duration,
 }
 
-pub enum Operation<'a> {
+pub(crate) enum Operation<'a> {
     Rollout(&'a RolloutArgs, Box<RunSpec>),
     Control(ControlRequest<'a>, ControlTarget),
 }
@@ -181,7 +183,7 @@ pub enum Operation<'a> {
 pub(crate) type Warn<'a> = &'a (dyn Fn(&[String]) + Sync);
 
 /// The result of preflight checks that did not refuse the operation.
-pub enum Preflight {
+pub(crate) enum Preflight {
     Ready(Box<Prepared>),
     /// Every eligible pod already has the values.
     Unchanged,
@@ -194,7 +196,7 @@ pub enum Preflight {
 }
 
 /// An operation that awaits confirmation.
-pub struct Prepared {
+pub(crate) struct Prepared {
     pub request: RunRequest,
     pub metrics: Option<Box<dyn Metrics>>,
     pub prompt: Prompt,
@@ -225,7 +227,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    pub fn workload(&self) -> &WorkloadRef {
+    pub(crate) fn workload(&self) -> &WorkloadRef {
         match &self.operation {
             Operation::Rollout(_, spec) => &spec.recommendation.workload,
             Operation::Control(_, target) => &target.workload,
@@ -259,7 +261,7 @@ impl<'a> Target<'a> {
         CommandError::from_message(ErrorKind::Stopped(reason), message)
     }
 
-    pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
+    pub(crate) async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
         match &self.operation {
             Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
             Operation::Control(request, target) => Box::pin(request.preflight(self.session, target, warn)).await,
@@ -267,7 +269,7 @@ impl<'a> Target<'a> {
     }
 
     /// Runs the target with its own prompt and live view. On a terminal, also prompts for each manual approval.
-    pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Outcome> {
+    pub(crate) async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Outcome> {
         self.run_planned(background, None).await
     }
 

@@ -7,9 +7,6 @@ use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::inform;
-use crate::commands::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
-use crate::commands::pipeline::{Clusters, Operation, Target};
-use crate::commands::plan::{self, HistoryResult};
 use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
@@ -24,6 +21,9 @@ use crate::engine::preflight::{PreflightDepth, PreflightFailure};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::mode::OutputFlag;
 use crate::render::{control, plan as plan_view};
+use crate::workflows::pipeline::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
+use crate::workflows::pipeline::dry_run::{HistoryResult, read_histories, read_only_preflight};
+use crate::workflows::pipeline::{Clusters, Operation, Target};
 
 /// A workload of the fleet, with what the survey found out about it.
 pub(super) struct Surveyed<'a> {
@@ -100,7 +100,7 @@ pub(super) async fn survey<'a>(
     depth: PreflightDepth,
 ) -> Vec<Surveyed<'a>> {
     clusters.start_informers(&targets);
-    let (total, histories) = (targets.len(), plan::read_histories(&targets).await);
+    let (total, histories) = (targets.len(), read_histories(&targets).await);
     let survey_one = |(mut target, history): (Target<'a>, HistoryResult)| async move {
         let session = target.session;
         let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
@@ -153,7 +153,7 @@ async fn survey_rollout(
     history: HistoryResult,
     member: &mut FleetMember,
 ) -> CommandResult<SurveyResult> {
-    let report = match plan::read_only_preflight(session, args, spec, history, depth).await {
+    let report = match read_only_preflight(session, args, spec, history, depth).await {
         Err(PreflightFailure::NotFound(reason)) => return Ok(SurveyResult::NotFound(reason.into())),
         report => report?,
     };

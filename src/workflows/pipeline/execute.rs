@@ -31,19 +31,19 @@ use crate::render::{eviction, reporter};
 pub(crate) type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> BoxFuture<'a, ()> + Send + 'a>;
 
 /// A background task's handle to its run.
-pub struct RunHandle {
+pub(crate) struct RunHandle {
     shutdown: Shutdown,
     screen: Screen,
 }
 
 impl RunHandle {
     /// Adds a notice to the run's output.
-    pub fn notice(&self, message: String) {
+    pub(crate) fn notice(&self, message: String) {
         self.screen.report_now(&Event::Notice { level: Level::Info, message });
     }
 
     /// Does nothing if the run has ended.
-    pub fn stop(&self, reason: StopReason) {
+    pub(crate) fn stop(&self, reason: StopReason) {
         self.shutdown.request(reason);
     }
 }

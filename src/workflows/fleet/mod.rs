@@ -11,9 +11,6 @@ use std::time::Duration;
 
 use self::execute::execute;
 use self::survey::{Surveyed, await_room, survey};
-use super::control::ControlRequest;
-use super::pipeline::{Clusters, Coverage, Operation, Target};
-use super::plan::PlanSummary;
 use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
@@ -33,6 +30,9 @@ use crate::render::fleet::{self, PlanTable};
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::Progress;
 use crate::render::term::text::plural;
+use crate::workflows::pipeline::control::ControlRequest;
+use crate::workflows::pipeline::dry_run::PlanSummary;
+use crate::workflows::pipeline::{Clusters, Coverage, Operation, Target};
 
 /// The number of refused workloads that the prompt names.
 const MAX_LISTED_REFUSALS: usize = 3;

@@ -1,0 +1,196 @@
+//! The preflight of `resume`, `rollback` and `abort`.
+
+use super::credentials::CredentialGuard;
+use super::{Preflight, Prepared, Warn};
+use crate::cli::args::control::ControlArgs;
+use crate::cli::args::git::GitArgs;
+use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::session::Session;
+use crate::clock::Clock as _;
+use crate::core::model::resources::contains_values;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::PermissionPurpose;
+use crate::core::preflight::consent::ConsentFlags;
+use crate::core::record::journal::{Record, Run};
+use crate::core::record::standing::Standing;
+use crate::core::record::standing::timeline::EarlyDeploy;
+use crate::core::rollout::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
+use crate::core::rollout::intent::{Declined, RunIntent};
+use crate::core::rollout::undo::{RollbackScope, SelectedRollback, Undo};
+use crate::engine::RunRequest;
+use crate::engine::preflight::run_permissions;
+use crate::error::{CommandError, CommandResult};
+use crate::metrics::Metrics;
+use crate::render::control;
+use crate::source::LoadedRecommendation;
+use crate::workflows::fitting::{Fitting, fit_to_workload};
+
+/// A selected workload.
+pub(crate) struct ControlTarget {
+    pub workload: WorkloadRef,
+    /// The workload's recommendation, if it was selected with `-f`.
+    pub recommendation: Option<Box<LoadedRecommendation>>,
+}
+
+impl ControlTarget {
+    /// Whether the run is that of the file, if a file has selected the workload.
+    async fn has_values_of(&self, run: &Run, session: &Session) -> bool {
+        let Some(mut loaded) = self.recommendation.clone() else { return true };
+        if loaded.recommender_options.is_none() {
+            return *loaded.recommendation.containers() == run.started.target;
+        }
+        // A recommender's values are fitted to the workload, which the run has changed since.
+        let has_them =
+            |loaded: &LoadedRecommendation| contains_values(loaded.recommendation.containers(), &run.started.target);
+        has_them(&loaded)
+            || (fit_to_workload(&mut loaded, session, Fitting::as_for(Some(run))).await.is_ok() && has_them(&loaded))
+    }
+}
+
+impl From<WorkloadRef> for ControlTarget {
+    fn from(workload: WorkloadRef) -> Self {
+        Self { workload, recommendation: None }
+    }
+}
+
+/// The parsed command line of any of the three commands.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ControlRequest<'a> {
+    pub action: ControlAction,
+    pub args: &'a ControlArgs,
+    pub allow_preemption: bool,
+    pub prometheus: Option<&'a PrometheusFlags>,
+    /// Set for `rollback --from git`.
+    pub branch: Option<&'a GitArgs>,
+    pub skip_analysis: bool,
+}
+
+/// A run that the action applies to.
+pub(crate) struct SelectedRun {
+    pub run: Run,
+    intent: ControlIntent,
+    metrics: Option<Box<dyn Metrics>>,
+    pub warnings: Vec<String>,
+}
+
+impl<'a> ControlRequest<'a> {
+    pub(crate) const fn new(action: ControlAction, args: &'a ControlArgs) -> Self {
+        Self { action, args, allow_preemption: false, prometheus: None, branch: None, skip_analysis: false }
+    }
+
+    pub(crate) const fn consent(self) -> ConsentFlags {
+        ConsentFlags { yes: self.args.yes, supersede: self.args.supersede }
+    }
+
+    /// Finds the run that the action applies to, and checks that the action is allowed. The outer error is a refusal or
+    /// a failure; the inner one says why there is nothing to do.
+    pub(crate) async fn select_run(
+        self,
+        session: &Session,
+        target: &ControlTarget,
+        (workload, record): (&WorkloadView, &Record),
+        warn: Warn<'_>,
+    ) -> CommandResult<Result<SelectedRun, CommandError>> {
+        if self.action == ControlAction::RollBack {
+            return Box::pin(self.select_rollback(session, target, workload, record)).await;
+        }
+        let (run, intent) = match self.action.select(record, self.skip_analysis) {
+            Err(error) if error.is_noop() => return Ok(Err(self.refusal(workload, error))),
+            selected => selected.map_err(|error| self.refusal(workload, error))?,
+        };
+        let mut metrics = None;
+        if self.action.needs_metrics(run) {
+            let mut analysis = run.started.policy.analysis.clone();
+            let from_flags = self.prometheus.map(|flags| flags.for_resume(&analysis.prometheus)).transpose()?.flatten();
+            if let Some(from_flags) = &from_flags {
+                analysis.prometheus = analysis.prometheus.merged_for_resume(from_flags);
+            }
+            let guard = CredentialGuard { session, trusted_source: from_flags.as_ref(), yes: self.args.yes, warn };
+            metrics = guard.metrics(&analysis, &workload.reference)?;
+        }
+        let mut warnings = Vec::new();
+        if self.action == ControlAction::Resume {
+            warnings.extend(session.preflight().check_resumed_persistence(workload, record).await?);
+        }
+        Ok(Ok(SelectedRun { run: run.clone(), intent, metrics, warnings }))
+    }
+
+    async fn select_rollback(
+        self,
+        session: &Session,
+        target: &ControlTarget,
+        workload: &WorkloadView,
+        record: &Record,
+    ) -> CommandResult<Result<SelectedRun, CommandError>> {
+        if let Some(loaded) = &target.recommendation
+            && let Some(deploy) = EarlyDeploy::find(workload, record, loaded.recommendation.containers())
+        {
+            return Err(self.refusal(workload, ControlError::DeployedEarly(deploy)));
+        }
+        if let Some(run) = record.run.as_ref().filter(|run| is_persisted(run, workload))
+            && !target.has_values_of(run, session).await
+        {
+            return Ok(Err(self.refusal(workload, ControlError::OtherValues { run: run.started.run })));
+        }
+
+        let now = session.clock.now();
+        let pods = session.cluster.cached_pods(workload).await?;
+        let standing = Standing::of(record, Some(workload), pods.iter());
+        let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);
+        let scope = match (self.branch, &target.recommendation) {
+            (Some(_), _) => RollbackScope::Branch,
+            (None, Some(_)) => RollbackScope::File,
+            (None, None) => RollbackScope::Name,
+        };
+        let SelectedRollback { run, intent } = match undo.select(scope, record, workload, &pods, now) {
+            Ok(selected) => selected,
+            Err(error) if error.is_noop() => {
+                // A fleet shows no hints.
+                if self.args.is_fleet() {
+                    for hint in control::undo_hints(&undo) {
+                        session.suggest(hint);
+                    }
+                }
+                return Ok(Err(control::undo_hints(&undo)
+                    .into_iter()
+                    .fold(self.refusal(workload, error), CommandError::hint)));
+            }
+            Err(error) => return Err(self.refusal(workload, error)),
+        };
+
+        let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
+        check_preemption(&capacity, &run, self.allow_preemption).map_err(|error| self.refusal(workload, error))?;
+        let mut warnings = control::rollback_warnings(&run, &undo);
+        warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
+        Ok(Ok(SelectedRun { run, intent, metrics: None, warnings }))
+    }
+
+    fn refusal(self, workload: &WorkloadView, error: ControlError) -> CommandError {
+        CommandError::declined(&workload.reference, Declined::Control(self.action, error))
+    }
+
+    pub(crate) async fn preflight(
+        self,
+        session: &Session,
+        target: &ControlTarget,
+        warn: Warn<'_>,
+    ) -> CommandResult<Preflight> {
+        let reference = &target.workload;
+        require_permissions(session, reference).await?;
+        let workload = session.workload(reference).await?;
+        let selected = self.select_run(session, target, (&workload, &session.record(&workload).await?), warn).await?;
+        let SelectedRun { run, intent, metrics, warnings } = match selected {
+            Ok(selected) => selected,
+            Err(reason) => return Ok(Preflight::NothingToDo(reason)),
+        };
+        let prompt = control::prompt(self.action, &run, &workload, session.connection.context.as_deref());
+        let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
+        let request = RunRequest { workload, read_at: None, cached_record: None, intent, revision };
+        Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
+    }
+}
+
+/// Reports all missing permissions at once, instead of failing on the first forbidden request.
+pub(crate) async fn require_permissions(session: &Session, workload: &WorkloadRef) -> CommandResult<()> {
+    Ok(session.preflight().require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?)
+}

@@ -1,0 +1,171 @@
+//! The preflight and the prompt of a rollout.
+
+use tokio::time::Instant;
+
+use super::credentials::CredentialGuard;
+use super::{Coverage, Operation, Preflight, Prepared, Target, Warn};
+use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::environment;
+use crate::cli::session::Session;
+use crate::cli::ui::streams::inform;
+use crate::core::model::suggestion::command;
+use crate::core::preflight::start_decision::StartDecision;
+use crate::core::preflight::startup::description;
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::record::journal::RunStarted;
+use crate::core::record::persist::Persist;
+use crate::core::record::run::policy::Pause;
+use crate::core::record::standing::timeline::EarlyDeploy;
+use crate::core::rollout::intent::RunIntent;
+use crate::engine::RunRequest;
+use crate::engine::preflight::PreflightDepth;
+use crate::error::CommandResult;
+use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER, KNOWN_ROLLBACK_VARIABLE};
+use crate::render::plan as plan_view;
+use crate::render::prompt::Prompt;
+use crate::source::is_url;
+use crate::store::StoredRecord;
+
+impl RolloutArgs {
+    /// Whether a branch may have changes for which there is no target.
+    pub(crate) fn has_unread_values(&self, coverage: &Coverage) -> bool {
+        self.recommendation.source.is_git() && coverage.is_partial
+    }
+
+    /// The guard for the Prometheus credentials of `spec`. Flags and local files are trusted; downloads are not.
+    pub(crate) fn credential_guard<'a>(
+        &self,
+        session: &'a Session,
+        spec: &'a RunSpec,
+        warn: Warn<'a>,
+    ) -> CredentialGuard<'a> {
+        // Any Prometheus flag replaces all Prometheus settings of the recommendation.
+        let is_trusted = !is_url(&spec.origin)
+            || spec.policy.analysis.prometheus.is_from_environment
+            || self.recommendation.policy.analysis.prometheus.source().is_some();
+        CredentialGuard {
+            session,
+            trusted_source: is_trusted.then_some(&spec.policy.analysis.prometheus),
+            yes: self.yes,
+            warn,
+        }
+    }
+
+    /// Whether a file or a branch chooses the workloads, and no argument names them.
+    pub(crate) fn selects_by_file(&self) -> bool {
+        let source = &self.recommendation.source;
+        source.workload.is_empty() && (!source.filename.is_empty() || source.is_git())
+    }
+
+    /// Says so if the values of a file were deployed before this rollout could validate them.
+    pub(crate) fn early_deploy_note(&self, spec: &RunSpec, report: &PreflightReport) -> Option<String> {
+        if self.recommendation.source.filename.is_empty() {
+            return None;
+        }
+        let values = spec.recommendation.containers();
+        Some(EarlyDeploy::find(&report.workload, &report.record, values)?.to_string())
+    }
+
+    pub(crate) fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
+        Target::new(session, Operation::Rollout(self, Box::new(spec)))
+    }
+}
+
+pub(crate) async fn preflight(
+    session: &Session,
+    args: &RolloutArgs,
+    spec: &RunSpec,
+    warn: Warn<'_>,
+) -> CommandResult<Preflight> {
+    let read_at = Some(Instant::now());
+    let (report, record_version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
+    // A fleet's view owns the terminal, and its plan and result have the notices and caveats.
+    if !args.fleet.is_set() {
+        inform(&report.notices);
+        inform(&session.caveats(&report));
+    }
+    warn(&report.input_warnings);
+    if let Some(reason) = report.idle_reason(spec).filter(|_| args.selects_by_file()) {
+        return Ok(report.safety.unready.map_or(Preflight::LeftOut(reason), Preflight::Unhealthy));
+    }
+    if let Some(first) = report.errors(spec).into_iter().next() {
+        return Err(first.into());
+    }
+    if let Some(note) = args.early_deploy_note(spec, &report) {
+        warn(&[format!("{}: {note}", spec.recommendation.workload)]);
+    }
+    if !report.has_work(spec) {
+        if spec.policy.verify_startup.is_some() {
+            let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload);
+            warn(&[format!(
+                "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
+            )]);
+        }
+        warn(report.safety.startup_warning.clone().filter(|_| spec.policy.verify).as_slice());
+        return Ok(report.safety.unready.map_or(Preflight::Unchanged, Preflight::Unhealthy));
+    }
+    let reference = spec.recommendation.workload.clone();
+    let metrics = args.credential_guard(session, spec, warn).metrics(&report.analysis(spec), &reference)?;
+    if let StartDecision::Resume(run) = report.start_decision(spec)
+        && run.started.policy != report.policy(spec).for_record()
+    {
+        warn(&[format!(
+            "run {} keeps the settings it was started with; to change them, roll it back first",
+            run.started.run
+        )]);
+    }
+    let (prompt, warnings) = (prompt(session, spec, &report), report.prompt_warnings(spec));
+    let start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
+    let request = RunRequest {
+        workload: report.workload,
+        read_at,
+        cached_record: Some(StoredRecord { record: report.record, version: record_version }),
+        intent: RunIntent::Start(Box::new(RunStarted {
+            job: job_identity(session),
+            known_rollback: known_rollback(),
+            ..start
+        })),
+        revision: spec.revision(),
+    };
+    Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
+}
+
+/// What all pods of one `kapr job` index have in common; `None` outside of such a Job. The manifests of 0.2.0 set only
+/// the user, and their pods share a host name.
+fn job_identity(session: &Session) -> Option<String> {
+    let variable = |name| environment::current().variable(name)?.into_string().ok().filter(|value| !value.is_empty());
+    let is_job = variable("USER").is_some_and(|user| user == JOB_USER);
+    variable(JOB_UID_VARIABLE).or_else(|| is_job.then(|| session.process.operator.clone()))
+}
+
+fn known_rollback() -> Option<jiff::Timestamp> {
+    environment::current().variable(KNOWN_ROLLBACK_VARIABLE)?.to_str()?.parse().ok()
+}
+
+fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt {
+    let action = match report.start_decision(spec) {
+        StartDecision::Resume(run) => format!("Resume run {} of", run.started.run),
+        StartDecision::Supersede(run) => format!("Supersede run {} of", run.started.run),
+        StartDecision::Start | StartDecision::Denied(_) => "Resize pods of".to_owned(),
+    };
+    let (policy, _) = report.effective_checks(spec);
+    let context = session.connection.context.as_deref().unwrap_or("none");
+    let (workload, plan) = (&spec.recommendation.workload, &report.plan);
+    let steps = plan.nonempty_steps().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
+    let target = spec.recommendation.containers();
+    let changes = plan_view::changes(target, plan, &report.usage_at_cuts(target));
+    let persistence = match policy.persist {
+        Persist::None => None,
+        Persist::Adopt => Some("the pod template is updated without replacing any pod"),
+        Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => Some("an admission policy keeps the values"),
+    };
+    let min_duration = Some(plan.min_duration(&policy)).filter(|duration| !duration.is_zero());
+    Prompt::new(format!("{action} {workload} in namespace {} of context {context}.", workload.namespace))
+        .fields("change", changes)
+        .field("pods", format!("{} of {} (after each step: {steps})", plan.to_resize_count(), plan.pods.len()))
+        .fields("", report.pace_note().map(str::to_owned))
+        .fields("pause", (policy.pause == Pause::Manual).then(|| plan_view::MANUAL_PAUSE.to_owned()))
+        .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
+        .fields("then", persistence.map(str::to_owned))
+        .fields("time", min_duration.map(|duration| format!("at least {}", humantime::format_duration(duration))))
+}
