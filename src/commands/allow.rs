@@ -1,4 +1,4 @@
-//! `kubectl kapr denied` and `kubectl kapr allow`: the deny-list of a workload.
+//! `kubectl kapr allow`: lifts a denial, or accepts the symptoms of a cut.
 
 use std::ops::RangeInclusive;
 
@@ -6,8 +6,8 @@ use clap::Args;
 
 use crate::cli::args::formats;
 use crate::cli::args::pod::NamedPods;
-use crate::cli::args::workload::{WorkloadArg, parse};
-use crate::cli::session::{Session, show};
+use crate::cli::args::workload::parse;
+use crate::cli::session::Session;
 use crate::cli::ui::streams::{print, print_wrapped, stdout_columns, write_stderr};
 use crate::clock::Clock;
 use crate::core::base::exit::Exit;
@@ -18,27 +18,13 @@ use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Entry, Record};
 use crate::core::record::standing::Standing;
-use crate::core::record::standing::timeline::ValueTimelines;
 use crate::core::status::followup::acceptance::acceptable;
 use crate::error::{CommandError, CommandResult};
-use crate::render::status::history;
-use crate::render::status::withdrawn::{self, Liftable};
-use crate::workflows::records::{WorkloadRecord, read_workload_record};
-use crate::workflows::validated_values::Present;
+use crate::render::status::withdrawn::Liftable;
+use crate::workflows::deny_list::DenyList;
 
 /// The number of hex digits that `allow` accepts as a revision: from a short prefix to the full hash.
 const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;
-
-/// List the recommendations that failed on a workload
-///
-/// A recommendation whose run failed is denied on that workload until you allow it. Values that were rolled back
-/// by hand or reverted are listed apart: only `--from git` refuses them. So are those that `recommend` does not
-/// lower, because they were raised after a cut or by a reviewer. This command changes nothing.
-#[derive(Args, Clone, Debug)]
-pub struct DeniedArgs {
-    #[command(flatten)]
-    pub workload: WorkloadArg,
-}
 
 /// Allow failed values again, or accept the symptoms of a cut
 ///
@@ -55,48 +41,6 @@ pub struct AllowArgs {
     pub words: Vec<String>,
 }
 
-pub(crate) async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
-    formats::validate(&session.output.output, "denied")?;
-    let reference = args.workload.resolve(&session.connection.namespace)?;
-    let list = DenyList::read(session, &reference).await?;
-    let json = || history::denied_json(&reference, &list.record, &Liftable::of(&list.timelines, session.clock.now()));
-    show(session, json, |wide, columns| list.text(session, &reference, wide, columns))
-}
-
-/// A workload's denials and withdrawals.
-struct DenyList {
-    record: Record,
-    timelines: ValueTimelines,
-}
-
-impl DenyList {
-    async fn read(session: &Session, reference: &WorkloadRef) -> CommandResult<Self> {
-        let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
-        let Present { record, standing, .. } = Present::read(session, reference, record, false).await?;
-        Ok(Self { record, timelines: standing.timelines })
-    }
-
-    /// A table for each part that is not empty.
-    fn text(&self, session: &Session, reference: &WorkloadRef, wide: bool, columns: usize) -> String {
-        let now = session.clock.now();
-        let mut tables = Vec::new();
-        if !self.record.compacted.denied.is_empty() {
-            tables.push(history::denied_table(&self.record, wide, columns, now));
-        }
-        let Liftable { withdrawn, held } = Liftable::of(&self.timelines, now);
-        if !withdrawn.is_empty() {
-            tables.push(withdrawn::table(&self.record, &withdrawn, wide, columns, now));
-        }
-        if !held.is_empty() {
-            tables.push(withdrawn::held_table(&held, wide));
-        }
-        if tables.is_empty() {
-            write_stderr(&format!("no revision is denied on {reference}\n"));
-        }
-        tables.into_iter().map(|table| session.output.apply_no_headers(table)).collect::<Vec<_>>().join("\n")
-    }
-}
-
 /// The revisions that `allow` can lift, denials first.
 fn listed_revisions(record: &Record, liftable: &Liftable<'_>) -> Vec<Revision> {
     let denied = record.compacted.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
@@ -110,7 +54,7 @@ fn listed_revisions(record: &Record, liftable: &Liftable<'_>) -> Vec<Revision> {
     revisions
 }
 
-pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &AllowArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "allow")?;
     // If all the words name the workload, no revision was specified.
     match parse(&args.words, &session.connection.namespace) {

@@ -1,16 +1,18 @@
 //! The command line: one module per command, with its arguments and its `run`. Doc comments on arguments are the help
 //! text.
 
+mod abort;
 pub(crate) mod adopt;
 pub(crate) mod allow;
 pub(crate) mod check;
 pub(crate) mod commit;
 pub(crate) mod completion;
-pub(crate) mod control;
 pub(crate) mod demo;
-pub(crate) mod eviction;
+mod denied;
+pub(crate) mod evict;
 pub(crate) mod export;
 pub mod help;
+mod history;
 pub(crate) mod inject;
 pub(crate) mod job;
 pub(crate) mod persist;
@@ -18,7 +20,9 @@ mod plan;
 pub(crate) mod recommend;
 pub(crate) mod report;
 pub(crate) mod respond;
+mod resume;
 pub(crate) mod revision;
+mod rollback;
 pub(crate) mod rollout;
 pub(crate) mod sandbox;
 pub(crate) mod status;
@@ -28,10 +32,8 @@ use std::sync::Arc;
 
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
-use self::control::{ResumeArgs, RollbackArgs};
 use crate::cli::args;
 use crate::cli::args::fleet::FleetArgs;
-use crate::cli::args::git::GitArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::pod::NamedPods;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
@@ -39,10 +41,8 @@ use crate::cli::environment::{self, Environment, Stream};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::{print, stderr_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
-use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
-use crate::workflows::pipeline::control::ControlRequest;
 use crate::workflows::recommendations::offline_source_scope;
 
 /// Resize running pods in place as a canary, then keep the values or roll back
@@ -72,15 +72,15 @@ pub enum Command {
     Plan(plan::PlanArgs),
     Recommend(recommend::RecommendArgs),
     Status(status::StatusArgs),
-    Resume(control::ResumeArgs),
-    Rollback(control::RollbackArgs),
-    Abort(control::AbortArgs),
+    Resume(resume::ResumeArgs),
+    Rollback(rollback::RollbackArgs),
+    Abort(abort::AbortArgs),
     Adopt(adopt::AdoptArgs),
-    History(status::history::HistoryArgs),
+    History(history::HistoryArgs),
     Report(report::ReportArgs),
-    Denied(allow::DeniedArgs),
+    Denied(denied::DeniedArgs),
     Allow(allow::AllowArgs),
-    Evict(eviction::EvictArgs),
+    Evict(evict::EvictArgs),
     Respond(respond::RespondArgs),
     Persist(persist::PersistArgs),
     Revision(revision::RevisionArgs),
@@ -252,25 +252,18 @@ async fn dispatch(cli: Cli) -> CommandResult {
         Command::Rollout(args) => Box::pin(rollout::run(&args, &kube, &output)).await,
         Command::Plan(args) => Box::pin(plan::run(args, &kube, &output)).await,
         Command::Recommend(args) => Box::pin(recommend::run(&args, &kube, &output)).await,
-        Command::Status(args) if args.contexts_arg.is_set() => status::contexts::status(&args, &kube, &output).await,
+        Command::Status(args) if args.contexts_arg.is_set() => status::run_in_contexts(&args, &kube, &output).await,
         Command::Status(args) => status::run(&args, &open("status").await?).await,
-        Command::History(args) if args.contexts_arg.is_set() => status::contexts::history(&args, &kube, &output).await,
-        Command::History(args) => status::history::run(&args, &open("history").await?).await,
+        Command::History(args) if args.contexts_arg.is_set() => history::run_in_contexts(&args, &kube, &output).await,
+        Command::History(args) => history::run(&args, &open("history").await?).await,
         Command::Report(args) => Box::pin(report::run(&args, &open("report").await?)).await,
-        Command::Denied(args) => allow::denied(&args, &open("denied").await?).await,
-        Command::Allow(args) => allow::allow(&args, &open("allow").await?).await,
-        Command::Resume(ResumeArgs { common, skip_analysis, prometheus }) => {
-            let request = ControlRequest::new(ControlAction::Resume, &common);
-            ControlRequest { prometheus: Some(&prometheus), skip_analysis, ..request }.run(&kube, &output).await
-        }
-        Command::Rollback(RollbackArgs { common, allow_preemption, from, repo, offline }) => {
-            let branch = from.map(|_| GitArgs { repo, offline, require_canary: false });
-            let request = ControlRequest::new(ControlAction::RollBack, &common);
-            ControlRequest { allow_preemption, branch: branch.as_ref(), ..request }.run(&kube, &output).await
-        }
-        Command::Abort(args) => ControlRequest::new(ControlAction::Abort, &args.common).run(&kube, &output).await,
+        Command::Denied(args) => denied::run(&args, &open("denied").await?).await,
+        Command::Allow(args) => allow::run(&args, &open("allow").await?).await,
+        Command::Resume(args) => resume::run(&args, &kube, &output).await,
+        Command::Rollback(args) => rollback::run(args, &kube, &output).await,
+        Command::Abort(args) => abort::run(&args, &kube, &output).await,
         Command::Adopt(args) => Box::pin(adopt::run(&args, &kube, &output)).await,
-        Command::Evict(args) => Box::pin(eviction::run(&args, &open("evict").await?)).await,
+        Command::Evict(args) => Box::pin(evict::run(&args, &open("evict").await?)).await,
         Command::Respond(args) => Box::pin(respond::run(&args, &kube, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,
         Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?, Session::mode_of(&output)).await,

@@ -2,6 +2,8 @@
 
 pub(crate) mod branch;
 pub(crate) mod contexts;
+mod control;
+pub(crate) mod deny_list;
 pub(crate) mod fitting;
 pub(crate) mod fleet;
 pub(crate) mod followup;

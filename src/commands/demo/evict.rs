@@ -10,7 +10,7 @@ use crate::cli::session::Session;
 use crate::cli::ui::streams::write_stderr;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::assignments::KubeAssignments;
-use crate::commands::eviction::{self, EvictArgs, ModeFlag};
+use crate::commands::evict::{self, EvictArgs, ModeFlag};
 use crate::core::base::exit::Exit;
 use crate::core::eviction::respond::task::HookOutcome;
 use crate::engine::respond::{Responder, ShutdownPhase};
@@ -98,7 +98,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
             yes: true,
             ..EvictArgs::default()
         };
-        let exit = Box::pin(eviction::run(&args, &session)).await;
+        let exit = Box::pin(evict::run(&args, &session)).await;
         let _ = shutdown_sender.send(ShutdownPhase::Stopping);
         exit
     };

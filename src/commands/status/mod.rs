@@ -1,9 +1,7 @@
 //! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all workloads.
 
-pub(crate) mod contexts;
 mod detached;
 mod evictions;
-pub(crate) mod history;
 mod list;
 pub(crate) mod watch;
 
@@ -15,7 +13,7 @@ use jiff::Timestamp;
 
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
-use crate::cli::args::global::OutputFormat;
+use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::args::workload::{OptionalWorkloadArg, full_name, parse_all};
 use crate::cli::session::{CONCURRENT_READS, Session, show};
@@ -44,6 +42,7 @@ use crate::render::status::workload::{self, StatusView};
 use crate::render::status::{json, list as runs};
 use crate::render::term::text::plural;
 use crate::store::{KubeStore, RecordOwner};
+use crate::workflows::contexts::{open, show_each};
 use crate::workflows::followup;
 use crate::workflows::records::{new_row, none_recorded, not_found};
 
@@ -291,4 +290,16 @@ fn record_only_warning(rows: &[StatusRow]) -> Option<String> {
     let first = reasons.next()?;
     let workloads = plural(1 + reasons.count(), "workload");
     Some(format!("the list shows only the record for {workloads}, not the current pods: {first}"))
+}
+
+pub(crate) async fn run_in_contexts(args: &StatusArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    if args.watch {
+        return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
+    }
+    let clusters = open(&args.contexts_arg, kube, output, "status").await?;
+    if args.is_list()? {
+        let exit = list::list(args, &clusters.sessions).await?;
+        return Ok(if clusters.is_partial { exit.max(Exit::PartiallyDone) } else { exit });
+    }
+    show_each(&clusters, async |session| run(args, session).await).await
 }

@@ -1,14 +1,8 @@
-//! `kubectl kapr resume`, `rollback` and `abort`.
-
-use std::path::PathBuf;
-
-use clap::Args;
+//! Selects the workloads of `resume`, `rollback` or `abort`, and runs them.
 
 use crate::cli::args::control::ControlArgs;
 use crate::cli::args::formats;
-use crate::cli::args::git::FROM_GIT;
-use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
-use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::args::workload::{names_other_type, parse, parse_all};
 use crate::cli::session::Session;
@@ -21,54 +15,6 @@ use crate::workflows::branch::runs::unmerged_cuts;
 use crate::workflows::fleet;
 use crate::workflows::pipeline::control::{ControlRequest, ControlTarget};
 use crate::workflows::pipeline::{Clusters, Operation, Target};
-
-/// Resume an interrupted run, or approve its next step
-///
-/// Works from any machine that can reach the cluster. Steps that have passed are not repeated. For a run that waits for
-/// approval (--pause manual), checks the resized pods again and then runs the next step.
-#[derive(Args, Clone, Debug)]
-pub struct ResumeArgs {
-    #[command(flatten)]
-    pub common: ControlArgs,
-    /// Treat the step under analysis as passed and continue with the next one
-    #[arg(long, help_heading = DEFAULT_HEADING)]
-    pub skip_analysis: bool,
-    #[command(flatten)]
-    pub prometheus: PrometheusFlags,
-}
-
-/// Undo the last change of a workload's requests and limits
-///
-/// That is its last run, or a later cut by a release. The running pods get their previous values in place, and the result lists what is left for git and the template.
-#[derive(Args, Clone, Debug)]
-#[command(after_help = crate::cli::args::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
-pub struct RollbackArgs {
-    #[command(flatten)]
-    pub common: ControlArgs,
-    /// Restore requests even if the scheduler preempts lower-priority pods for them (Kubernetes 1.38)
-    #[arg(long)]
-    pub allow_preemption: bool,
-    /// With git: the cuts of the checked-out branch that are not merged
-    ///
-    /// They can be tried again without `allow`. A run that only raised values stays.
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SOURCE", value_parser = [FROM_GIT], conflicts_with_all = ["workload", "filename"])]
-    pub from: Option<String>,
-    /// With --from git: a directory in the git work tree
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DIR", requires = "from", value_hint = clap::ValueHint::DirPath, hide_short_help = true)]
-    pub repo: Option<PathBuf>,
-    /// With --from git: do not download charts or remote kustomize bases
-    #[arg(long, help_heading = DEFAULT_HEADING, requires = "from", hide_short_help = true)]
-    pub offline: bool,
-}
-
-/// End a run and leave its pods as they are
-///
-/// Resized pods keep the new values until they are replaced. Pending resizes are cancelled.
-#[derive(Args, Clone, Debug)]
-pub struct AbortArgs {
-    #[command(flatten)]
-    pub common: ControlArgs,
-}
 
 impl ControlArgs {
     async fn resolve(&self, session: &Session) -> CommandResult<Vec<ControlTarget>> {
@@ -97,7 +43,7 @@ impl ControlArgs {
 }
 
 impl ControlRequest<'_> {
-    pub async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    pub(crate) async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
         let (args, verb) = (self.args, self.action.subcommand());
         formats::validate(&output.output, verb)?;
         let fleet = (args.is_fleet() || self.branch.is_some()).then_some(&args.fleet);

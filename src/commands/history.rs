@@ -7,14 +7,16 @@ use clap::Args;
 
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
+use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::workload::OptionalWorkloadArg;
 use crate::cli::session::{Session, show};
-use crate::cli::ui::streams::{warn, write_stderr};
+use crate::cli::ui::streams::{print, warn, write_stderr};
 use crate::clock::Clock;
 use crate::core::status::history::history_entries;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
 use crate::render::status::list::StatusRow;
+use crate::workflows::contexts::{open, show_each};
 use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, read_workload_record};
 
 /// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
@@ -94,4 +96,15 @@ async fn list_all_runs(session: &Session) -> CommandResult {
         session.output.apply_no_headers(history::table_of_all(&runs, wide, columns, now))
     };
     show(session, || history::json_of_all(context, &runs, &records), table)
+}
+
+pub(crate) async fn run_in_contexts(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    let clusters = open(&args.contexts_arg, kube, output, "history").await?;
+    let show = async |session: &Session| {
+        if let "table" | "wide" = session.output.output.name() {
+            print(&format!("context {}\n", session.connection.context.as_deref().unwrap_or("none")))?;
+        }
+        run(args, session).await
+    };
+    show_each(&clusters, show).await
 }

@@ -1,0 +1,43 @@
+//! `kubectl kapr rollback`: undoes the last change.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::cli::args::control::ControlArgs;
+use crate::cli::args::git::{FROM_GIT, GitArgs};
+use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use crate::core::rollout::control::ControlAction;
+use crate::error::CommandResult;
+use crate::workflows::pipeline::control::ControlRequest;
+
+/// Undo the last change of a workload's requests and limits
+///
+/// That is its last run, or a later cut by a release. The running pods get their previous values in place, and the result lists what is left for git and the template.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = crate::cli::args::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
+pub struct RollbackArgs {
+    #[command(flatten)]
+    pub common: ControlArgs,
+    /// Restore requests even if the scheduler preempts lower-priority pods for them (Kubernetes 1.38)
+    #[arg(long)]
+    pub allow_preemption: bool,
+    /// With git: the cuts of the checked-out branch that are not merged
+    ///
+    /// They can be tried again without `allow`. A run that only raised values stays.
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SOURCE", value_parser = [FROM_GIT], conflicts_with_all = ["workload", "filename"])]
+    pub from: Option<String>,
+    /// With --from git: a directory in the git work tree
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DIR", requires = "from", value_hint = clap::ValueHint::DirPath, hide_short_help = true)]
+    pub repo: Option<PathBuf>,
+    /// With --from git: do not download charts or remote kustomize bases
+    #[arg(long, help_heading = DEFAULT_HEADING, requires = "from", hide_short_help = true)]
+    pub offline: bool,
+}
+
+pub(crate) async fn run(args: RollbackArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    let RollbackArgs { common, allow_preemption, from, repo, offline } = args;
+    let branch = from.map(|_| GitArgs { repo, offline, require_canary: false });
+    let request = ControlRequest::new(ControlAction::RollBack, &common);
+    ControlRequest { allow_preemption, branch: branch.as_ref(), ..request }.run(kube, output).await
+}
