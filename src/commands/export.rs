@@ -31,7 +31,7 @@ use crate::source::SourceScope;
 use crate::workflows::manifest_input::{diagnostic, read_input, require_template};
 use crate::workflows::recommendations::offline_source_scope;
 use crate::workflows::records::read_workload_record;
-use crate::workflows::validated_values::{Present, drop_injected_sidecars};
+use crate::workflows::validated_values::{WorkloadState, drop_injected_sidecars};
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
@@ -192,7 +192,7 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
     }
     let workload = parse(&args.source.workload, &session.connection.namespace)?;
     let record = read_workload_record(session, &workload).await?.record;
-    let present = Present::read(session, &workload, record, true).await?;
+    let present = WorkloadState::read(session, &workload, record, true).await?;
     let (recommendation, run) = present.recommendation()?;
     present.warn_if_unhealthy();
     present.warn(present.workload.as_ref().and_then(WorkloadView::owner).as_deref().map(owner_advice));

@@ -23,7 +23,7 @@ use crate::source::{LoadedRecommendation, Origin, SourceError, document};
 use crate::store::Store as _;
 use crate::workflows::manifest_input::{diagnostic, read_input, require_template};
 use crate::workflows::recommendations::offline_source_scope;
-use crate::workflows::validated_values::{Present, recommendation_of};
+use crate::workflows::validated_values::{WorkloadState, recommendation_of};
 
 /// Write recommended values into manifests, in a pipe
 ///
@@ -141,7 +141,7 @@ async fn validated_recommendations(manifests: &[&str], session: &Session) -> Com
             if !workloads.contains(&owner.workload) {
                 continue;
             }
-            let present = Present::read(session, &owner.workload, stored?.record, false).await?;
+            let present = WorkloadState::read(session, &owner.workload, stored?.record, false).await?;
             let live = session.cluster.manifest(&owner.workload).await?.unwrap_or_default();
             let live = serde_json::from_str::<serde_json::Value>(&live).unwrap_or_default();
             let applied = live["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].as_str();
@@ -155,7 +155,11 @@ async fn validated_recommendations(manifests: &[&str], session: &Session) -> Com
 }
 
 /// The values that would stand once the manifests are released. `applied`: the manifest that was last applied.
-fn standing_values(mut present: Present, manifests: &[&str], applied: Option<&str>) -> Option<LoadedRecommendation> {
+fn standing_values(
+    mut present: WorkloadState,
+    manifests: &[&str],
+    applied: Option<&str>,
+) -> Option<LoadedRecommendation> {
     // As for a recommender's output, a sidecar that the manifest lacks is only a warning.
     let options = RecommenderOptions::default();
     if let (Ok(own), Some(live)) = (recommendation_of(&present.reference, present.standing.values()), &present.workload)

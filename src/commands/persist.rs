@@ -27,7 +27,7 @@ use crate::render::persist as persist_view;
 use crate::render::persist::{PersistView, PolicyWithRole};
 use crate::render::prompt::Prompt;
 use crate::workflows::records::not_found;
-use crate::workflows::validated_values::{Present, drop_injected_sidecars};
+use crate::workflows::validated_values::{WorkloadState, drop_injected_sidecars};
 
 /// Manage the admission policies that persist validated values
 ///
@@ -210,7 +210,7 @@ async fn persist_request(
 ) -> CommandResult<PersistRequest> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
-    let (mut recommendation, run) = Present::read(session, reference, record, true).await?.recommendation()?;
+    let (mut recommendation, run) = WorkloadState::read(session, reference, record, true).await?.recommendation()?;
     drop_injected_sidecars(session, &mut recommendation).await?;
     let pods = session.cluster.pods(workload).await?.pods;
     let owners = pods.iter().filter(|pod| workload.owns(pod)).filter_map(|pod| pod.owner_uid.as_deref());

@@ -29,7 +29,7 @@ pub(crate) struct Request {
 }
 
 /// A forecast whose predictions are in the cache.
-pub(crate) struct Promise {
+pub(crate) struct PredictedRender {
     forecast: Forecast,
     /// One workload of its source.
     request: Request,
@@ -54,15 +54,15 @@ impl Repository {
         requests: &[Request],
         options: &PlacementOptions,
         on_done: impl Fn() + Sync,
-    ) -> Vec<Promise> {
+    ) -> Vec<PredictedRender> {
         let next = AtomicUsize::new(0);
-        let promises = Mutex::new(Vec::new());
+        let predictions = Mutex::new(Vec::new());
         self.catalog.renderer.reserving(|| {
             let sources = self.by_source(requests, options);
             let work = || {
                 while let Some(requests) = sources.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let promise = self.render_source(requests, options, &on_done);
-                    promises.lock().unwrap_or_else(PoisonError::into_inner).extend(promise);
+                    let prediction = self.render_source(requests, options, &on_done);
+                    predictions.lock().unwrap_or_else(PoisonError::into_inner).extend(prediction);
                 }
             };
             let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(sources.len());
@@ -72,11 +72,15 @@ impl Repository {
                 }
             });
         });
-        promises.into_inner().unwrap_or_else(PoisonError::into_inner)
+        predictions.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a render confirms what was predicted for the edits that have been applied.
-    pub(crate) fn keeps(&self, Promise { forecast, request, edits }: &Promise, options: &PlacementOptions) -> bool {
+    pub(crate) fn keeps(
+        &self,
+        PredictedRender { forecast, request, edits }: &PredictedRender,
+        options: &PlacementOptions,
+    ) -> bool {
         let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
         let lookup = Lookup { snapshot: Snapshot { edits, ..lookup.snapshot }, ..lookup };
 
@@ -112,7 +116,12 @@ impl Repository {
         matches!(&leaf, Build::Manifests(manifests) if manifests.needs_kustomize()).then(|| format!("{leaf:?}"))
     }
 
-    fn render_source(&self, requests: &[&Request], options: &PlacementOptions, on_done: &impl Fn()) -> Option<Promise> {
+    fn render_source(
+        &self,
+        requests: &[&Request],
+        options: &PlacementOptions,
+        on_done: &impl Fn(),
+    ) -> Option<PredictedRender> {
         let first = self.lookup(&requests[0].workload, &requests[0].live, &requests[0].desired, options);
         let selected = first.select().ok()?;
         let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
@@ -133,7 +142,7 @@ impl Repository {
         if is_chart || confirmed.is_none() {
             self.search_all(requests, options, None, on_done);
         }
-        Some(Promise { forecast: confirmed?, request: requests[0].clone(), edits: self.edits.clone() })
+        Some(PredictedRender { forecast: confirmed?, request: requests[0].clone(), edits: self.edits.clone() })
     }
 
     /// The edits so far, with those of the requests that can be placed.

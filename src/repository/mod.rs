@@ -31,7 +31,7 @@ pub(crate) mod operated;
 mod render;
 
 pub use self::advice::Advice;
-pub(crate) use self::ahead::{Promise, Request};
+pub(crate) use self::ahead::{PredictedRender, Request};
 use self::config::{CONFIG_FILE, ChartEntry, RepositoryConfig};
 use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;

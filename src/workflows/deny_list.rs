@@ -1,7 +1,7 @@
 //! The list that `denied` and `allow` print.
 
 use super::records::{WorkloadRecord, read_workload_record};
-use super::validated_values::Present;
+use super::validated_values::WorkloadState;
 use crate::cli::session::Session;
 use crate::cli::ui::streams::write_stderr;
 use crate::clock::Clock;
@@ -21,7 +21,7 @@ pub(crate) struct DenyList {
 impl DenyList {
     pub(crate) async fn read(session: &Session, reference: &WorkloadRef) -> CommandResult<Self> {
         let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
-        let Present { record, standing, .. } = Present::read(session, reference, record, false).await?;
+        let WorkloadState { record, standing, .. } = WorkloadState::read(session, reference, record, false).await?;
         Ok(Self { record, timelines: standing.timelines })
     }
 

@@ -18,7 +18,7 @@ use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::LiveSource;
 use crate::repository::{
-    Advice, Placement, PlacementOptions, Promise, Renderer, Repository, Request, SchemaCheck, TakeOut, Tools,
+    Advice, Placement, PlacementOptions, PredictedRender, Renderer, Repository, Request, SchemaCheck, TakeOut, Tools,
 };
 use crate::workflows::live_source::live_source;
 use crate::workflows::operated::CustomResource;
@@ -232,7 +232,7 @@ impl Planner {
         expected: Vec<Recommendation>,
         on_done: impl Fn() + Send + Sync + 'static,
         signals: &Signals,
-    ) -> CommandResult<Vec<Promise>> {
+    ) -> CommandResult<Vec<PredictedRender>> {
         let mut requests = Vec::new();
         for recommendation in expected {
             let reading = live_source(session, self.cluster_id.as_deref(), &recommendation.workload);
@@ -258,14 +258,14 @@ impl Planner {
     pub(crate) async fn confirm(
         &self,
         session: &Session,
-        promises: Vec<Promise>,
+        predictions: Vec<PredictedRender>,
         placed: impl Iterator<Item = (&WorkloadRef, &mut Placement)>,
         signals: &Signals,
     ) -> CommandResult<bool> {
         let (repository, options) = (self.repository.clone(), self.options.clone());
         let keeps_all = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            promises.iter().all(|promise| repository.keeps(promise, &options))
+            predictions.iter().all(|prediction| repository.keeps(prediction, &options))
         };
         if !blocking(&self.tools, signals, keeps_all).await? {
             return Ok(false);

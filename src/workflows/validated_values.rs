@@ -21,7 +21,7 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::workflows::fitting::injected;
 
 /// A workload with its record, as it is now.
-pub(crate) struct Present {
+pub(crate) struct WorkloadState {
     pub reference: WorkloadRef,
     pub record: Record,
     /// `None` if it was deleted.
@@ -36,7 +36,7 @@ pub(crate) struct Present {
     pub unhealthy: Vec<UnhealthyPod>,
 }
 
-impl Present {
+impl WorkloadState {
     /// Naming a workload takes up its reverted values again.
     pub(crate) async fn read(
         session: &Session,

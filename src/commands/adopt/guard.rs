@@ -26,7 +26,7 @@ use crate::workflows::live_source::workloads_in;
 use crate::workflows::planner::Planner;
 use crate::workflows::proposal::Proposal;
 use crate::workflows::renderers::tools_for;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 const REFUSAL: &str = "the command was not run, because it could deploy values that no canary has validated";
 
@@ -79,7 +79,7 @@ pub(crate) async fn check_deploy(
         check_pushed(session, &git, command).await?;
     }
     for loaded in loaded.iter().filter(|loaded| loaded.recommender_options.is_none()) {
-        let present = Present::find(session, &loaded.recommendation.workload).await?;
+        let present = WorkloadState::find(session, &loaded.recommendation.workload).await?;
         // `adopt` itself names those for which no values stand.
         let Some(live) = present.workload.as_ref().filter(|_| !present.standing.values().is_empty()) else { continue };
         let mut values = present.standing.unproven(&live.template, loaded.recommendation.containers());
@@ -155,7 +155,7 @@ async fn check_pushed(session: &Session, git: &Git, command: &[String]) -> Comma
         if !seen.insert(proposal.workload.clone()) || unpushed.iter().all(|own| own.workload != proposal.workload) {
             continue;
         }
-        let present = Present::find(session, &proposal.workload).await?;
+        let present = WorkloadState::find(session, &proposal.workload).await?;
         if present.workload.is_some_and(|live| !present.standing.unproven(&live.template, &proposal.values).is_empty())
         {
             let problem =
@@ -186,7 +186,7 @@ async fn unvalidated(
 ) -> CommandResult<Vec<String>> {
     let (mut problems, mut opened) = (Vec::new(), None);
     for workload in proposals.iter().map(|proposal| &proposal.workload).collect::<BTreeSet<_>>() {
-        let present = match Present::find(session, workload).await {
+        let present = match WorkloadState::find(session, workload).await {
             // The history may have the proposals of other teams.
             Err(_) if loaded.iter().all(|own| own.recommendation.workload.namespace != workload.namespace) => continue,
             present => present?,

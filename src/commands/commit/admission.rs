@@ -6,10 +6,14 @@ use crate::cli::session::Session;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::error::{CommandError, CommandResult};
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// Warns about values to which admission objects. `--strict` refuses to write them.
-pub(super) async fn check(chooser: &Chooser<'_>, present: &Present, item: CommitItem) -> CommandResult<CommitItem> {
+pub(super) async fn check(
+    chooser: &Chooser<'_>,
+    present: &WorkloadState,
+    item: CommitItem,
+) -> CommandResult<CommitItem> {
     let Some(objection) = objection(chooser.session, present, &item).await else { return Ok(item) };
     if chooser.args.strict && !item.placement.changes.is_empty() {
         let message = format!("{} cannot keep the values: {objection}", present.reference);
@@ -20,7 +24,7 @@ pub(super) async fn check(chooser: &Chooser<'_>, present: &Present, item: Commit
 }
 
 /// Admission's answer of today. For a user who may not ask, the one that the run has recorded.
-async fn objection(session: &Session, present: &Present, item: &CommitItem) -> Option<String> {
+async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem) -> Option<String> {
     let is_proposal = item.evidence.is_proposal();
     let is_undo = item.evidence.validated.is_empty() && !is_proposal;
     if is_undo || item.placement.custom_resource.is_some() {
@@ -35,7 +39,7 @@ async fn objection(session: &Session, present: &Present, item: &CommitItem) -> O
 }
 
 /// `None` for a workload without a template that kapr can try.
-pub(super) async fn ask(session: &Session, present: &Present, values: &Recommendation) -> Option<NextPod> {
+pub(super) async fn ask(session: &Session, present: &WorkloadState, values: &Recommendation) -> Option<NextPod> {
     let workload = present.workload.as_ref().filter(|_| present.reference.kind.is_resizable())?;
     let change = TemplateChange::new(workload, &present.pods, &present.standing, values.containers());
     Some(session.preflight().try_next_pod(workload, &change).await)

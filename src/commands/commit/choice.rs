@@ -22,7 +22,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::workflows::branch::BranchReader;
 use crate::workflows::planner::{Planner, Refusal};
-use crate::workflows::validated_values::{Present, recommendation_of};
+use crate::workflows::validated_values::{WorkloadState, recommendation_of};
 
 pub(super) enum Choice {
     Placed(Box<CommitItem>),
@@ -62,7 +62,7 @@ struct Chosen {
 }
 
 impl Chooser<'_> {
-    pub(super) async fn choose(&self, present: &Present) -> CommandResult<Choice> {
+    pub(super) async fn choose(&self, present: &WorkloadState) -> CommandResult<Choice> {
         let mut standing = present.standing.clone();
         if let Some(workload) = &present.workload {
             standing = standing.for_template(&workload.template);
@@ -123,7 +123,7 @@ impl Chooser<'_> {
 
     async fn compare_with_git(
         &self,
-        present: &Present,
+        present: &WorkloadState,
         mut standing: Standing,
         item: &CommitItem,
     ) -> CommandResult<Chosen> {
@@ -188,7 +188,7 @@ impl Chooser<'_> {
     async fn place_as(
         &self,
         is_undo: bool,
-        present: &Present,
+        present: &WorkloadState,
         values: ContainerResources,
         evidence: CommitEvidence,
     ) -> CommandResult<Choice> {
@@ -228,7 +228,7 @@ impl Chooser<'_> {
 
     pub(super) async fn place(
         &self,
-        present: &Present,
+        present: &WorkloadState,
         values: ContainerResources,
         evidence: CommitEvidence,
     ) -> CommandResult<Choice> {
@@ -261,7 +261,7 @@ impl Chooser<'_> {
 }
 
 /// What git has in place of both a rolled-back value and the restored one.
-fn undeployed_hotfix(present: &Present, in_git: &ContainerResources) -> ContainerResources {
+fn undeployed_hotfix(present: &WorkloadState, in_git: &ContainerResources) -> ContainerResources {
     let (Some(restored), Some(live)) = (&present.standing.restored, &present.workload) else {
         return ContainerResources::new();
     };
@@ -273,7 +273,7 @@ fn undeployed_hotfix(present: &Present, in_git: &ContainerResources) -> Containe
         .collect()
 }
 
-pub(super) fn evidence(present: &Present, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {
+pub(super) fn evidence(present: &WorkloadState, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {
     let summary = |number: &u32| present.record.summary_of(*number);
     CommitEvidence {
         workload: present.reference.clone(),

@@ -12,13 +12,13 @@ use crate::core::record::standing::{Restored, foreign_values};
 use crate::error::CommandResult;
 use crate::render::commit_message::{run_marker, undo_marker};
 use crate::workflows::proposal::Proposal;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// The most commits that are read for a workload. Each takes two renders.
 const MAX_COMMITS: usize = 25;
 
 pub(super) struct History<'a> {
-    present: &'a Present,
+    present: &'a WorkloadState,
     /// What git has for the containers of the edit.
     pub in_git: ContainerResources,
     /// The commits since the oldest run that git disagrees with.
@@ -32,7 +32,11 @@ pub(super) struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    pub(super) async fn read(chooser: &Chooser<'_>, present: &'a Present, item: &CommitItem) -> CommandResult<Self> {
+    pub(super) async fn read(
+        chooser: &Chooser<'_>,
+        present: &'a WorkloadState,
+        item: &CommitItem,
+    ) -> CommandResult<Self> {
         let placement = &item.placement;
         let mut in_git = item.recommendation.containers().clone();
         in_git.extend(placement.changes.iter().map(|change| (change.container.clone(), change.before)));
@@ -57,7 +61,7 @@ impl<'a> History<'a> {
 
     /// When the oldest run started whose validated values git lacks, or whose rejected values it has.
     fn oldest_disagreement(&self) -> Option<Timestamp> {
-        let Present { record, standing, .. } = self.present;
+        let WorkloadState { record, standing, .. } = self.present;
         let lacking =
             standing.validated.keys().copied().filter(|run| !self.missing(*run, &ContainerResources::new()).is_empty());
         let rejected = [None, self.last_run_in_git().map(|run| run.started.run)]
@@ -135,7 +139,7 @@ impl Chooser<'_> {
     /// What the commits since a time have done to the source of a placed item.
     pub(super) async fn source_history(
         &self,
-        present: &Present,
+        present: &WorkloadState,
         item: &CommitItem,
         since: Timestamp,
     ) -> CommandResult<SourceHistory> {

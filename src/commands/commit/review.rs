@@ -19,7 +19,7 @@ use crate::render::commit_message::Review;
 use crate::repository::git::Git;
 use crate::source::LoadedRecommendation;
 use crate::workflows::proposal::{Proposal, file_name};
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// The recommendations of `-f`, and the earlier proposals of the checkout in their namespaces.
 pub(super) struct Proposed {
@@ -55,7 +55,7 @@ impl Proposed {
 }
 
 impl Chooser<'_> {
-    pub(super) async fn propose(&self, present: &Present, proposed: &Proposed) -> CommandResult<Choice> {
+    pub(super) async fn propose(&self, present: &WorkloadState, proposed: &Proposed) -> CommandResult<Choice> {
         let loaded = proposed.of(&present.reference);
         let Some(live) = &present.workload else { return Ok(Choice::Nothing(None)) };
         let mut values = loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default();
@@ -115,7 +115,7 @@ impl Chooser<'_> {
     /// replaced all of them, also how.
     async fn standing_beside(
         &self,
-        present: &Present,
+        present: &WorkloadState,
         values: &ContainerResources,
     ) -> CommandResult<(Standing, Option<String>)> {
         let (mut standing, mut kept, mut replaced) = (present.standing.clone(), Vec::new(), None);

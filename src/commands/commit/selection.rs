@@ -21,17 +21,17 @@ use crate::render::commit_message::{followers_text, unsynced_text};
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
-use crate::repository::{Placement, Promise, Repository};
+use crate::repository::{Placement, PredictedRender, Repository};
 use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::records::{list_records, read_workload_record};
-use crate::workflows::validated_values::{Present, recommendation_of};
+use crate::workflows::validated_values::{WorkloadState, recommendation_of};
 
 /// The most workloads whose renders and Helm releases are in memory at once.
 const RENDERED_AHEAD: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Selection {
-    pub selected: Vec<Present>,
+    pub selected: Vec<WorkloadState>,
     /// Those that could not be read.
     pub refused: Vec<Refused>,
 }
@@ -48,7 +48,7 @@ pub(super) struct Edits {
 pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResult<Selection> {
     let read = async |workload: &WorkloadRef, record| {
         let mut present =
-            Present::read(session, workload, record, !args.workloads.is_empty() && args.from.is_none()).await?;
+            WorkloadState::read(session, workload, record, !args.workloads.is_empty() && args.from.is_none()).await?;
         match present.pods_error.take().filter(|_| !args.allow_unhealthy && !present.standing.validated.is_empty()) {
             Some(error) => Err(CommandError::from(error).hint("--allow-unhealthy commits without the health recheck")),
             None => Ok(present),
@@ -102,7 +102,7 @@ pub(super) async fn select_proposed(
     let Selection { mut selected, mut refused } = Selection::default();
     let workloads = proposed.workloads();
     session.start_namespace_informers(workloads.iter());
-    let found = read_concurrently(workloads.iter().map(|workload| Present::find(session, workload))).await?;
+    let found = read_concurrently(workloads.iter().map(|workload| WorkloadState::find(session, workload))).await?;
     for (workload, present) in workloads.into_iter().zip(found) {
         if present.workload.is_some() {
             selected.push(present);
@@ -116,7 +116,7 @@ pub(super) async fn select_proposed(
 }
 
 /// Refuses to write values at which pods have crashed.
-fn reject_unhealthy(args: &CommitArgs, present: &Present) -> CommandResult<()> {
+fn reject_unhealthy(args: &CommitArgs, present: &WorkloadState) -> CommandResult<()> {
     if present.standing.validated.is_empty() {
         return Ok(());
     }
@@ -138,15 +138,15 @@ pub(super) fn workload_label(workload: &WorkloadRef) -> String {
 /// would stop the undo of others.
 pub(super) async fn plan_edits(
     chooser: &Chooser<'_>,
-    selected: &[Present],
+    selected: &[WorkloadState],
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
 ) -> CommandResult<Edits> {
     let Chooser { session, planner, signals, .. } = *chooser;
-    let mut promises = Vec::new();
-    let mut edits = Box::pin(plan_each(chooser, selected, proposed, tally, &mut promises)).await?;
+    let mut predictions = Vec::new();
+    let mut edits = Box::pin(plan_each(chooser, selected, proposed, tally, &mut predictions)).await?;
     let placed = edits.items.iter_mut().map(|item| (&item.recommendation.workload, &mut item.placement));
-    if planner.confirm(session, promises, placed, signals).await? {
+    if planner.confirm(session, predictions, placed, signals).await? {
         return Ok(edits);
     }
 
@@ -157,17 +157,17 @@ pub(super) async fn plan_edits(
 
 async fn plan_each(
     chooser: &Chooser<'_>,
-    selected: &[Present],
+    selected: &[WorkloadState],
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
-    promises: &mut Vec<Promise>,
+    predictions: &mut Vec<PredictedRender>,
 ) -> CommandResult<Edits> {
     let Chooser { args, git, planner, .. } = *chooser;
     let Edits { mut items, mut refused, mut absent } = Edits::default();
     let mut not_in_repository = Vec::new();
     for (index, present) in selected.iter().enumerate() {
         if index % RENDERED_AHEAD == 0 && selected.len() > 1 {
-            promises.extend(render_ahead(chooser, &selected[index..], proposed, tally).await?);
+            predictions.extend(render_ahead(chooser, &selected[index..], proposed, tally).await?);
         }
         let name = workload_label(&present.reference);
         let has_own_reason = !present.standing.unmerged.is_empty() || present.standing.is_undoing;
@@ -224,7 +224,7 @@ async fn plan_each(
 
 fn check_placed(
     chooser: &Chooser<'_>,
-    present: &Present,
+    present: &WorkloadState,
     proposed: Option<&Proposed>,
     item: &CommitItem,
 ) -> CommandResult<()> {
@@ -241,15 +241,15 @@ fn check_placed(
 /// Renders for the first of the `remaining` workloads, with the values that they usually get.
 async fn render_ahead(
     Chooser { args, session, planner, signals, .. }: &Chooser<'_>,
-    remaining: &[Present],
+    remaining: &[WorkloadState],
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
-) -> CommandResult<Vec<Promise>> {
+) -> CommandResult<Vec<PredictedRender>> {
     // It only takes values out, and for few workloads.
     if args.from.is_some() {
         return Ok(Vec::new());
     }
-    let expected = |present: &Present| {
+    let expected = |present: &WorkloadState| {
         // Its source is a custom resource.
         let template = &present.workload.as_ref().filter(|live| live.owner().is_none())?.template;
         let mut values = match proposed {
@@ -272,14 +272,14 @@ async fn render_ahead(
     let planner = planner.allowing_followers(proposed.is_some());
     let tally = tally.clone();
     let rendering = planner.render_ahead(session, expected.clone(), move || tally.add_rendered(), signals);
-    let (promises, _) = tokio::join!(rendering, signals.interruptible("interrupted", read_concurrently(questions)));
-    promises
+    let (predictions, _) = tokio::join!(rendering, signals.interruptible("interrupted", read_concurrently(questions)));
+    predictions
 }
 
 /// The inner error refuses only this workload.
 async fn check_edit(
     chooser: &Chooser<'_>,
-    present: &Present,
+    present: &WorkloadState,
     earlier: &[CommitItem],
     item: CommitItem,
 ) -> CommandResult<CommandResult<CommitItem>> {
@@ -313,7 +313,7 @@ async fn blocks_branch(chooser: &Chooser<'_>, item: &CommitItem) -> CommandResul
     Ok(Some(CommandError::refused(message).hint(hint)))
 }
 
-async fn choose(chooser: &Chooser<'_>, present: &Present, proposed: Option<&Proposed>) -> CommandResult<Choice> {
+async fn choose(chooser: &Chooser<'_>, present: &WorkloadState, proposed: Option<&Proposed>) -> CommandResult<Choice> {
     let choice = match proposed {
         Some(proposed) => Box::pin(chooser.propose(present, proposed)).await?,
         None => Box::pin(chooser.choose_on_branch(present)).await?,

@@ -14,7 +14,7 @@ use crate::core::record::standing::ProposalVerdict;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::error::{PlacementError, SharedBlock, Sharer};
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// The most sharers that a message names.
 const MAX_NAMES: usize = 3;
@@ -29,7 +29,7 @@ impl Chooser<'_> {
     /// Places the proposed `values`, beside the others of `all`.
     pub(super) async fn place_fitted(
         &self,
-        present: &Present,
+        present: &WorkloadState,
         proposed: &Proposed,
         all: &ContainerResources,
         mut values: ContainerResources,
@@ -85,7 +85,7 @@ impl Chooser<'_> {
     /// none, or if no change would be left.
     async fn share(
         &self,
-        present: &Present,
+        present: &WorkloadState,
         proposed: &Proposed,
         SharedBlock { container, sharers }: &SharedBlock,
         values: &mut ContainerResources,
@@ -128,7 +128,7 @@ impl Chooser<'_> {
         let Some(found) = listed.find(|one| one.workload.namespace == namespace && is_in(sharer, &one.workload)) else {
             return Ok(None);
         };
-        let present = Present::find(self.session, &found.workload).await?;
+        let present = WorkloadState::find(self.session, &found.workload).await?;
         let verdict = present.workload.map(|live| present.standing.verdict(&live.template, found.containers()));
         if matches!(verdict, Some(ProposalVerdict::Failed(_))) {
             return Ok(None);

@@ -11,16 +11,16 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::undo_marker;
 use crate::render::term::text::shell_quote;
 use crate::repository::git_commits::RemoteBranch;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 impl Chooser<'_> {
-    pub(super) async fn require_current_clone(&self, present: &Present) -> CommandResult<()> {
+    pub(super) async fn require_current_clone(&self, present: &WorkloadState) -> CommandResult<()> {
         self.require_deployed_commit(present).await?;
         self.require_pushed_commit(present).await
     }
 
     /// Without GitOps, a rollback restores the template too. Only the remote then shows that git has the values.
-    async fn require_pushed_commit(&self, present: &Present) -> CommandResult<()> {
+    async fn require_pushed_commit(&self, present: &WorkloadState) -> CommandResult<()> {
         let Some(live) = &present.workload else { return Ok(()) };
         let retraction = Retraction::find(&present.record, &present.standing.values(), &live.template);
         let Some(retraction) = retraction else { return Ok(()) };
@@ -60,7 +60,7 @@ impl Chooser<'_> {
         Ok(self.git.remote_default(&remote).await?)
     }
 
-    async fn tip_of(&self, branch: &RemoteBranch, present: &Present) -> String {
+    async fn tip_of(&self, branch: &RemoteBranch, present: &WorkloadState) -> String {
         if !self.args.offline
             && let Some(tip) = self.git.current_tip(branch).await
         {
@@ -72,7 +72,7 @@ impl Chooser<'_> {
 
     /// Refuses if the template has rejected values that the checkout has not had. If it has had them, it has the commit
     /// that takes them out, and that only awaits its deploy.
-    async fn require_deployed_commit(&self, present: &Present) -> CommandResult<()> {
+    async fn require_deployed_commit(&self, present: &WorkloadState) -> CommandResult<()> {
         let (Some(restored), Some(live)) = (&present.standing.restored, &present.workload) else { return Ok(()) };
         let Some(run) = present.record.summary_of(restored.run) else { return Ok(()) };
         if self.git.remotes().await.is_empty() {

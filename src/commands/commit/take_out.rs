@@ -20,7 +20,7 @@ use crate::workflows::branch::Reading;
 use crate::workflows::branch::reader::BranchSource;
 use crate::workflows::planner::Planner;
 use crate::workflows::proposal::{Proposal, file_name};
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// What git may not keep for one workload.
 #[derive(Default)]
@@ -53,7 +53,7 @@ impl Rejected {
 
 impl Chooser<'_> {
     /// Like [`Self::choose`], and also takes rejected values out of a review branch.
-    pub(super) async fn choose_on_branch(&self, present: &Present) -> CommandResult<Choice> {
+    pub(super) async fn choose_on_branch(&self, present: &WorkloadState) -> CommandResult<Choice> {
         let is_only_task = self.args.from.is_some();
         let rejected = match &present.workload {
             Some(live) => self.rejected_on_branch(present, live).await?.map(|rejected| (live, rejected)),
@@ -96,7 +96,7 @@ impl Chooser<'_> {
     }
 
     /// Says why the values are taken out. Returns a planner that also removes the lines with which a branch has set them.
-    pub(super) async fn take_out(&self, present: &Present, rejected: &Rejected) -> Planner {
+    pub(super) async fn take_out(&self, present: &WorkloadState, rejected: &Rejected) -> Planner {
         present.warn(rejected.reasons.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
         let Some(source) = &rejected.source else { return self.planner.clone() };
 
@@ -110,7 +110,11 @@ impl Chooser<'_> {
     }
 
     /// The values that stand, without those of runs that git has replaced with other than the `rejected` values.
-    async fn standing_on_branch(&self, present: &Present, rejected: &ContainerResources) -> CommandResult<Standing> {
+    async fn standing_on_branch(
+        &self,
+        present: &WorkloadState,
+        rejected: &ContainerResources,
+    ) -> CommandResult<Standing> {
         let mut standing = present.standing.clone();
         let mut values = standing.values_with(None);
         values.retain(|name, _| present.workload.as_ref().is_some_and(|live| live.template.contains_key(name)));
@@ -125,7 +129,11 @@ impl Chooser<'_> {
     }
 
     /// Reads the branch only if the record rejects any values.
-    async fn rejected_on_branch(&self, present: &Present, live: &WorkloadView) -> CommandResult<Option<Rejected>> {
+    async fn rejected_on_branch(
+        &self,
+        present: &WorkloadState,
+        live: &WorkloadView,
+    ) -> CommandResult<Option<Rejected>> {
         let record = &present.record;
         if present.standing.timelines.rejections().is_empty() && present.standing.restored.is_none() {
             return Ok(None);
@@ -162,7 +170,7 @@ impl Chooser<'_> {
     /// new values anyway.
     pub(super) async fn rejected_proposals(
         &self,
-        present: &Present,
+        present: &WorkloadState,
         live: &WorkloadView,
         proposed: &Proposed,
         wanted: &ContainerResources,

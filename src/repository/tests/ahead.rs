@@ -78,11 +78,11 @@ fn a_step_in_which_a_workload_inherits_a_value_is_found_out() {
         live: tree.live.clone(),
         desired: desired.clone(),
     });
-    let promises = repository.render_ahead(&requests, &tree.options, || ());
+    let predictions = repository.render_ahead(&requests, &tree.options, || ());
     let place = |repository: &Repository| repository.place(&requests[0].workload, &tree.live, &desired, &tree.options);
 
     repository.apply(place(&repository).unwrap().files);
-    assert!(!repository.keeps(&promises[0], &tree.options));
+    assert!(!repository.keeps(&predictions[0], &tree.options));
     repository.check_each_edit();
     assert!(matches!(place(&repository), Err(PlacementError::SideEffect { .. })));
 }

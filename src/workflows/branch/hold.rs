@@ -9,16 +9,16 @@ use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::adopt::{Adoptable, never_held};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::CommandResult;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 pub(super) async fn obstacle(
     session: &Session,
-    present: &Present,
+    present: &WorkloadState,
     review: &Review,
     gate: Gate,
     allow_unhealthy: bool,
 ) -> CommandResult<Option<HoldObstacle>> {
-    let Present { workload: Some(workload), record, standing, pods, .. } = present else { return Ok(None) };
+    let WorkloadState { workload: Some(workload), record, standing, pods, .. } = present else { return Ok(None) };
     if !review.depends_on_hold() || matches!(gate, Gate::Deploy | Gate::Commit) {
         return Ok(None);
     }

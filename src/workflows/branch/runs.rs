@@ -15,7 +15,7 @@ use crate::render::review::{BranchReview, BranchRun};
 use crate::repository::git::Git;
 use crate::store::{ListedRecord, Store as _};
 use crate::workflows::live_source::read_sources_ahead;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 #[derive(Default)]
 pub(crate) struct Cuts {
@@ -26,7 +26,7 @@ pub(crate) struct Cuts {
 
 /// What the branch has to do with the runs of one workload.
 struct Finding {
-    present: Present,
+    present: WorkloadState,
     steps: Vec<Undo>,
     has_own_run: bool,
     /// The branch changes CPU or memory, of this workload or another.
@@ -53,7 +53,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
 
     read_sources_ahead(session, records.keys()).await;
     let mut findings = Vec::new();
-    for present in Present::read_all(session, records).await? {
+    for present in WorkloadState::read_all(session, records).await? {
         findings.extend(Box::pin(examine(&reader, present)).await?);
     }
 
@@ -102,7 +102,7 @@ impl Cuts {
 }
 
 /// `None` if the workload is gone.
-async fn examine(reader: &BranchReader, present: Present) -> CommandResult<Option<Finding>> {
+async fn examine(reader: &BranchReader, present: WorkloadState) -> CommandResult<Option<Finding>> {
     let workload = &present.reference;
     if let Some(error) = present.pods_error {
         return Err(error.into());
@@ -137,7 +137,7 @@ async fn other_namespaces(session: &Session, reader: &BranchReader) -> CommandRe
         }
 
         // Another team's workload must not fail the command.
-        if let Ok(present) = Box::pin(Present::read(session, &owner.workload, stored.record, false)).await
+        if let Ok(present) = Box::pin(WorkloadState::read(session, &owner.workload, stored.record, false)).await
             && let Ok(Some(finding)) = Box::pin(examine(reader, present)).await
             && finding.steps.contains(&Undo::RollBack)
         {

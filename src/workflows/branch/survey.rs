@@ -29,7 +29,7 @@ use crate::repository::committed::objects::{ObjectChange, RenderedObject};
 use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
 use crate::workflows::live_source::read_sources_ahead;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// The kinds of `workloads_in`.
 const SURVEYED_KINDS: [WorkloadKind; 4] =
@@ -169,7 +169,8 @@ impl Survey {
         let merged = merged.collect::<Vec<_>>();
         session.start_namespace_informers(merged.iter().map(|(workload, _)| *workload));
         let found =
-            read_concurrently(merged.iter().map(|(workload, _)| Present::find(session, workload).map(Ok))).await?;
+            read_concurrently(merged.iter().map(|(workload, _)| WorkloadState::find(session, workload).map(Ok)))
+                .await?;
 
         for ((workload, full), present) in merged.into_iter().zip(found) {
             let present = present.inspect_err(|error| warn_unchecked(workload, error));
@@ -259,7 +260,7 @@ impl Survey {
         if !needs_cluster(source) {
             return Ok(Review::of_other_changes(branch));
         }
-        let present = Present::find(session, workload).await?;
+        let present = WorkloadState::find(session, workload).await?;
         if let Some(error) = present.pods_error {
             return Err(error.into());
         }
@@ -272,11 +273,11 @@ impl Survey {
     async fn conditions(
         &self,
         session: &Session,
-        present: &Present,
+        present: &WorkloadState,
         live: &WorkloadView,
         review: &Review,
     ) -> CommandResult<Conditions> {
-        let Present { record, pods, standing, .. } = present;
+        let WorkloadState { record, pods, standing, .. } = present;
         let mut conditions = Conditions::default();
         if !self.allow_unhealthy {
             conditions.unhealthy =

@@ -13,7 +13,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// The most files that a warning lists as not checked. JSON has all.
 const MAX_UNCHECKED: usize = 10;
@@ -123,7 +123,7 @@ impl Survey {
         });
 
         let mut waiting = Vec::new();
-        for present in Present::read_all(session, records).await? {
+        for present in WorkloadState::read_all(session, records).await? {
             let Some(live) = &present.workload else { continue };
             let missing = present.standing.missing_from(&live.template);
             for (run, values) in &present.standing.validated {

@@ -18,7 +18,7 @@ use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::forge::can_be_github;
 use crate::repository::git::Git;
 use crate::repository::git_commits::USUAL_DEFAULT_BRANCHES;
-use crate::workflows::validated_values::Present;
+use crate::workflows::validated_values::WorkloadState;
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
 pub(super) struct Checkout {
@@ -381,7 +381,7 @@ impl Checkout {
 }
 
 /// The evictions that remain of undos with nothing to deploy.
-pub(super) fn other_evictions(selected: &[Present], items: &[CommitItem], flags: &ConnectionFlags) -> String {
+pub(super) fn other_evictions(selected: &[WorkloadState], items: &[CommitItem], flags: &ConnectionFlags) -> String {
     let listed =
         items.iter().filter(|item| item.undo.is_some()).map(|item| &item.recommendation.workload).collect::<Vec<_>>();
     let others =
