@@ -9,10 +9,11 @@ use super::{AdoptArgs, PREFLIGHT_CONCURRENCY};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
-use crate::core::model::resources::{ContainerResources, restrict_to_keys};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::rollout::final_check::Live;
+use crate::core::rollout::final_check::deploy::{AfterDeploy, Expectation};
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
 use crate::engine::final_check::read_live;
@@ -29,7 +30,7 @@ pub(super) struct Expected<'a> {
     /// As it was before the deploy.
     workload: WorkloadView,
     values: ContainerResources,
-    /// No restart was announced, so other values are a failure.
+    /// See [`Expectation::keeps_pods`].
     keeps_pods: bool,
     /// No hold has waited for its manifest, which must bring the values.
     awaits_manifest: bool,
@@ -111,33 +112,39 @@ impl<'a> Expected<'a> {
         let time_to_start = record.run.as_ref().map_or(Duration::ZERO, |run| run.started.policy.resize_timeout);
         let deadline = Instant::now() + time_to_start.min(args.hold_timeout);
 
+        let is_named = !args.workload.is_empty();
+        let expectation = Expectation {
+            before,
+            values,
+            keeps_pods: self.keeps_pods,
+            is_named,
+            allow_unhealthy: args.allow_unhealthy,
+        };
+
         let mut has_waited = false;
         while let Some((workload, pods)) = read_live(&session.cluster, &RecordOwner::of(before)).await? {
-            let is_changed = workload.template != before.template;
-            let has_other_values = is_changed && !workload.template.gives_all(values);
-            let deployed = if has_other_values { restrict_to_keys(&workload.template, values) } else { values.clone() };
-            if has_other_values && self.keeps_pods {
-                let changes = changes(&deployed, std::slice::from_ref(values), "→").join("; ");
-                session.warn(&[format!(
-                    "the deploy changed the resources of {label} ({changes}): a normal rollout replaces the pods"
-                )]);
-                return Ok(Some(Outcome::Unconfirmed));
+            let has_time = Instant::now() < deadline && shutdown.reason().is_none();
+            match expectation.judge(Live::of(&workload, pods.iter(), session.clock.now()), &record, has_time) {
+                AfterDeploy::Succeeded => break,
+                AfterDeploy::OtherValues(deployed) => {
+                    let changes = changes(&deployed, std::slice::from_ref(values), "→").join("; ");
+                    session.warn(&[format!(
+                        "the deploy changed the resources of {label} ({changes}): a normal rollout replaces the pods"
+                    )]);
+                    return Ok(Some(Outcome::Unconfirmed));
+                }
+                AfterDeploy::Failed(problem) => {
+                    self.report(&problem);
+                    return Ok(Some(Outcome::Unconfirmed));
+                }
+                AfterDeploy::OldTrouble(problem) => {
+                    self.report(&problem);
+                    break;
+                }
+                AfterDeploy::Wait(_) if has_waited => {}
+                AfterDeploy::Wait(problem) => inform(&[format!("waiting for new pods of {label}: {problem}")]),
             }
-
-            let live = Live::of(&workload, pods.iter(), session.clock.now());
-            let Some(problem) = live.after_deploy(&record, &deployed, args.allow_unhealthy) else { break };
-            // Old trouble must not fail a pipeline for the other workloads.
-            let fails = is_changed || !args.workload.is_empty();
-            let may_wait = fails && Instant::now() < deadline && shutdown.reason().is_none();
-            if !may_wait || !live.may_recover(before, &record, &deployed, args.allow_unhealthy) {
-                self.report(&problem);
-                return Ok(fails.then_some(Outcome::Unconfirmed));
-            }
-
-            if !has_waited {
-                inform(&[format!("waiting for new pods of {label}: {problem}")]);
-                has_waited = true;
-            }
+            has_waited = true;
             sleep(POLL_INTERVAL).await;
         }
         Ok(None)

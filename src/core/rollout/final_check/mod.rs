@@ -3,6 +3,7 @@
 //! A run's result, `status` and `report` all take the present from here, never from the record.
 
 mod again;
+pub(crate) mod deploy;
 pub(crate) mod health;
 mod result;
 pub(crate) mod rollback;

@@ -203,3 +203,35 @@ fn a_raise_that_is_too_small_hides_no_kill_of_another_container(#[case] killed: 
     let unhealthy = recheck::unhealthy_pods(&runs, &containers(&values), [&pod].into_iter(), now);
     assert_eq!((unhealthy.len(), recheck::objecting(&unhealthy).len()), (1, objections));
 }
+
+/// The template had 10m, and should get 250m.
+#[rstest]
+#[case::deployed(NEW, Some(NEW), "", "Succeeded")]
+#[case::other_values("requests.cpu=1", Some("requests.cpu=1"), "", "OtherValues")]
+#[case::announced_restart("requests.cpu=1", Some("requests.cpu=1"), "not held", "Succeeded")]
+#[case::pod_lacks_the_values(NEW, Some(OLD), "", "Failed")]
+#[case::no_pod_yet(NEW, None, "", "Wait")]
+#[case::no_pod_in_time(NEW, None, "out of time", "Failed")]
+#[case::accepted_outage(NEW, None, "allow unhealthy", "Succeeded")]
+#[case::untouched(OLD, Some(OLD), "", "OldTrouble")]
+#[case::untouched_but_named(OLD, Some(OLD), "named", "Failed")]
+fn a_deploy_is_judged_by_the_template_and_the_pods(
+    #[case] template: &str,
+    #[case] on_pod: Option<&str>,
+    #[case] setting: &str,
+    #[case] want: &str,
+) {
+    let expectation = deploy::Expectation {
+        before: &workload(OLD),
+        values: &containers(&[("app", NEW)]),
+        keeps_pods: setting != "not held",
+        is_named: setting == "named",
+        allow_unhealthy: setting == "allow unhealthy",
+    };
+    let after = WorkloadView { replicas: 1, ..workload(template) };
+    let pod = on_pod.map(|values| pod(0, values));
+
+    let live = Live::of(&after, pod.iter(), Timestamp::UNIX_EPOCH);
+    let verdict = expectation.judge(live, &ended(RunOutcome::Persisted), setting != "out of time");
+    assert!(format!("{verdict:?}").starts_with(want), "{verdict:?}");
+}
