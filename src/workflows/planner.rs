@@ -12,6 +12,7 @@ use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::review::deploy::Proposal;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::files::{Edits, Files};
@@ -22,7 +23,6 @@ use crate::repository::{
 };
 use crate::workflows::live_source::live_source;
 use crate::workflows::operated::CustomResource;
-use crate::workflows::proposal::Proposal;
 use crate::workflows::renderers::blocking;
 
 /// By namespace.

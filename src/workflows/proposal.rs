@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use crate::cli::args::workload::parse_with;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::review::deploy::Proposal;
 use crate::render::term::text::sanitize;
 use crate::repository::git::{Git, GitError};
 use crate::source::{LoadedRecommendation, from_set};
@@ -17,23 +18,6 @@ const FROM: &str = "Kapr-From: ";
 const FILE: &str = "Kapr-File: ";
 const REPLACED: &str = "Kapr-Replaced: ";
 const UID: &str = "Kapr-UID: ";
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Proposal {
-    /// The short ID of its commit. Empty until it is committed.
-    pub commit: String,
-    pub workload: WorkloadRef,
-    /// The recommendation's values. Empty if the commit only takes values out.
-    pub values: ContainerResources,
-    /// What git had before, for the keys that the commit changes.
-    pub replaced: ContainerResources,
-    /// The UID of the workload, because another cluster may have one of the same name.
-    pub uid: String,
-    /// See [`file_name`].
-    pub from: String,
-    /// The path that `--file` named.
-    pub file: Option<String>,
-}
 
 /// The last two parts of the path of a recommendation file.
 pub(crate) fn file_name(loaded: &LoadedRecommendation) -> String {

@@ -1,4 +1,4 @@
-//! The check before the deploy command of `adopt -f`: the checkout has no values that no run has validated.
+//! Reads what `core::review::deploy` needs to decide whether the deploy command of `adopt -f` may run.
 //!
 //! On a review branch, `core::review` judges what the branch changes. The trailers of `commit -f` add what that cannot
 //! see: the deployed branch itself, shallow clones, uncommitted changes, and sources that cannot be rendered.
@@ -9,13 +9,11 @@ use std::path::Path;
 use crate::cli::session::Session;
 use crate::cli::ui::signals;
 use crate::cli::ui::streams::warn;
-use crate::core::model::new_pods::NewPods;
-use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
+use crate::core::model::resources::format_values;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::preflight::branch::checkout::Upstream;
-use crate::core::preflight::branch::objection::{Objection, Unvalidated};
-use crate::core::record::standing::ProposalVerdict;
-use crate::core::review::{Action, Gate};
+use crate::core::review::Gate;
+use crate::core::review::deploy::{Deploy, Doubt, Proposal};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::repository::git::{Git, GitError};
 use crate::repository::git_commits::RemoteBranch;
@@ -24,7 +22,6 @@ use crate::source::LoadedRecommendation;
 use crate::workflows::branch::{BranchReader, Survey};
 use crate::workflows::live_source::workloads_in;
 use crate::workflows::planner::Planner;
-use crate::workflows::proposal::Proposal;
 use crate::workflows::renderers::tools_for;
 use crate::workflows::validated_values::WorkloadState;
 
@@ -113,14 +110,9 @@ async fn check_branch(
         unless_stopped(survey.read_outside(&reader).await)?;
         warn(&survey.object_warnings());
         for (workload, review) in survey.reviews() {
-            let reason = match Gate::Deploy.action(review) {
-                Action::Refuse(Objection::Unvalidated(Unvalidated::New(values))) => {
-                    format!("no run has validated the values ({})", format_values(&values))
-                }
-                Action::Refuse(objection) => objection.to_string(),
-                Action::Pass | Action::RollOut | Action::Hold | Action::TakeOut { .. } => continue,
-            };
-            problems.push(format!("{workload}, at {name}: {reason}"));
+            if let Deploy::Refuse(reason) = Deploy::of_branch(review) {
+                problems.push(format!("{workload}, at {name}: {reason}"));
+            }
         }
     }
     Ok(problems)
@@ -156,24 +148,18 @@ async fn check_pushed(session: &Session, git: &Git, command: &[String]) -> Comma
             continue;
         }
         let present = WorkloadState::find(session, &proposal.workload).await?;
-        if present.workload.is_some_and(|live| !present.standing.unproven(&live.template, &proposal.values).is_empty())
-        {
-            let problem =
-                format!("the pushed branch still has those of commit {} for {}", proposal.commit, proposal.workload);
-            if merges_without_push(command) {
+        let Some(live) = &present.workload else { continue };
+        match Deploy::of_pushed(&proposal, &present.standing, live, command) {
+            Deploy::Run => {}
+            Deploy::Warn(problem) => {
+                warn(&[format!("some values are not validated, and {problem}; a merge must follow a push")]);
+            }
+            Deploy::Refuse(problem) => {
                 return Err(CommandError::refused(format!("{REFUSAL}: {problem}")).hint("git push"));
             }
-            warn(&[format!("some values are not validated, and {problem}; a merge must follow a push")]);
         }
     }
     Ok(())
-}
-
-/// The command of `adopt -f` may also push first, or apply the work tree, and no decision can tell that.
-fn merges_without_push(command: &[String]) -> bool {
-    let line = command.join(" ");
-    let Some(merge) = ["pr merge", "mr merge"].iter().find_map(|merge| line.find(merge)) else { return false };
-    !line[..merge].contains("push")
 }
 
 /// A line for each workload for which git still has the unproven values of a proposal.
@@ -193,44 +179,19 @@ async fn unvalidated(
         };
         let Some(live) = &present.workload else { continue };
         let own = proposals.iter().filter(|proposal| proposal.workload == *workload).collect::<Vec<_>>();
-        for (age, proposal) in own.iter().enumerate() {
-            let reason = match present.standing.verdict(&live.template, &proposal.values) {
-                ProposalVerdict::Accepted => continue,
-                ProposalVerdict::Open if NewPods::of(live, &present.pods, &proposal.values).is_some() => continue,
-                ProposalVerdict::Open => "no run has validated the values".to_owned(),
-                ProposalVerdict::Failed(reason) => reason,
-            };
+        for doubt in Doubt::all(&own, &present.standing, live, &present.pods) {
             let signals = signals::current()?;
             let planner = match &mut opened {
                 Some(planner) => planner,
                 None => opened
                     .insert(Planner::open(session, git, PlacementOptions::default(), tools.clone(), &signals).await?),
             };
-            let unproven = present.standing.unproven(&live.template, &proposal.values);
-            let left = planner.still_in_git(session, (proposal, live), &unproven, &signals).await?;
-            let doubt = match left {
-                Some(left) if !left.is_empty() => "",
-                None if may_remain(proposal, &unproven, &own[..age], &live.uid) => {
-                    " (its source has uncommitted changes or cannot be rendered)"
-                }
-                _ => continue,
-            };
-            problems.push(format!("{workload}, commit {}: {reason}{doubt}", proposal.commit));
-            break;
+            let in_git = planner.still_in_git(session, (doubt.proposal, live), &doubt.unproven, &signals).await?;
+            if let Deploy::Refuse(reason) = doubt.decide(in_git.as_ref()) {
+                problems.push(format!("{workload}, {reason}"));
+                break;
+            }
         }
     }
     Ok(problems)
-}
-
-/// Whether a source that cannot be read may have a proposal's `unproven` values. `others` are the proposals listed before it,
-/// newest first, of which only those for the workload with this UID count.
-fn may_remain(proposal: &Proposal, unproven: &ContainerResources, others: &[&Proposal], uid: &str) -> bool {
-    let mut commits = others.iter().filter(|other| other.uid == uid);
-    // The values of a file are in no commit's trailers, so they may be an edit of the last proposal.
-    if proposal.uid.is_empty() {
-        return commits.next().is_some_and(|last| !last.values.is_empty());
-    }
-    let replaces =
-        |later: &&Proposal| later.values.is_empty() || restrict_to_keys(unproven, &later.values) == *unproven;
-    proposal.uid == uid && !commits.any(replaces)
 }

@@ -9,9 +9,9 @@ use crate::core::model::resources::{ContainerResources, Setting, contains_values
 use crate::core::record::journal::{RunStarted, RunSummary};
 use crate::core::record::standing::source_history::{SourceChange, SourceHistory};
 use crate::core::record::standing::{Restored, foreign_values};
+use crate::core::review::deploy::Proposal;
 use crate::error::CommandResult;
 use crate::render::commit_message::{run_marker, undo_marker};
-use crate::workflows::proposal::Proposal;
 use crate::workflows::validated_values::WorkloadState;
 
 /// The most commits that are read for a workload. Each takes two renders.

@@ -12,13 +12,14 @@ use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::standing::{ProposalVerdict, Standing};
+use crate::core::review::deploy::Proposal;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::error::CommandResult;
 use crate::manifest::inject::InjectedChange;
 use crate::render::commit_message::Review;
 use crate::repository::git::Git;
 use crate::source::LoadedRecommendation;
-use crate::workflows::proposal::{Proposal, file_name};
+use crate::workflows::proposal::file_name;
 use crate::workflows::validated_values::WorkloadState;
 
 /// The recommendations of `-f`, and the earlier proposals of the checkout in their namespaces.

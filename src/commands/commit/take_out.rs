@@ -11,6 +11,7 @@ use super::review::Proposed;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::standing::{ProposalVerdict, Standing};
+use crate::core::review::deploy::Proposal;
 use crate::core::review::{Action, Gate, Review};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
@@ -19,7 +20,7 @@ use crate::repository::files::is_yaml;
 use crate::workflows::branch::Reading;
 use crate::workflows::branch::reader::BranchSource;
 use crate::workflows::planner::Planner;
-use crate::workflows::proposal::{Proposal, file_name};
+use crate::workflows::proposal::file_name;
 use crate::workflows::validated_values::WorkloadState;
 
 /// What git may not keep for one workload.

@@ -16,6 +16,7 @@
 //! | 50m | 50m | 50m was rolled back | `Refused`: [`Objection::EmptyUndo`] |
 
 mod decision;
+pub(crate) mod deploy;
 mod facts;
 mod gate;
 mod own_runs;

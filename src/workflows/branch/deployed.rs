@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
+use crate::core::review::deploy::Proposal;
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
 use crate::repository::committed::Synced;
@@ -11,7 +12,6 @@ use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::git_commits::RemoteBranch;
 use crate::repository::git_history::LogEntry;
-use crate::workflows::proposal::Proposal;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Deployed {

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::core::model::resources::ContainerResources;
+use crate::core::review::deploy::Proposal;
 use crate::repository::committed::SourceQuery;
 use crate::workflows::branch::deployed::Deployed;
-use crate::workflows::proposal::Proposal;
 
 pub(super) struct Proposals {
     /// Oldest first, up to the first other commit that changes the workload's files.
