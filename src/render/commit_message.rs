@@ -13,6 +13,7 @@ use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::{RunStarted, RunSummary};
+use crate::core::review::history::{run_marker, undo_marker};
 use crate::core::rollout::fleet::RequestsDelta;
 
 /// The conventional width of a commit message.
@@ -28,16 +29,6 @@ const NOT_VALIDATED: &str = "No canary has validated these values yet.";
 pub(crate) fn reasons_in(message: &str) -> Vec<String> {
     let Some((body, _)) = message.split_once(NOT_VALIDATED) else { return Vec::new() };
     body.split("\n- ").skip(1).map(|reason| reason.trim_end().replace('\n', " ")).collect()
-}
-
-/// Names a run in a commit message. `commit` searches the history for it, so it is a stored format.
-pub(crate) fn run_marker(run: &RunStarted) -> String {
-    format!("run {} ({})", run.run, run.revision)
-}
-
-/// Like [`run_marker`], for the commit that takes the run's values out again.
-pub(crate) fn undo_marker(run: &RunStarted) -> String {
-    format!("Undoes {}", run_marker(run))
 }
 
 /// Says that a merge does not deploy the edit of an Application's own file.

@@ -1,20 +1,19 @@
-//! What to write for one workload: the validated values that stand, and the restored ones where git has rejected values.
+//! Plans the edit that `core::review::choice` decides on for one workload.
 //!
 //! The record does not see git, so the values are placed once to learn what git has, and again if that changes them.
 
 use std::collections::BTreeSet;
 
 use super::CommitArgs;
-use super::history::History;
 use super::next_steps::Checkout;
 use super::output::CommitItem;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
-use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
+use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::core::record::standing::{Restored, Standing, lowered};
-use crate::core::rollout::undo::Undo;
+use crate::core::review::choice::{Chosen, CommitFacts, FirstEdit, InGit, Write};
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::Placement;
@@ -51,16 +50,6 @@ pub(super) struct Chooser<'a> {
     pub signals: &'a Signals,
 }
 
-/// The values that git is to get, given what it has.
-struct Chosen {
-    standing: Standing,
-    restored: Option<Restored>,
-    /// Why other values are left out.
-    left_out: Vec<String>,
-    /// Git lacks nothing but what a rollback has restored.
-    is_undo: bool,
-}
-
 impl Chooser<'_> {
     pub(super) async fn choose(&self, present: &WorkloadState) -> CommandResult<Choice> {
         let mut standing = present.standing.clone();
@@ -77,106 +66,47 @@ impl Chooser<'_> {
         let may_be_undo = present.is_undoing();
         let first_evidence = evidence(present, &standing, standing.restored.as_ref());
         let first = self.place_as(may_be_undo, present, values.clone(), first_evidence).await?;
-        let Chosen { standing, restored, mut left_out, is_undo } = match &first {
-            Choice::Placed(item) => self.compare_with_git(present, standing, item).await?,
-            Choice::Refused(..) | Choice::Nothing(_) => Chosen {
-                restored: standing.restored.clone(),
-                is_undo: standing.is_undoing,
-                standing,
-                left_out: Vec::new(),
-            },
+        let first_edit = match &first {
+            Choice::Placed(item) => FirstEdit::Found(self.read_git(present, item).await?),
+            Choice::Refused(_, refusal) => FirstEdit::Refused { is_about_the_edit: refusal.error.is_about_the_edit() },
+            Choice::Nothing(_) => return Ok(first),
         };
 
-        let chosen = restrict_to_keys(&standing.values_with(restored.as_ref()), &values);
-        let is_awaited = standing.restored.is_some() || !self.args.workloads.is_empty();
-        let reason = if chosen.is_empty() && !(is_undo && is_awaited) { left_out.pop().or(lapse) } else { None };
+        let facts = CommitFacts {
+            workload: present.workload.as_ref(),
+            undo: present.undo.as_ref(),
+            values: &values,
+            is_named: !self.args.workloads.is_empty(),
+            may_be_undo,
+        };
+        let (write, Chosen { standing, restored, left_out, is_undo }) = facts.decide(standing, &first_edit);
         present.warn(left_out);
+
         let evidence = evidence(present, &standing, restored.as_ref());
-        match first {
-            Choice::Refused(_, refusal)
-                if chosen.is_empty() && !refusal.error.is_about_the_edit() && !(may_be_undo && is_awaited) =>
-            {
-                Ok(Choice::Nothing(reason))
-            }
-            Choice::Refused(..) if chosen.is_empty() || chosen == values => Ok(first),
-            // Git has the restored values, and the template may not yet.
-            Choice::Placed(item) if standing.restored.is_some() && item.placement.changes.is_empty() => {
-                Ok(Choice::Placed(item))
-            }
-            Choice::Placed(item) if chosen.is_empty() && is_undo && is_awaited => {
+        Ok(match (write, first) {
+            (Write::Nothing(reason), _) => Choice::Nothing(reason.or(lapse)),
+            (Write::Other(chosen), _) => self.place_as(is_undo, present, chosen, evidence).await?,
+            (Write::AllValues, Choice::Placed(item)) => Choice::Placed(Box::new(CommitItem { evidence, ..*item })),
+            (Write::AlreadyUndone, Choice::Placed(item)) => {
                 let mut placement = Placement::default();
                 placement.deploy.clone_from(&item.placement.deploy);
-                Ok(Choice::Placed(Box::new(CommitItem {
-                    evidence,
-                    placement,
-                    is_adopted: standing.restored.is_none(),
-                    ..*item
-                })))
+                let is_adopted = standing.restored.is_none();
+                Choice::Placed(Box::new(CommitItem { evidence, is_adopted, placement, ..*item }))
             }
-            _ if chosen.is_empty() => Ok(Choice::Nothing(reason)),
-            Choice::Placed(item) if chosen == values && is_undo == may_be_undo => {
-                Ok(Choice::Placed(Box::new(CommitItem { evidence, ..*item })))
-            }
-            _ => self.place_as(is_undo, present, chosen, evidence).await,
-        }
+            (_, first) => first,
+        })
     }
 
-    async fn compare_with_git(
-        &self,
-        present: &WorkloadState,
-        mut standing: Standing,
-        item: &CommitItem,
-    ) -> CommandResult<Chosen> {
-        const ANYWAY: &str = "to commit them anyway, name the workload";
-        let history = History::read(self, present, item).await?;
-        let is_named = !self.args.workloads.is_empty();
-        let mut left_out = Vec::new();
-
-        // Values that `allow` has lifted may stay in git for another canary, unless they are deployed.
-        let allowed_runs = &present.record.compacted.allowed_runs;
-        let mut restored =
-            history.restored().filter(|restored| standing.restored.is_some() || !allowed_runs.contains(&restored.run));
-        if !is_named && let Some(how) = restored.as_ref().and_then(|restored| history.undo_replaced(restored)) {
-            restored = None;
-            left_out.push(format!("{how}; {ANYWAY}"));
-        }
-
-        let rejected = restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
-        for run in present.standing.validated.keys().filter(|_| !is_named) {
-            if let Some(how) = history.replaced(*run, &rejected) {
-                standing.validated.remove(run);
-                left_out.push(format!("{how}; {ANYWAY}"));
-            }
-        }
-
-        let validated = standing.values_with(None);
-        let unmerged = standing.unmerged.settings().filter(|value| validated.has(value) && !rejected.has(value));
-        let cuts = lowered(&unmerged.collect(), [&history.in_git]);
-        if !cuts.is_empty() && (restored.is_some() || self.is_on_deployed_branch(item).await) {
-            standing = standing.without(&cuts);
-            left_out.push(format!(
-                "{} is the cut of a pull request that this branch lacks; merge it and pull",
-                format_values(&cuts)
-            ));
-        }
-
-        let hotfix = undeployed_hotfix(present, &history.in_git);
-        if !hotfix.is_empty() {
-            left_out.push(format!(
-                "git has {}, which replaces the rolled-back value and stays; deploy it as any release",
-                format_values(&hotfix)
-            ));
-        }
-
-        let old = present.undo.as_ref().map(Undo::restored_values).unwrap_or_default();
-        let kept = restrict_to_keys(&standing.values_with(None), item.recommendation.containers());
-        let has_others =
-            kept.settings().any(|value| !history.in_git.gives(&value) && !old.has(&value) && !rejected.has(&value));
-        let is_undo = present.is_undoing()
-            && !has_others
-            && restored == history.restored()
-            && (hotfix.is_empty() || restored.is_some());
-        Ok(Chosen { standing, restored, left_out, is_undo })
+    async fn read_git<'a>(&self, present: &'a WorkloadState, item: &'a CommitItem) -> CommandResult<InGit<'a>> {
+        let history = self.history(present, item).await?;
+        // The branch takes several runs of git to read, and matters only for such a cut.
+        let lacks_a_cut = !lowered(&present.standing.unmerged, [&history.in_git]).is_empty();
+        Ok(InGit {
+            history,
+            placed: item.recommendation.containers(),
+            has_all: item.placement.changes.is_empty(),
+            is_deployed: lacks_a_cut && self.is_on_deployed_branch(item).await,
+        })
     }
 
     async fn is_on_deployed_branch(&self, item: &CommitItem) -> bool {
@@ -258,19 +188,6 @@ impl Chooser<'_> {
             Err(refusal) => Choice::Refused(Box::new(item), refusal),
         })
     }
-}
-
-/// What git has in place of both a rolled-back value and the restored one.
-fn undeployed_hotfix(present: &WorkloadState, in_git: &ContainerResources) -> ContainerResources {
-    let (Some(restored), Some(live)) = (&present.standing.restored, &present.workload) else {
-        return ContainerResources::new();
-    };
-    let in_slots = restrict_to_keys(in_git, &restored.values);
-    let known = present.standing.values();
-    in_slots
-        .settings()
-        .filter(|value| !restored.values.has(value) && !known.has(value) && !live.template.gives(value))
-        .collect()
 }
 
 pub(super) fn evidence(present: &WorkloadState, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {

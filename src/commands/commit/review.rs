@@ -122,7 +122,7 @@ impl Chooser<'_> {
         let (mut standing, mut kept, mut replaced) = (present.standing.clone(), Vec::new(), None);
         let stays = |one: Setting| values.amount(&one.slot).is_none_or(|own| own == one.amount);
         if !values.is_empty() && standing.values_with(None).settings().any(stays) {
-            match self.choose(present).await? {
+            match Box::pin(self.choose(present)).await? {
                 Choice::Placed(item) | Choice::Refused(item, _) => kept = item.evidence.validated,
                 Choice::Nothing(reason) => replaced = reason,
             }

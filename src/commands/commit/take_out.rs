@@ -6,7 +6,6 @@
 //! | `commit -f`, which also works without a merge base | the trailers of its own commits | the values that stand, those trailers, or the template |
 
 use super::choice::{Choice, Chooser, evidence};
-use super::history::History;
 use super::review::Proposed;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
@@ -61,7 +60,7 @@ impl Chooser<'_> {
             None => None,
         };
         let Some((live, rejected)) = rejected else {
-            return if is_only_task { Ok(Choice::Nothing(None)) } else { self.choose(present).await };
+            return if is_only_task { Ok(Choice::Nothing(None)) } else { Box::pin(self.choose(present)).await };
         };
         let mut standing = present.standing.clone();
         if is_only_task {
@@ -123,7 +122,7 @@ impl Chooser<'_> {
             && !values.is_empty()
             && let Choice::Placed(item) = self.place(present, values, evidence(present, &standing, None)).await?
         {
-            let history = History::read(self, present, &item).await?;
+            let history = self.history(present, &item).await?;
             standing.validated.retain(|run, _| history.replaced(*run, rejected).is_none());
         }
         Ok(standing)

@@ -15,10 +15,12 @@
 //! | 50m | 50m | | `AlreadyDeployed`, before any canary |
 //! | 50m | 50m | 50m was rolled back | `Refused`: [`Objection::EmptyUndo`] |
 
+pub(crate) mod choice;
 mod decision;
 pub(crate) mod deploy;
 mod facts;
 mod gate;
+pub(crate) mod history;
 mod own_runs;
 mod retraction;
 
