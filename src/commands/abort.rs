@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::cli::args::control::ControlArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::error::CommandResult;
 use crate::workflows::pipeline::control::ControlRequest;
@@ -17,6 +18,6 @@ pub struct AbortArgs {
     pub common: ControlArgs,
 }
 
-pub(crate) async fn run(args: &AbortArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &AbortArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
     ControlRequest::new(ControlAction::Abort, &args.common).run(kube, output).await
 }

@@ -18,6 +18,7 @@ use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Entry, Record};
 use crate::core::record::standing::Standing;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::status::followup::acceptance::acceptable;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::withdrawn::Liftable;
@@ -54,7 +55,7 @@ fn listed_revisions(record: &Record, liftable: &Liftable<'_>) -> Vec<Revision> {
     revisions
 }
 
-pub(crate) async fn run(args: &AllowArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &AllowArgs, session: &Session) -> CommandResult<CommandOutcome> {
     formats::validate(&session.output.output, "allow")?;
     // If all the words name the workload, no revision was specified.
     match parse(&args.words, &session.connection.namespace) {
@@ -106,7 +107,7 @@ pub(crate) async fn run(args: &AllowArgs, session: &Session) -> CommandResult {
     };
     session.append_entry(&workload, entry).await?;
     print_wrapped(&format!("{reference} revision {result}\n"))?;
-    Ok(Exit::Done)
+    Ok(CommandOutcome::Written)
 }
 
 /// Separates the symptoms from the workload and the revision before them.
@@ -118,18 +119,18 @@ fn split_symptoms(words: &[String]) -> CommandResult<(&[String], Vec<Symptom>)> 
 }
 
 /// Lists the denied revisions. If there are any, the missing revision argument is a usage error.
-async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResult {
+async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResult<CommandOutcome> {
     let list = DenyList::read(session, reference).await?;
     let wide = false;
     print(&list.text(session, reference, wide, stdout_columns()))?;
     let Some(example) =
         listed_revisions(&list.record, &Liftable::of(&list.timelines, session.clock.now())).into_iter().next()
     else {
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::NothingToDo);
     };
     write_stderr("\n");
     session.suggest(hint!["to allow one: ", command("allow", reference).operand(example)]);
-    Ok(Exit::Usage)
+    Ok(CommandOutcome::Reported(Exit::Usage))
 }
 
 /// The only listed revision with this prefix.

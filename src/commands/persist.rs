@@ -13,7 +13,6 @@ use crate::cli::ui::streams::{print, write_stderr};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
-use crate::core::base::exit::Exit;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -21,6 +20,7 @@ use crate::core::record::journal::{Entry, Record};
 use crate::core::record::persist::{
     self, InstalledPolicy, Persist, PersistDecision, PersistRequest, PolicyRole, TemplateResources,
 };
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::engine;
 use crate::error::{CommandError, CommandResult};
 use crate::render::persist as persist_view;
@@ -102,9 +102,9 @@ pub struct PruneArgs {
     pub yes: bool,
 }
 
-pub(crate) async fn run(args: &PersistArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &PersistArgs, session: &Session) -> CommandResult<CommandOutcome> {
     match &args.verb {
-        PersistVerb::Status(args) => status(args, session).await,
+        PersistVerb::Status(args) => status(args, session).await.map(CommandOutcome::Reported),
         PersistVerb::Policy(args) => print_policies(args, session).await,
         PersistVerb::Clear(args) => clear(args, session).await,
         PersistVerb::Prune(args) => prune(args, session).await,
@@ -173,7 +173,7 @@ async fn policies_with_roles(session: &Session, all_namespaces: bool) -> Command
     Ok(out)
 }
 
-async fn print_policies(args: &PolicyArgs, session: &Session) -> CommandResult {
+async fn print_policies(args: &PolicyArgs, session: &Session) -> CommandResult<CommandOutcome> {
     formats::validate(&session.output.output, "persist policy")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let workload = session.workload(&reference).await?;
@@ -199,7 +199,7 @@ async fn print_policies(args: &PolicyArgs, session: &Session) -> CommandResult {
             print("\n")?;
         }
     }
-    Ok(Exit::Done)
+    Ok(CommandOutcome::Previewed)
 }
 
 /// The persistence request for the last validated run.
@@ -224,7 +224,7 @@ async fn persist_request(
     })
 }
 
-async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
+async fn clear(args: &ClearArgs, session: &Session) -> CommandResult<CommandOutcome> {
     formats::validate(&session.output.output, "persist clear")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let workload = session.find_workload(&reference).await?;
@@ -243,7 +243,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     }
     let prompt = clear_prompt(&reference, &policies);
     if !policies.is_empty() && !confirm(prompt, args.yes)? {
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::Cancelled);
     }
     let removed = engine::remove_policies(&session.cluster, &reference).await?;
     if let Some(workload) = workload {
@@ -260,7 +260,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
         let until = managed_by.map_or("a manifest with other values is applied", ManagedBy::next_sync);
         write_stderr(&format!("the template keeps the values of revision {revision} until {until}\n"));
     }
-    Ok(Exit::Done)
+    Ok(CommandOutcome::Written)
 }
 
 /// The warning that, without the policy, the next sync or upgrade reverts the values.
@@ -282,24 +282,24 @@ fn clear_prompt(reference: &WorkloadRef, policies: &[PolicyWithRole]) -> Prompt 
         .fields("policies", descriptions)
 }
 
-async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {
+async fn prune(args: &PruneArgs, session: &Session) -> CommandResult<CommandOutcome> {
     formats::validate(&session.output.output, "persist prune")?;
     let mut inert = policies_with_roles(session, args.all_namespaces).await?;
     inert.retain(|policy| policy.role.is_inert());
     if inert.is_empty() {
         write_stderr("no unused kapr admission policy was found\n");
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::NothingToDo);
     }
     let names = inert.iter().map(|policy| policy.installed.name.clone());
     let noun = if inert.len() == 1 { "policy" } else { "policies" };
     let prompt = Prompt::new(format!("Remove {} unused admission {noun}.", inert.len())).fields("policies", names);
     if !confirm(prompt, args.yes)? {
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::Cancelled);
     }
     for PolicyWithRole { installed, role } in &inert {
         session.cluster.remove(installed.policy_type, &installed.name).await?;
         let kind = installed.policy_type.kind().to_lowercase();
         print(&format!("{kind}/{} removed: it {}\n", installed.name, role.description()))?;
     }
-    Ok(Exit::Done)
+    Ok(CommandOutcome::Written)
 }

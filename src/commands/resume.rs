@@ -5,6 +5,7 @@ use clap::Args;
 use crate::cli::args::control::ControlArgs;
 use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use crate::cli::args::prometheus::PrometheusFlags;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::error::CommandResult;
 use crate::workflows::pipeline::control::ControlRequest;
@@ -24,7 +25,7 @@ pub struct ResumeArgs {
     pub prometheus: PrometheusFlags,
 }
 
-pub(crate) async fn run(args: &ResumeArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &ResumeArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
     let request = ControlRequest::new(ControlAction::Resume, &args.common);
     let request = ControlRequest { prometheus: Some(&args.prometheus), skip_analysis: args.skip_analysis, ..request };
     request.run(kube, output).await

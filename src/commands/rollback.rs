@@ -7,6 +7,7 @@ use clap::Args;
 use crate::cli::args::control::ControlArgs;
 use crate::cli::args::git::{FROM_GIT, GitArgs};
 use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::error::CommandResult;
 use crate::workflows::pipeline::control::ControlRequest;
@@ -35,7 +36,7 @@ pub struct RollbackArgs {
     pub offline: bool,
 }
 
-pub(crate) async fn run(args: RollbackArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: RollbackArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
     let RollbackArgs { common, allow_preemption, from, repo, offline } = args;
     let branch = from.map(|_| GitArgs { repo, offline, require_canary: false });
     let request = ControlRequest::new(ControlAction::RollBack, &common);

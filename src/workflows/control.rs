@@ -7,7 +7,7 @@ use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::args::workload::{names_other_type, parse, parse_all};
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
-use crate::core::base::exit::Exit;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult};
 use crate::source::LoadedRecommendation;
@@ -43,7 +43,7 @@ impl ControlArgs {
 }
 
 impl ControlRequest<'_> {
-    pub(crate) async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+    pub(crate) async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
         let (args, verb) = (self.args, self.action.subcommand());
         formats::validate(&output.output, verb)?;
         let fleet = (args.is_fleet() || self.branch.is_some()).then_some(&args.fleet);
@@ -64,7 +64,7 @@ impl ControlRequest<'_> {
         if targets.is_empty() && self.branch.is_some() {
             let notice = if coverage.is_partial { "nothing was rolled back" } else { "nothing to roll back" };
             clusters.sessions[0].print_notice(notice)?;
-            return Ok(if coverage.is_partial { Exit::PartiallyDone } else { Exit::Done });
+            return Ok(CommandOutcome::NothingToDo.partial_if(coverage.is_partial));
         }
         match fleet {
             Some(fleet) => {

@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use crate::cli::environment::{self, Stream};
 use crate::cli::ui::signals::{self, exit_with_signal};
 use crate::cli::ui::streams::inform;
-use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::record::run::outcome::StopReason;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -133,11 +133,11 @@ impl<'a> DeployCommand<'a> {
             .hint("fix the command and run adopt again"))
     }
 
-    /// The exit code that the deploy command contributes.
-    pub(crate) fn exit_code(&self, command_result: CommandResult<bool>) -> CommandResult {
+    /// What the deploy command contributes to the outcome.
+    pub(crate) fn outcome(&self, command_result: CommandResult<bool>) -> CommandResult<CommandOutcome> {
         // A command that was interrupted together with kapr has not failed.
         if let Some(reason) = self.shutdown.reason() {
-            return Ok(Outcome::Unfinished(reason).exit());
+            return Ok(CommandOutcome::Reported(Outcome::Unfinished(reason).exit()));
         }
         let name = &self.name;
         let was_skipped = !command_result?;
@@ -146,7 +146,7 @@ impl<'a> DeployCommand<'a> {
                 "Warning: `{name}` was not run: a workload could not be held, so its pods would have been replaced"
             ));
         }
-        Ok(Exit::Done)
+        Ok(CommandOutcome::Written)
     }
 }
 

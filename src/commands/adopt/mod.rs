@@ -29,13 +29,13 @@ use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::stderr_columns;
 use crate::cli::ui::{progress, signals};
-use crate::core::base::exit::Exit;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::preflight::startup::description;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::adopt::options::AdoptOptions;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::fleet::Parallel;
 use crate::core::rollout::intent::RunIntent;
 use crate::core::rollout::outcome::{Goal, Outcome};
@@ -138,7 +138,7 @@ impl AdoptArgs {
     }
 }
 
-pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
     formats::validate(&output.output, "adopt")?;
     if args.command.is_empty() && args.ends_with_separator {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
@@ -180,43 +180,42 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     } else {
         confirm(prompt(args, &checked.targets, restarted).with_flags(&flags), args.yes)?
     };
-    let min_exit = if is_partial || has_earlier_hold || checked.has_skipped { Exit::PartiallyDone } else { Exit::Done };
+    let has_left_out = is_partial || has_earlier_hold || checked.has_skipped;
     if !proceeds {
-        return Ok(min_exit);
+        return Ok(CommandOutcome::NothingToDo.partial_if(has_left_out));
     }
 
     for session in &sessions {
         let own = checked.targets.iter().filter(|target| std::ptr::eq(target.session, session));
         session.start_hold_informers(own.map(|target| &target.adoptable.workload.reference));
     }
-    execute(args, checked, min_exit, mode.output, &flags).await
+    Ok(execute(args, checked, mode.output, &flags).await?.partial_if(has_left_out))
 }
 
 /// Holds the targets, runs the deploy command, and checks what that has left.
 async fn execute(
     args: &AdoptArgs,
     checked: Checked<'_>,
-    min_exit: Exit,
     output: OutputFlag,
     flags: &ConnectionFlags,
-) -> CommandResult {
+) -> CommandResult<CommandOutcome> {
     let Checked { targets, unchanged, restarted, expected, .. } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command, flags.clone(), output);
     let notes = SharedNotes::default();
     let (outcomes, command_result) = adopt_all(args, targets, &deploy, &notes).await;
     let was_command_skipped = matches!(command_result, Ok(false));
-    let deploy_exit = deploy.exit_code(command_result);
+    let deployed = deploy.outcome(command_result);
 
     let unchanged = unchanged.into_iter().map(|label| (label, Ok(Outcome::Unchanged)));
     let mut results = labels.into_iter().zip(outcomes).chain(unchanged).collect::<Vec<_>>();
-    if args.waits_for_manifest() && !was_command_skipped && matches!(deploy_exit, Ok(Exit::Done)) {
+    if args.waits_for_manifest() && !was_command_skipped && matches!(deployed, Ok(CommandOutcome::Written)) {
         results.extend(restarted.into_iter().map(|label| (label, Ok(Outcome::Done(Goal::Persisted)))));
         after_deploy::check(args, &deploy.shutdown, expected, &mut results).await;
     }
 
     let notes = (output == OutputFlag::Text).then_some(&notes);
-    summary::finish(results, deploy_exit.map(|exit| exit.max(min_exit)), was_command_skipped, notes, flags)
+    summary::finish(results, deployed, was_command_skipped, notes, flags)
 }
 
 /// On the deployed branch, the command may merge the branch of the `waiting` values.

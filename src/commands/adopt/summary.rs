@@ -3,20 +3,21 @@
 use crate::cli::ui::streams::{print, stderr_columns, stdout_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::core::rollout::adopt::summary::worst_exit;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::outcome::Outcome;
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{Row, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
 
-/// `results` are by the workloads' labels. `deploy_exit` is what the deploy command contributes. There are no `notes`
+/// `results` are by the workloads' labels. `deployed` is what the deploy command contributes. There are no `notes`
 /// with JSON output.
 pub(super) fn finish(
     results: Vec<(String, CommandResult<Outcome>)>,
-    deploy_exit: CommandResult,
+    deployed: CommandResult<CommandOutcome>,
     was_command_skipped: bool,
     notes: Option<&SharedNotes>,
     flags: &ConnectionFlags,
-) -> CommandResult {
+) -> CommandResult<CommandOutcome> {
     let has_several = results.len() > 1;
     let (mut rows, mut errors) = (Vec::new(), Vec::new());
     for (label, result) in results {
@@ -33,14 +34,10 @@ pub(super) fn finish(
     }
     let has_workload_error = !errors.is_empty();
     let outcomes = rows.iter().map(|row| row.outcome.clone()).collect::<Vec<_>>();
-    let deploy_exit = deploy_exit.unwrap_or_else(|error| {
-        errors.push(error);
-        Exit::Done
-    });
-    let exit = errors
-        .iter()
-        .map(CommandError::exit)
-        .fold(worst_exit(&outcomes, was_command_skipped).max(deploy_exit), Exit::max);
+    let deploy_exit = deployed.as_ref().map_or_else(CommandError::exit, |outcome| outcome.exit());
+    errors.extend(deployed.err());
+    let worst = worst_exit(&outcomes, was_command_skipped).max(deploy_exit);
+    let exit = errors.iter().map(CommandError::exit).fold(worst, Exit::max);
     // Only an error that decides the exit code can be the command's own.
     let last = errors.iter().rposition(|error| error.exit() == exit).map(|index| errors.remove(index));
     for error in errors {
@@ -51,5 +48,5 @@ pub(super) fn finish(
     if has_result && let Some(notes) = notes {
         print(&notes.summary(&rows, stdout_columns()))?;
     }
-    last.map_or(Ok(exit), Err)
+    last.map_or(Ok(CommandOutcome::Reported(exit)), Err)
 }

@@ -36,8 +36,8 @@ use crate::cli::ui::progress::during;
 use crate::cli::ui::signals;
 use crate::cli::ui::streams::write_stderr;
 use crate::clock::Clock as _;
-use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{hint, new_branch};
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::plural;
 use crate::repository::git::Git;
@@ -117,7 +117,7 @@ pub struct CommitArgs {
     pub yes: bool,
 }
 
-pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<CommandOutcome> {
     formats::validate(&session.output.output, "commit")?;
     let session = &session.snapshot();
     let require_one = |workloads: usize| match (&args.values_file, workloads) {
@@ -161,17 +161,17 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
     }
     let evictions = next_steps::other_evictions(&selected, &edits.items, &session.connection_flags);
-    let exit = Box::pin(finish(&chooser, edits, unread)).await?;
+    let outcome = Box::pin(finish(&chooser, edits, unread)).await?;
     write_stderr(&evictions);
-    Ok(exit)
+    Ok(outcome)
 }
 
 /// Shows or commits the planned edits. `unread`: the workloads that were refused before planning.
-async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> CommandResult {
+async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> CommandResult<CommandOutcome> {
     let Chooser { args, session, git, .. } = *chooser;
     let Edits { mut items, refused, absent } = edits;
     let some_not_planned = !refused.is_empty();
-    let exit = if some_not_planned || !unread.is_empty() { Exit::PartiallyDone } else { Exit::Done };
+    let has_left_out = some_not_planned || !unread.is_empty();
     let refused = [unread, refused, absent].into_iter().flatten().collect::<Vec<_>>();
 
     if args.from.is_some() && items.is_empty() && !some_not_planned {
@@ -184,17 +184,22 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     if items.is_empty() && some_not_planned {
         output::print(session, git, &items, &refused, String::new)?;
         write_stderr("nothing was committed: every workload with values to commit was refused\n");
-        return Ok(Exit::Refused);
+        return Ok(CommandOutcome::Refused);
     }
-    if args.dry_run {
+
+    let outcome = if args.dry_run {
         output::print(session, git, &items, &refused, || output::diff(&items))?;
+        CommandOutcome::Previewed
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
         output::print(session, git, &items, &refused, String::new)?;
         suggest_deploy(chooser, &items).await;
-    } else if !confirm_and_commit(chooser, &mut items, &refused).await? {
-        return Ok(Exit::Done);
-    }
-    Ok(exit)
+        CommandOutcome::NothingToDo
+    } else if confirm_and_commit(chooser, &mut items, &refused).await? {
+        CommandOutcome::Written
+    } else {
+        return Ok(CommandOutcome::Cancelled);
+    };
+    Ok(outcome.partial_if(has_left_out))
 }
 
 async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {

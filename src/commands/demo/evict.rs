@@ -109,7 +109,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     );
     let epilogue = "Each pod was evicted after both responders completed, and the next eviction waited \
                     until its replacement was ready.";
-    finish_demo("eviction", epilogue, exit?, Exit::Done)
+    finish_demo("eviction", epilogue, exit?.exit(), Exit::Done)
 }
 
 /// Runs a responder without output; the eviction view shows its status.

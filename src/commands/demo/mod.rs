@@ -83,7 +83,7 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
         environment::spawn(stop_scraping(cluster.sandbox.clone()));
     }
     let uids_before_rollout = cluster.pod_uids();
-    let exit = rollout::run_in(&rollout_args(script, scenario), &clusters).await?;
+    let exit = rollout::run_in(&rollout_args(script, scenario), &clusters).await?.exit();
     if scenario == Scenario::Persist && exit == Exit::Done {
         cluster.deploy_new_image().await?;
         let workload = OptionalWorkloadArg { workload: vec!["deployment/web".to_owned()] };
@@ -135,7 +135,7 @@ async fn roll_out_file(session: Session, file: String, policy: PolicyFlags, flee
     let source = SourceArgs { filename: vec![file], ..SourceArgs::default() };
     let recommendation = RecommendationArgs { source, policy };
     let args = RolloutArgs { recommendation, fleet, yes: true, ..RolloutArgs::default() };
-    Box::pin(rollout::run_in(&args, &Clusters::single(session))).await
+    Ok(Box::pin(rollout::run_in(&args, &Clusters::single(session))).await?.exit())
 }
 
 /// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.

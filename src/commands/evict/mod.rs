@@ -32,6 +32,7 @@ use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::request_name;
 use crate::core::eviction::surge::route::SurgePolicy;
 use crate::core::model::suggestion::Suggestion;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::engine::eviction::{EvictionRunner, EvictionSpec, NamespaceEviction, evict_all};
 use crate::error::CommandResult;
 use crate::render::eviction::reporter;
@@ -124,7 +125,7 @@ pub enum ModeFlag {
     Api,
 }
 
-pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult<CommandOutcome> {
     formats::validate(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
     let plans =
@@ -132,7 +133,7 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     let warnings = plan::warnings(&plans);
     if args.dry_run != DryRun::None {
         session.warn(&warnings);
-        return dry_run::print_plan(session, &lifecycle, &plans, args.dry_run).await;
+        return dry_run::print_plan(session, &lifecycle, &plans, args.dry_run).await.map(|_| CommandOutcome::Previewed);
     }
 
     let is_empty = plans.iter().all(|plan| plan.selected.targets.is_empty());
@@ -143,7 +144,7 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     }
     let prompt = confirmation_prompt(args, session, &plans).warnings(warnings);
     if has_work && !confirm(prompt.with_flags(&session.connection_flags), args.yes)? {
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::Cancelled);
     }
 
     for plan in plans.iter().filter(|plan| plan.resolved.mode != Mode::Api) {
@@ -152,7 +153,7 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     // JSON consumers expect a result event.
     if is_empty && session.output.output.name() != "json" {
         write_stderr("no pod to evict\n");
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::NothingToDo);
     }
     execute(args, session, &lifecycle, plans).await
 }
@@ -196,7 +197,7 @@ async fn execute(
     session: &Session,
     lifecycle: &KubeLifecycle,
     plans: Vec<NamespacePlan>,
-) -> CommandResult {
+) -> CommandResult<CommandOutcome> {
     let screen = session.screen(reporter);
     let second_signal_message = second_signal_message(args, session, &plans);
     let clock = session.server_clock();
@@ -241,7 +242,7 @@ async fn execute(
     let evict = signals::alongside(stop, Box::pin(evict_all(evictions, &events)));
     let result = screen.during(signals.graceful(&screen, notice, &second_signal_message, evict)).await;
     screen.finish()?;
-    Ok(result.map_or(Exit::Done, |result| Exit::from_code(result.exit_code)))
+    Ok(result.map_or(CommandOutcome::NothingToDo, |result| CommandOutcome::Reported(Exit::from_code(result.exit_code))))
 }
 
 /// What a command that stops without any cleanup may leave, with self-contained kubectl commands.

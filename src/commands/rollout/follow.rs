@@ -8,6 +8,7 @@ use crate::cli::session::Session;
 use crate::core::preflight::RunSpec;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::run::policy::Pause;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
@@ -82,7 +83,7 @@ async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -
 }
 
 /// Starts a new run whenever the source changes during the current one. The first confirmation covers all of them.
-pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec) -> CommandResult {
+pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec) -> CommandResult<CommandOutcome> {
     if spec.policy.pause == Pause::Manual {
         return Err(CommandError::usage("--follow cannot be used with --pause manual")
             .hint("omit --follow: a rollout of a newer recommendation supersedes the paused run"));
@@ -106,7 +107,7 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
             );
         match newer.into_inner() {
             Some(next) if may_continue => spec = next,
-            _ => return result.map(|outcome| outcome.exit()),
+            _ => return result.map(|outcome| CommandOutcome::Reported(outcome.exit())),
         }
         args.yes = true;
     }

@@ -5,14 +5,14 @@ pub(crate) mod follow;
 use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
-use crate::core::base::exit::Exit;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::error::{CommandError, CommandResult};
 use crate::workflows::branch::rollout::print_review;
 use crate::workflows::fleet;
 use crate::workflows::pipeline::{Clusters, Coverage, Operation, Target, run_in_sequence};
 use crate::workflows::plans::print_plan;
 
-pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
+pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
     formats::validate(&output.output, "rollout")?;
     if args.follow && args.fleet.is_set() {
         return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
@@ -26,13 +26,13 @@ pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFla
 }
 
 /// Like [`run`], for clusters that are already connected.
-pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
+pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult<CommandOutcome> {
     let (targets, coverage) = args.resolve(clusters).await?;
     if args.report_unchanged_branch(&targets, clusters, &coverage)? {
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::NothingToDo);
     }
-    let exit = Box::pin(run_targets(args, targets, clusters, &coverage)).await?;
-    Ok(if args.has_unread_values(&coverage) { exit.max(Exit::PartiallyDone) } else { exit })
+    let outcome = Box::pin(run_targets(args, targets, clusters, &coverage)).await?;
+    Ok(outcome.partial_if(args.has_unread_values(&coverage)))
 }
 
 async fn run_targets(
@@ -40,13 +40,15 @@ async fn run_targets(
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
     coverage: &Coverage,
-) -> CommandResult {
+) -> CommandResult<CommandOutcome> {
     if args.follow {
         follow::expect_followable(args, targets.len())?;
     }
     if args.dry_run != DryRun::None && !args.fleet.is_set() {
         let exit_code = false;
-        return Box::pin(print_plan(args, targets, clusters, coverage, exit_code)).await.map(|_| Exit::Done);
+        return Box::pin(print_plan(args, targets, clusters, coverage, exit_code))
+            .await
+            .map(|_| CommandOutcome::Previewed);
     }
     for review in &coverage.reviews {
         print_review(&clusters.sessions[0], review, None)?;

@@ -5,6 +5,7 @@
 //! After it, [`final_check`] gives the [`outcome`]. [`undo`] says how a change is taken back.
 
 pub mod adopt;
+pub(crate) mod command_outcome;
 pub mod control;
 pub(crate) mod effect;
 pub mod event;

@@ -16,6 +16,7 @@ use crate::cli::ui::signals;
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::fleet::overlaps::Overlaps;
 use crate::core::rollout::fleet::promotion::WaveGate;
@@ -48,8 +49,12 @@ impl Reporter for MemberReporter {
 }
 
 /// Runs the pending workloads, unless this is a dry run, and reports the outcome of every workload.
-/// The result has the exit code of the process, so what else decides that must come as `min_exit`.
-pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>, min_exit: Exit) -> CommandResult {
+/// The result has the exit code of the process, so a dry run must bring its outcome.
+pub(super) async fn execute(
+    workloads: Vec<Surveyed<'_>>,
+    options: Options<'_>,
+    of_dry_run: CommandOutcome,
+) -> CommandResult<CommandOutcome> {
     let (start_event, is_dry_run) = (options.start_event(&workloads), options.is_dry_run);
     let Some(session) = workloads.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
@@ -87,17 +92,14 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>, 
     let planned_duration = is_dry_run.then(|| planned_duration(&workloads, options.parallel, options.waves));
     let items = items.collect::<Vec<_>>();
     let requests_delta = items.iter().fold(RequestsDelta::default(), |sum, item| sum.plus(item.member.requests_delta));
-    let exit = match scheduler.exit() {
-        _ if is_dry_run => Exit::Done,
-        Exit::Done if options.is_partial => Exit::PartiallyDone,
-        exit => exit,
-    };
-    let exit = exit.max(min_exit);
+    let of_runs = CommandOutcome::Reported(scheduler.exit()).partial_if(options.is_partial);
+    let outcome = if is_dry_run { of_dry_run } else { of_runs };
+    let exit = outcome.exit();
     // The file of a demo is gone when it ends.
     let files = options.source.filter(|_| !screen.is_embedded()).and_then(SourceArgs::reusable_flags);
     screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, files, requests_delta }));
     screen.finish()?;
-    Ok(exit)
+    Ok(outcome)
 }
 
 /// The workloads and their waves.

@@ -17,8 +17,8 @@ use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::shared_flags;
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{stderr_columns, write_stderr_verbatim};
-use crate::core::base::exit::Exit;
 use crate::core::preflight::RunSpec;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::promotion::WaveGate;
 use crate::core::rollout::fleet::{
@@ -140,7 +140,11 @@ impl<'a> Options<'a> {
     }
 }
 
-pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
+pub(crate) async fn run(
+    targets: Vec<Target<'_>>,
+    clusters: &Clusters,
+    options: Options<'_>,
+) -> CommandResult<CommandOutcome> {
     // Without a prompt or a check to choose, each workload's own preflight finds the rest, with half the requests.
     let has_checks =
         |target: &Target<'_>| target.spec().is_some_and(|spec| spec.policy.verify || spec.policy.analysis.is_enabled());
@@ -168,10 +172,9 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
         return Err(error);
     }
     if has_work && !confirm(prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)), options.yes)? {
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::Cancelled);
     }
-    let min_exit = if options.is_unread { Exit::PartiallyDone } else { Exit::Done };
-    execute(workloads, Options { is_partial, ..options }, min_exit).await
+    execute(workloads, Options { is_partial, ..options }, CommandOutcome::Previewed.partial_if(options.is_unread)).await
 }
 
 /// Prints the plans as one table, highest risk first.
@@ -189,7 +192,7 @@ pub(crate) async fn plan(
         is_refused: options.is_partial || workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
         has_changes: workloads.iter().any(Surveyed::is_pending),
     };
-    execute(workloads, options, summary.exit(exit_code, options.is_unread)).await?;
+    execute(workloads, options, CommandOutcome::Reported(summary.exit(exit_code, options.is_unread))).await?;
     Ok(summary)
 }
 

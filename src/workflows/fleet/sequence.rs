@@ -5,7 +5,7 @@ use super::{planned_duration, prompt, show_plan};
 use crate::cli::session::shared_flags;
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{print, stdout_columns, warn};
-use crate::core::base::exit::Exit;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::fleet::Parallel;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
@@ -15,7 +15,11 @@ use crate::workflows::pipeline::{Clusters, Target, run_confirmed_in_sequence};
 
 /// Changes nothing if any workload would be refused, except for values that an earlier run has denied, or that only new
 /// pods can get: those are left out.
-pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: super::Options<'_>) -> CommandResult {
+pub(crate) async fn run(
+    targets: Vec<Target<'_>>,
+    clusters: &Clusters,
+    options: super::Options<'_>,
+) -> CommandResult<CommandOutcome> {
     let mut workloads = survey(targets, clusters, PreflightDepth::Run).await;
     await_room(&mut workloads, true);
     let has_work = workloads.iter().any(Surveyed::is_pending);
@@ -29,7 +33,7 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
         );
     }
     if has_work && !confirm(prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)), options.yes)? {
-        return Ok(Exit::Done);
+        return Ok(CommandOutcome::Cancelled);
     }
     let (denied, others): (Vec<_>, Vec<_>) = workloads.iter().partition(|surveyed| surveyed.error.is_some());
     let left_out = denied
@@ -38,8 +42,7 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     warn(&left_out.collect::<Vec<_>>());
     let confirmed =
         others.iter().map(|surveyed| (&surveyed.target, surveyed.is_pending().then_some(&surveyed.member.checks)));
-    let exit = run_confirmed_in_sequence(confirmed.collect()).await?;
-    Ok(if denied.is_empty() { exit } else { exit.max(Exit::PartiallyDone) })
+    Ok(run_confirmed_in_sequence(confirmed.collect()).await?.partial_if(!denied.is_empty()))
 }
 
 /// Prints the table that [`run`] would show.

@@ -28,7 +28,6 @@ use crate::cli::session::Session;
 use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::{warn, write_stderr};
 use crate::cli::ui::{progress, signals};
-use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
@@ -36,6 +35,7 @@ use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::scope::PlannedChecks;
 use crate::core::record::run::outcome::StopReason;
+use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::Waves;
 use crate::core::rollout::intent::RunIntent;
@@ -344,13 +344,15 @@ impl<'a> Target<'a> {
 
 /// Runs the targets one after another, and stops at the first that does not succeed. Without an approval prompt,
 /// a paused target does not block the others, so that one `resume -f` approves a step of each.
-pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
+pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult<CommandOutcome> {
     run_confirmed_in_sequence(targets.iter().map(|target| (target, None)).collect()).await
 }
 
 /// Like [`run_in_sequence`]. A target with planned checks needs no further prompt.
-pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<&PlannedChecks>)>) -> CommandResult {
-    let (mut worst, mut has_changed, mut finished) = (Exit::Done, false, Vec::new());
+pub(crate) async fn run_confirmed_in_sequence(
+    targets: Vec<(&Target<'_>, Option<&PlannedChecks>)>,
+) -> CommandResult<CommandOutcome> {
+    let (mut worst, mut has_changed, mut finished) = (CommandOutcome::NothingToDo, false, Vec::new());
     for (target, confirmed) in targets {
         let outcome = match Box::pin(target.run_planned(None, confirmed)).await {
             // Exit code 7 would say that nothing changed.
@@ -362,7 +364,7 @@ pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<
         };
         has_changed |=
             confirmed.is_some() && !matches!(outcome, Outcome::Unchanged | Outcome::NothingToDo | Outcome::Unhealthy);
-        worst = worst.max(outcome.exit());
+        worst = worst.with(&outcome);
         let may_continue = outcome.is_success()
             || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy | Outcome::Outgrown)
             || outcome.awaits_approval() && !target.prompts_for_approval();
@@ -377,7 +379,7 @@ pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<
         recheck::run(finished.iter().map(|(target, outcome)| (*target, outcome)).enumerate()).await
     {
         warn(&[format!("since its run ended, {} has changed: {problem}", finished[index].0.workload())]);
-        worst = worst.max(outcome.exit());
+        worst = worst.with(&outcome);
     }
     Ok(worst)
 }
