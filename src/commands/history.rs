@@ -16,7 +16,8 @@ use crate::core::status::history::history_entries;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
 use crate::render::status::list::StatusRow;
-use crate::workflows::contexts::{open, show_each};
+use crate::workflows::contexts::show_each;
+use crate::workflows::pipeline::Clusters;
 use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, read_workload_record};
 
 /// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
@@ -99,7 +100,7 @@ async fn list_all_runs(session: &Session) -> CommandResult {
 }
 
 pub(crate) async fn run_in_contexts(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let clusters = open(&args.contexts_arg, kube, output, "history").await?;
+    let clusters = Clusters::connect_contexts(&args.contexts_arg.named(), kube, output, "history").await?;
     let show = async |session: &Session| {
         if let "table" | "wide" = session.output.output.name() {
             print(&format!("context {}\n", session.connection.context.as_deref().unwrap_or("none")))?;

@@ -1,22 +1,10 @@
 //! `status` and `history` with `--contexts`. A cluster that fails is reported and skipped.
 
 use super::pipeline::Clusters;
-use crate::cli::args::fleet::ContextsArg;
-use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult};
-
-pub(crate) async fn open(
-    contexts_arg: &ContextsArg,
-    kube: &KubeFlags,
-    output: &OutputFlags,
-    verb: &str,
-) -> CommandResult<Clusters> {
-    Clusters::connect_contexts(&contexts_arg.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb)
-        .await
-}
 
 pub(crate) async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandResult) -> CommandResult {
     let (mut failed, mut worst) = (Vec::new(), if clusters.is_partial { Exit::PartiallyDone } else { Exit::Done });

@@ -36,6 +36,10 @@ impl ContextsArg {
     pub(crate) const fn is_set(&self) -> bool {
         !self.contexts.is_empty()
     }
+
+    pub(crate) fn named(&self) -> Vec<Option<String>> {
+        self.contexts.iter().cloned().map(Some).collect()
+    }
 }
 
 impl FleetArgs {
@@ -48,7 +52,7 @@ impl FleetArgs {
         match (&self.contexts_arg.contexts[..], &self.waves) {
             ([], Some(Waves::Contexts(names))) => names.iter().cloned().map(Some).collect(),
             ([], _) => vec![None],
-            (names, _) => names.iter().cloned().map(Some).collect(),
+            _ => self.contexts_arg.named(),
         }
     }
 }

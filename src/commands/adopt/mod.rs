@@ -148,13 +148,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
             .hint("add `-- COMMAND`, or add --hold and merge in the browser once the workloads are held"));
     }
     let Clusters { sessions, is_partial } = if args.contexts_arg.is_set() {
-        Clusters::connect_contexts(
-            &args.contexts_arg.contexts.iter().cloned().map(Some).collect::<Vec<_>>(),
-            kube,
-            output,
-            "adopt",
-        )
-        .await?
+        Clusters::connect_contexts(&args.contexts_arg.named(), kube, output, "adopt").await?
     } else {
         Clusters::single(Session::open(kube, output, "adopt").await?)
     };

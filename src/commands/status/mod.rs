@@ -42,8 +42,9 @@ use crate::render::status::workload::{self, StatusView};
 use crate::render::status::{json, list as runs};
 use crate::render::term::text::plural;
 use crate::store::{KubeStore, RecordOwner};
-use crate::workflows::contexts::{open, show_each};
+use crate::workflows::contexts::show_each;
 use crate::workflows::followup;
+use crate::workflows::pipeline::Clusters;
 use crate::workflows::records::{new_row, none_recorded, not_found};
 
 /// Show what workloads use, what is wrong with them, and their runs
@@ -296,7 +297,7 @@ pub(crate) async fn run_in_contexts(args: &StatusArgs, kube: &KubeFlags, output:
     if args.watch {
         return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
     }
-    let clusters = open(&args.contexts_arg, kube, output, "status").await?;
+    let clusters = Clusters::connect_contexts(&args.contexts_arg.named(), kube, output, "status").await?;
     if args.is_list()? {
         let exit = list::list(args, &clusters.sessions).await?;
         return Ok(if clusters.is_partial { exit.max(Exit::PartiallyDone) } else { exit });
