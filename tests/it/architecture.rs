@@ -1,5 +1,7 @@
 //! Checks the dependency rules of docs/architecture.md and the conventions of CONTRIBUTING.md against the source text.
 
+mod upper_layers;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -26,6 +28,39 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("sandbox", &[]),
     ("error", &["core", "cluster", "store", "metrics", "engine", "source", "repository", "render"]),
     (
+        "cli",
+        &[
+            "core",
+            "cluster",
+            "store",
+            "metrics",
+            "engine",
+            "source",
+            "render",
+            "clock",
+            "error",
+            "repository",
+            "program",
+        ],
+    ),
+    (
+        "workflows",
+        &[
+            "core",
+            "cluster",
+            "store",
+            "metrics",
+            "engine",
+            "source",
+            "manifest",
+            "render",
+            "clock",
+            "error",
+            "repository",
+            "cli",
+        ],
+    ),
+    (
         "commands",
         &[
             "core",
@@ -42,9 +77,11 @@ const LAYERS: &[(&str, &[&str])] = &[
             "repository",
             "program",
             "sandbox",
+            "cli",
+            "workflows",
         ],
     ),
-    ("lib", &["core", "commands"]),
+    ("lib", &["core", "cli", "commands"]),
     ("main", &[]),
 ];
 
@@ -56,14 +93,14 @@ const CORE_GROUPS: [&str; 10] =
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("kube::", &["cluster", "store", "sandbox"], "other layers must not name kube's types"),
     ("k8s_openapi", &["cluster", "store", "sandbox"], "other layers must not name Kubernetes API types"),
-    ("clap", &["commands", "lib"], "only commands parse arguments"),
-    ("anyhow", &["commands", "error"], "other layers return typed errors"),
+    ("clap", &["cli", "commands", "lib"], "only commands and their shared flags parse arguments"),
+    ("anyhow", &["cli", "workflows", "commands", "error"], "other layers return typed errors"),
     (
         "reqwest",
         &["cluster", "source", "metrics", "hook", "http_client", "error"],
         "only the I/O layers make HTTP requests",
     ),
-    ("std::env::var", &["cluster", "commands"], "pass environment values in as arguments"),
+    ("std::env::var", &["cluster", "cli", "commands"], "pass environment values in as arguments"),
 ];
 
 /// Identifiers that a module must not use.
@@ -97,6 +134,8 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
         "render does no I/O; pass the time and environment in as arguments",
     ),
     ("engine", &["println", "std::fs", "std::env", "SystemTime", "Timestamp::now"], "no direct I/O; use `clock`"),
+    ("cli", &["tokio::spawn"], "use `environment::spawn`, which passes the environment on"),
+    ("workflows", &["tokio::spawn"], "use `environment::spawn`, which passes the environment on"),
     ("commands", &["tokio::spawn"], "use `environment::spawn`, which passes the environment on"),
     ("source", &["Timestamp::now", "SystemTime"], "a recommendation does not depend on when it is read"),
 ];
@@ -204,7 +243,8 @@ fn imports_follow_the_layers() {
             );
             continue;
         };
-        for (line, code) in source.code() {
+        // The unit tests of a flag parse a whole command line.
+        for (line, code) in source.code().take_while(|(_, code)| layer != "cli" || *code != "mod tests {") {
             for other in imported_modules(code).filter(|other| *other != layer && !allowed.contains(other)) {
                 // Skip items of lib.rs itself, such as macros.
                 if LAYERS.iter().any(|(name, _)| *name == other) {
@@ -310,10 +350,11 @@ fn word_matching_respects_identifier_boundaries() {
     assert_eq!(imported_modules("use crate::core::x; crate::store::y").collect::<Vec<_>>(), ["core", "store"]);
 }
 
-/// The paths below `core` that `source` names as `crate::core::PATH` or through `super`, outside of its tests.
-fn imported_core_paths(source: &Source) -> Vec<(usize, &str)> {
+/// The paths in its own layer that `source` names as `crate::LAYER::PATH` or through `super`, outside of its tests.
+fn imported_paths(source: &Source) -> Vec<(usize, &str)> {
     let depth = source.path.iter().count() - 2 - usize::from(source.path.ends_with("mod.rs"));
-    let path = Regex::new(&format!(r"(?:crate::core::|(?:super::){{{depth}}})([A-Za-z_:]*)")).unwrap();
+    let layer = source.layer().unwrap();
+    let path = Regex::new(&format!(r"(?:crate::{layer}::|(?:super::){{{depth}}})([A-Za-z_:]*)")).unwrap();
 
     let mut imports = Vec::new();
     for (line, code) in source.code().take_while(|(_, code)| !code.ends_with("mod tests {")) {
@@ -344,7 +385,7 @@ fn core_violations(source: &Source) -> Vec<String> {
     };
 
     let mut violations = Vec::new();
-    for (line, path) in imported_core_paths(source) {
+    for (line, path) in imported_paths(source) {
         let other = path.split(':').next().unwrap();
         match rank(other) {
             None => violations.push(source.violation(line, "name one group in each import")),

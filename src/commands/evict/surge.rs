@@ -12,11 +12,11 @@ use crate::cli::args::rollout::DryRun;
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::eviction::client::KubeLifecycle;
 use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
-use crate::commands::CommandResult;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
 use crate::engine::eviction::SurgePlan;
 use crate::engine::eviction::router::Router;
+use crate::error::CommandResult;
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SurgeFlag {
