@@ -44,6 +44,7 @@ jobs:
     steps:
     - uses: actions/checkout@v5
     - run: cargo test --locked
+      env: {KAPR_TEST_FULL: 1, PROPTEST_CASES: 256}
     - run: benches/run detection
     - uses: taiki-e/install-action@v2
       with: {tool: cargo-nextest}

@@ -395,7 +395,11 @@ fn every_path(value: &Value, at: &str, collected: &mut Vec<String>) {
 
 proptest! {
     // Each case renders nine runs with three reporters, so use few cases and little shrinking.
-    #![proptest_config(ProptestConfig { cases: 6, max_shrink_iters: 16, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: (ProptestConfig::default().cases * 6).div_ceil(256),
+        max_shrink_iters: 16,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn extreme_record_values_do_not_panic(

@@ -41,7 +41,7 @@ const FILES: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases * 2000 / 256))]
 
     #[test]
     fn quantities(text in mutated(QUANTITIES)) {

@@ -16,7 +16,7 @@ use crate::environment::{NAMESPACE, start_cluster};
 use crate::process::{Launch, WallClock};
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 
-const DEFAULT_SEEDS: u64 = 80;
+const FULL_SEEDS: u64 = 80;
 const INCONCLUSIVE: u8 = 11;
 const LOOKBACK: Duration = Duration::from_mins(1);
 
@@ -244,8 +244,8 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
 
 #[test]
 fn missing_or_partial_data_never_passes() {
-    let seeds = crate::seeds("ANALYSIS_SEEDS", DEFAULT_SEEDS);
-    let is_default = seeds == (1..1 + DEFAULT_SEEDS);
+    let seeds = crate::seeds("ANALYSIS_SEEDS", FULL_SEEDS);
+    let is_full = seeds == (1..1 + FULL_SEEDS);
     let mut situations = BTreeSet::new();
     for seed in seeds {
         situations
@@ -257,5 +257,5 @@ fn missing_or_partial_data_never_passes() {
         stacks.into_iter().flat_map(|stack| ["denied", "validated"].map(|result| format!("{result} on {stack}")));
     let required = faults.map(|fault| format!("inconclusive: {fault}")).into_iter().chain(results);
     let missing = required.filter(|situation| !situations.contains(situation)).collect::<Vec<_>>();
-    assert!(!is_default || missing.is_empty(), "no scenario reached {missing:?}");
+    assert!(!is_full || missing.is_empty(), "no scenario reached {missing:?}");
 }

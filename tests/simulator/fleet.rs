@@ -16,7 +16,7 @@ use crate::process::{Launch, WallClock};
 use crate::record::unread_appends;
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 
-const DEFAULT_SEEDS: u64 = 40;
+const FULL_SEEDS: u64 = 40;
 const CHANGE: &str = "app=requests.cpu=250m";
 
 #[derive(Debug)]
@@ -233,8 +233,8 @@ async fn simulate(scenario: &Arc<FleetScenario>) -> String {
 
 #[test]
 fn fleets_respect_waves_and_the_failure_budget() {
-    let seeds = crate::seeds("FLEET_SEEDS", DEFAULT_SEEDS);
-    let is_default = seeds == (1..1 + DEFAULT_SEEDS);
+    let seeds = crate::seeds("FLEET_SEEDS", FULL_SEEDS);
+    let is_full = seeds == (1..1 + FULL_SEEDS);
     let situations = seeds.map(|seed| {
         crate::simulation::paused_runtime().block_on(Box::pin(simulate(&Arc::new(FleetScenario::of(seed)))))
     });
@@ -242,5 +242,5 @@ fn fleets_respect_waves_and_the_failure_budget() {
     let required =
         ["uninterrupted: exit 0", "uninterrupted: exit 3", "uninterrupted: exit 8", "rerun: exit 0", "rerun: exit 8"];
     let missing = required.into_iter().filter(|situation| !situations.contains(*situation)).collect::<Vec<_>>();
-    assert!(!is_default || missing.is_empty(), "no scenario reached {missing:?}");
+    assert!(!is_full || missing.is_empty(), "no scenario reached {missing:?}");
 }

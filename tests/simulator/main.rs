@@ -13,6 +13,9 @@ mod command_line;
 #[cfg(test)]
 mod detection;
 #[cfg(test)]
+#[path = "../it/support/effort.rs"]
+mod effort;
+#[cfg(test)]
 mod environment;
 #[cfg(test)]
 mod eviction;
@@ -82,10 +85,13 @@ fn env_number(name: &str) -> Option<u64> {
 /// The seeds to run: only `SEED` if it is set, otherwise a range from `FIRST_SEED`. The environment variable named
 /// `count_variable` sets its length.
 #[cfg(test)]
-fn seeds(count_variable: &str, default_count: u64) -> std::ops::Range<u64> {
+fn seeds(count_variable: &str, full_count: u64) -> std::ops::Range<u64> {
     let (first, count) = match env_number("SEED") {
         Some(seed) => (seed, 1),
-        None => (env_number("FIRST_SEED").unwrap_or(1), env_number(count_variable).unwrap_or(default_count)),
+        None => (
+            env_number("FIRST_SEED").unwrap_or(1),
+            env_number(count_variable).unwrap_or(effort::seed_count(full_count)),
+        ),
     };
     first..first + count
 }
@@ -98,14 +104,16 @@ mod tests {
     use std::sync::{LazyLock, Mutex};
 
     use crate::case::Case;
+    use crate::detection::on_all_cores;
+    use crate::effort::seed_count;
     use crate::env_number;
     use crate::invariants::Invariant;
     use crate::months::Months;
     use crate::shrink::{format_trace, shrink};
     use crate::verdict::{Verdict, evaluate};
 
-    const DEFAULT_SEEDS: u64 = 180;
-    /// What the default seeds and the regression scenarios must reach, so that the invariants cannot hold vacuously.
+    const FULL_SEEDS: u64 = 180;
+    /// What those seeds and the regression scenarios must reach, so that the invariants cannot hold vacuously.
     const REQUIRED_COVERAGE: &[&str] = &[
         "adopt Deployment: Persisted",
         "adopt StatefulSet: Persisted",
@@ -182,7 +190,7 @@ mod tests {
 
     #[test]
     fn invariants_hold_in_random_scenarios() {
-        explore(Case::of, DEFAULT_SEEDS, REQUIRED_COVERAGE);
+        explore(Case::of, FULL_SEEDS, REQUIRED_COVERAGE);
     }
 
     #[test]
@@ -226,7 +234,7 @@ mod tests {
     }
 
     /// Evaluates the cases that the environment selects, and prints a minimized trace for each violated invariant.
-    fn explore(case_of: fn(u64) -> Case, default_seeds: u64, required_coverage: &[&str]) {
+    fn explore(case_of: fn(u64) -> Case, full_seeds: u64, required_coverage: &[&str]) {
         let saved = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));
         if let Some(scenario) = saved.or_else(|| env_number("SEED").map(case_of)) {
             let verdict = evaluate(&scenario);
@@ -237,7 +245,8 @@ mod tests {
             assert!(verdict.violations.is_empty(), "{:#?}", verdict.violations);
             return;
         }
-        let (first, count) = (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(default_seeds));
+        let (first, count) =
+            (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(seed_count(full_seeds)));
         let started = std::time::Instant::now();
         let Summary { failing_seeds, coverage } = evaluate_all(case_of, first, count);
         let elapsed = started.elapsed();
@@ -259,7 +268,7 @@ mod tests {
         }
         println!("{count} scenarios from seed {first} in {elapsed:.1?}, {failed} with violations");
         assert_eq!(failed, 0, "invariants were violated");
-        if first == 1 && count >= default_seeds {
+        if first == 1 && count >= full_seeds {
             let is_reached = |situation: &str| {
                 coverage.contains_key(situation)
                     || REGRESSION_VERDICTS.iter().any(|(_, verdict)| verdict.coverage.contains(situation))
@@ -271,8 +280,8 @@ mod tests {
 
     /// Minimized scenarios that once violated an invariant.
     static REGRESSION_VERDICTS: LazyLock<BTreeMap<PathBuf, Verdict>> = LazyLock::new(|| {
-        let files = std::fs::read_dir(REGRESSIONS).unwrap().map(|file| file.unwrap().path());
-        files.map(|file| (file.clone(), evaluate(&load(&file)))).collect()
+        let files = std::fs::read_dir(REGRESSIONS).unwrap().map(|file| file.unwrap().path()).collect::<Vec<_>>();
+        on_all_cores(&files, |file| (file.clone(), evaluate(&load(file)))).into_iter().collect()
     });
 
     #[test]
@@ -285,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_seed_is_deterministic() {
-        for seed in 1..=10 {
+        for seed in 1..=seed_count(10) {
             let scenario = Case::of(seed);
             assert_eq!(evaluate(&scenario), evaluate(&scenario), "seed {seed}");
         }

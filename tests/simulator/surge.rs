@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::command_line::{items, text};
+use crate::effort::write_stride;
 use crate::environment::{NAMESPACE, START};
 use crate::process::{Launch, Process, WallClock};
 
@@ -164,7 +165,7 @@ async fn another_process_finishes_a_move_that_is_killed_at_any_write(
     #[values("", "--timeout 10s")] flags: &str,
 ) {
     let evict = format!("{EVICT} --max-unavailable 2");
-    for write in 1.. {
+    for write in (1..).step_by(write_stride()) {
         let shop = Shop::new(version, &[deployment(replicas)]).await;
         let reached = shop.at_write(write, Fault::Hang);
         tokio::select! {
@@ -189,7 +190,7 @@ async fn a_signal_at_any_write_leaves_no_pod_detached(
     #[values(Version::V1_34, Version::V1_37, Version::V1_38)] version: Version,
     #[values(Fault::None, Fault::Drop)] fault: Fault,
 ) {
-    for write in 1.. {
+    for write in (1..).step_by(write_stride()) {
         let shop = Shop::new(version, &[deployment(1), budget("minAvailable", &json!(1))]).await;
         let reached = shop.at_write(write, fault.clone());
         let mut process = shop.start(EVICT);

@@ -134,7 +134,7 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases.max(2000), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases * 2000 / 256))]
 
     /// The draft is checked before `verified` could withdraw it.
     #[test]

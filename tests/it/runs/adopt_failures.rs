@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, policy};
 use super::rollout::crashes::{CrashPoint, ends_before_crash};
+use crate::support::effort::write_stride;
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 const NOT_ADOPTED: Conclusion = Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
@@ -107,7 +108,7 @@ async fn a_failed_deploy_restores_the_new_pods_and_can_be_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn killed_at_every_write_while_new_pods_fail() {
-    for write in 1.. {
+    for write in (1..).step_by(write_stride()) {
         let harness = released_after_a_run().await;
         harness.sandbox.behave(NAMESPACE, "web", |behavior| behavior.unready_after_resize = true);
         if ends_before_crash(&harness, &harness.process("ann"), adopt(), CrashPoint::After(write)).await {

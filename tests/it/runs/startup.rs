@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation};
 use super::rollout::crashes::{CrashPoint, ends_before_crash};
+use crate::support::effort::write_stride;
 
 const HARMLESS: &str = "app=limits.memory=110Mi";
 const TOO_LOW: &str = "app=limits.memory=80Mi";
@@ -234,7 +235,9 @@ async fn killed_before_and_after_every_write(
     #[case] denied: usize,
     #[values(Pod, Replace)] mode: StartupMode,
 ) {
-    for crash_point in (1..).flat_map(|write| [CrashPoint::Before(write), CrashPoint::After(write)]) {
+    for crash_point in
+        (1..).step_by(write_stride()).flat_map(|write| [CrashPoint::Before(write), CrashPoint::After(write)])
+    {
         println!("{crash_point:?}");
         let harness = two_pods().await;
         let before = uids(&harness);

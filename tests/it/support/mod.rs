@@ -1,9 +1,10 @@
 //! Helpers shared by the integration tests.
 
-#[cfg(test)]
 pub mod cpu_load;
 #[cfg(test)]
 pub mod crashing_lifecycle;
+#[cfg(test)]
+pub mod effort;
 #[cfg(test)]
 pub mod eventually;
 #[cfg(test)]

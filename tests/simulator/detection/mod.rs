@@ -83,7 +83,7 @@ fn cases<'a>(recording: &'a Recording, harm_to_new_pods: &Value) -> Vec<Case<'a>
 }
 
 /// Replays the cases on all cores, and returns their results in order.
-fn on_all_cores<Case: Sync, Output: Send>(cases: &[Case], replay: impl Fn(&Case) -> Output + Sync) -> Vec<Output> {
+pub fn on_all_cores<Case: Sync, Output: Send>(cases: &[Case], replay: impl Fn(&Case) -> Output + Sync) -> Vec<Output> {
     let next = AtomicUsize::new(0);
     let work = || {
         let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));

@@ -312,8 +312,6 @@ impl FakeCluster {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
-
     #[test]
     fn any_action_sequence_ends_at_target_or_baseline(
         pods in 1usize..12,

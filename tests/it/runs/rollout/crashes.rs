@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::sync::Notify;
 
 use crate::runs::harness::{RunHarness, TestCommand, TestProcess, is_from_kapr, policy};
+use crate::support::effort::write_stride;
 
 /// The write at which the process dies, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +81,7 @@ pub struct ExpectedEnd {
 }
 
 /// Crashes the scenario at each write in turn, and finishes it from a fresh process. Returns the number of crash
-/// points.
+/// points, with those that a sample passes over.
 pub async fn crash_at_every_write(
     prepare: impl AsyncFn() -> RunHarness,
     command: impl Fn() -> TestCommand<'static>,
@@ -88,7 +89,7 @@ pub async fn crash_at_every_write(
 ) -> u64 {
     let mut points = 0;
     for crash_at in [CrashPoint::Before, CrashPoint::After] {
-        for write in 1.. {
+        for write in (1..).step_by(write_stride()) {
             let crash_point = crash_at(write);
             let harness = prepare().await;
             let earlier_run = harness.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
@@ -96,7 +97,7 @@ pub async fn crash_at_every_write(
             if ends_before_crash(&harness, &harness.process("ann"), command(), crash_point).await {
                 break;
             }
-            points += 1;
+            points += write_stride() as u64;
             let finished = finish(&harness, earlier_run, &command).await;
             let conclusion = finished.unwrap_or_else(|error| panic!("{crash_point:?}: {error}"));
             assert!((expected.conclusion)(&conclusion), "{crash_point:?}: {conclusion:?}");

@@ -14,6 +14,7 @@ use rstest::rstest;
 use tokio::time::Instant;
 
 use crate::runs::harness::{RunHarness, TestCommand, is_from_kapr, policy};
+use crate::support::effort::{is_full, seed_count};
 
 /// Injects faults into 10% of kapr's requests, and counts them.
 fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
@@ -100,16 +101,16 @@ async fn run_with_faults(seed: Option<u64>) -> (Duration, u32) {
 
 #[tokio::test(start_paused = true)]
 async fn faults_keep_the_outcome_and_at_most_triple_the_duration() {
-    const SEEDS: u64 = 100;
+    let seeds = seed_count(100);
     let (baseline, _) = run_with_faults(None).await;
     let (mut slowest, mut faults) = (Duration::ZERO, 0);
-    for seed in 1..=SEEDS {
+    for seed in 1..=seeds {
         let (took, count) = run_with_faults(Some(seed)).await;
         slowest = slowest.max(took);
         faults += count;
     }
-    println!("{SEEDS} runs with {faults} faults: slowest {slowest:?}, without faults {baseline:?}");
-    assert!(faults > 500, "only {faults} faults");
+    println!("{seeds} runs with {faults} faults: slowest {slowest:?}, without faults {baseline:?}");
+    assert!(faults > if is_full() { 500 } else { 10 }, "only {faults} faults");
     assert!(slowest <= baseline * 3, "slowest {slowest:?}, without faults {baseline:?}");
 }
 

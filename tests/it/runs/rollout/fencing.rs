@@ -11,6 +11,7 @@ use kapr::engine::RunError;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, SeededRng, StatusError};
 
 use crate::runs::harness::{RunHarness, TestCommand, WEB, is_from_kapr, policy};
+use crate::support::effort::seed_count;
 
 /// Every request takes up to 300 ms.
 fn inject_latency(harness: &RunHarness, seed: u64) {
@@ -93,9 +94,9 @@ async fn run_seed(seed: u64) -> (usize, bool) {
 
 /// Each seed gets its own clock, cluster and runtime.
 fn run_seeds(seeds: Range<u64>) {
-    let (count, mut takeovers) = (seeds.end - seeds.start, 0);
+    let (count, mut takeovers) = (seed_count(seeds.end - seeds.start), 0);
     let mut violations = Vec::new();
-    for seed in seeds {
+    for seed in seeds.start..seeds.start + count {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
         let (late_patches, took_over) = runtime.block_on(run_seed(seed));
         takeovers += u64::from(took_over);
