@@ -45,6 +45,7 @@ jobs:
     - uses: actions/checkout@v5
     - run: cargo test --locked
       env: {KAPR_TEST_FULL: 1, PROPTEST_CASES: 256}
+    - run: .ci/slow
     - run: benches/run detection
     - uses: taiki-e/install-action@v2
       with: {tool: cargo-nextest}

@@ -194,6 +194,7 @@ fn the_tutorial_shows_what_its_commands_print() {
 }
 
 #[test]
+#[ignore = "slow: runs the page with its real pauses"]
 fn the_first_resize_shows_what_its_commands_print() {
     let cluster = ["kubectl kapr sandbox --write-kubeconfig sandbox.yaml", "export KUBECONFIG=sandbox.yaml"];
     check_page("first-resize.md", &cluster);

@@ -76,6 +76,7 @@ fn peak_memory_kb() -> Option<u64> {
 
 /// Peak memory is per process, so this test reruns itself in a process of its own.
 #[test]
+#[ignore = "slow: parses more than 60 MiB"]
 fn five_thousand_pods_within_sixty_megabytes() {
     const ALONE: &str = "KAPR_TEST_ALONE";
     if std::env::var_os(ALONE).is_some() {
@@ -85,7 +86,7 @@ fn five_thousand_pods_within_sixty_megabytes() {
     }
     let name = "metrics::large::five_thousand_pods_within_sixty_megabytes";
     let mut child = Command::new(std::env::current_exe().unwrap());
-    let finished = child.args([name, "--exact", "--nocapture"]).env(ALONE, "yes").output().unwrap();
+    let finished = child.args([name, "--exact", "--ignored", "--nocapture"]).env(ALONE, "yes").output().unwrap();
     let output = String::from_utf8_lossy(&[finished.stdout, finished.stderr].concat()).into_owned();
     assert!(finished.status.success() && output.contains("1 passed"), "{output}");
 }

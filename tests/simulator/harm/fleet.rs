@@ -30,6 +30,7 @@ impl Namespace {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: simulates 250 pods for 45 minutes"]
 async fn request_cuts_on_fifty_workloads_of_five_pods_take_at_most_45_minutes() {
     let namespace = Namespace::start(50, 5, "app=requests.cpu=5m").await;
     let plan = namespace.run("plan -f - --verify").await.1.stdout;
