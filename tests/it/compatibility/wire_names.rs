@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use heck::{ToKebabCase as _, ToLowerCamelCase as _};
 use regex::Regex;
@@ -106,11 +107,12 @@ impl Visit<'_> for Collector {
     /// Collects the keys of a `json!` object, as `key=value` where the value is a one-word string literal.
     fn visit_macro(&mut self, call: &syn::Macro) {
         if self.is_output_file && call.path.segments.last().is_some_and(|last| last.ident == "json") {
-            let (entry, text) = (Regex::new(r#""(\w+)" :(?: "(\w+)")?"#).unwrap(), call.tokens.to_string());
+            static ENTRY: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#""(\w+)" :(?: "(\w+)")?"#).unwrap());
+            let text = call.tokens.to_string();
             let name = |captures: regex::Captures<'_>| {
                 captures.iter().skip(1).flatten().map(|part| part.as_str()).collect::<Vec<_>>().join("=")
             };
-            self.groups.insert(entry.captures_iter(&text).map(name).collect());
+            self.groups.insert(ENTRY.captures_iter(&text).map(name).collect());
         }
     }
 
