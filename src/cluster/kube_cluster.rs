@@ -172,7 +172,7 @@ impl KubeCluster {
 
     /// The workload as JSON, including its complete template.
     pub async fn manifest(&self, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
-        workloads::manifest(&self.read, reference).await
+        Ok(workloads::manifest(&self.read, reference).await?.map(|object| object.to_string()))
     }
 
     /// A `VerticalPodAutoscaler` as JSON text.

@@ -18,10 +18,27 @@ use crate::core::base::backoff::Backoff;
 /// or it treats them as stalled.
 const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(2) };
 
+/// Visits the items of a list, page by page.
+pub(crate) async fn each_item<K: Clone + Debug + DeserializeOwned>(
+    api: &Api<K>,
+    mut params: ListParams,
+    mut visit: impl FnMut(K),
+) -> kube::Result<()> {
+    loop {
+        let page = api.list(&params).await?;
+        page.items.into_iter().for_each(&mut visit);
+
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            return Ok(());
+        }
+    }
+}
+
 /// Lists all pages of objects and converts each object with `view`. `resource` names them in errors.
 pub(crate) async fn list<K, V>(
     api: &Api<K>,
-    mut params: ListParams,
+    params: ListParams,
     resource: &str,
     view: impl Fn(&K) -> Option<V>,
 ) -> Result<Vec<V>, ClusterError>
@@ -29,15 +46,9 @@ where
     K: Clone + DeserializeOwned + Debug,
 {
     let mut objects = Vec::new();
-    loop {
-        let page =
-            api.list(&params).await.map_err(|error| ClusterError::of(format!("cannot list {resource}"), &error))?;
-        objects.extend(page.items.iter().filter_map(&view));
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(objects),
-        }
-    }
+    let listed = each_item(api, params, |object| objects.extend(view(&object))).await;
+    listed.map_err(|error| ClusterError::of(format!("cannot list {resource}"), &error))?;
+    Ok(objects)
 }
 
 /// Watches objects and converts each with `view`. Starts with a complete list, and retries after every error.

@@ -1,24 +1,23 @@
 //! All workloads of a namespace or of the cluster with their pods, from one list for each kind.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::{Api, Client, Resource};
-use serde::de::DeserializeOwned;
+use kube::api::{DynamicObject, ListParams};
+use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::argo::listed_rollout;
 use super::owners::controller;
 use super::pod_metrics::UsageListing;
 use super::workloads::{ReplicaSetInfo, RevisionInfo, listed_view, with_replica_sets, with_revisions};
+use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::cache::pod_watch::list_pods;
 use crate::cluster::wire::convert::pod_view;
 use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
-use crate::cluster::wire::partial_workload::{PartialWorkload, resource};
+use crate::cluster::wire::partial_workload::{PartialWorkload, scoped_api};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::current_usage::NoUsage;
@@ -61,22 +60,8 @@ struct Lister<'a> {
     selector: &'a str,
 }
 
-/// Visits the items of a list, page by page.
-pub(super) async fn each_item<K: Clone + Debug + DeserializeOwned>(
-    api: &Api<K>,
-    selector: &str,
-    mut visit: impl FnMut(K),
-) -> kube::Result<()> {
-    let mut params = ListParams::default().labels(selector).limit(PAGE_SIZE);
-    loop {
-        let page = api.list(&params).await?;
-        page.items.into_iter().for_each(&mut visit);
-
-        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
-        if params.continue_token.is_none() {
-            return Ok(());
-        }
-    }
+pub(super) fn paged(selector: &str) -> ListParams {
+    ListParams::default().labels(selector).limit(PAGE_SIZE)
 }
 
 fn listed_pod(pod: &PartialPod, interner: &StringInterner) -> Option<ListedPod> {
@@ -123,16 +108,6 @@ impl KubeCluster {
 }
 
 impl Lister<'_> {
-    fn api<K: Resource<DynamicType = ApiResource, Scope = kube::core::DynamicResourceScope>>(
-        &self,
-        kind: WorkloadKind,
-    ) -> Api<K> {
-        match self.namespace {
-            Some(name) => Api::namespaced_with(self.client.clone(), name, &resource(kind)),
-            None => Api::all_with(self.client.clone(), &resource(kind)),
-        }
-    }
-
     async fn workloads(&self, gaps: &mut Vec<ClusterError>) -> Vec<WorkloadView> {
         let (deployments, stateful_sets, daemon_sets, jobs, rollouts, sets, mut revisions) = tokio::join!(
             self.views(WorkloadKind::Deployment),
@@ -168,17 +143,16 @@ impl Lister<'_> {
 
     async fn views(&self, kind: WorkloadKind) -> Result<Vec<WorkloadView>, ClusterError> {
         let mut views = Vec::new();
-        let listed = each_item(&self.api::<PartialWorkload>(kind), self.selector, |object| {
-            views.extend(listed_view(kind, &object));
-        })
-        .await;
+        let api = scoped_api::<PartialWorkload>(self.client, kind, self.namespace);
+        let listed = each_item(&api, paged(self.selector), |object| views.extend(listed_view(kind, &object))).await;
         listed.map(|()| views).map_err(|error| list_error(kind, &error))
     }
 
     async fn rollouts(&self) -> Result<Vec<Value>, ClusterError> {
         let kind = WorkloadKind::Rollout;
         let mut rollouts = Vec::new();
-        match each_item(&self.api::<DynamicObject>(kind), self.selector, |object| rollouts.push(json!(object))).await {
+        let api = scoped_api::<DynamicObject>(self.client, kind, self.namespace);
+        match each_item(&api, paged(self.selector), |object| rollouts.push(json!(object))).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
             listed => listed.map(|()| rollouts).map_err(|error| list_error(kind, &error)),
         }
@@ -188,8 +162,8 @@ impl Lister<'_> {
     async fn replica_sets(&self) -> Result<ReplicaSets, ClusterError> {
         let kind = WorkloadKind::ReplicaSet;
         let mut sets = ReplicaSets::default();
-        let api = self.api::<PartialWorkload>(kind);
-        let listed = each_item(&api, "", |object| {
+        let api = scoped_api::<PartialWorkload>(self.client, kind, self.namespace);
+        let listed = each_item(&api, paged(""), |object| {
             if let Some(set) = ReplicaSetInfo::of(&object) {
                 sets.by_owner.entry(set.owner_uid.clone()).or_default().push(set);
             } else if self.selector.is_empty() && controller(&object.metadata).is_none() {
@@ -206,7 +180,7 @@ impl Lister<'_> {
             None => Api::all(self.client.clone()),
         };
         let mut by_owner = BTreeMap::<_, Vec<_>>::new();
-        let listed = each_item(&api, "", |object| {
+        let listed = each_item(&api, paged(""), |object| {
             if let Some(revision) = RevisionInfo::of(&object) {
                 by_owner.entry(revision.owner_uid.clone()).or_default().push(revision);
             }

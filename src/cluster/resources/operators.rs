@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::workloads::{PAGE_SIZE, read_error};
 use crate::cluster::ClusterError;
+use crate::cluster::cache::list_watch::each_item;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::workload::WorkloadRef;
@@ -38,22 +39,18 @@ pub(crate) struct PodGroup {
 
 pub(crate) async fn pod_groups(client: &Client, namespace: &str) -> Result<Vec<PodGroup>, ClusterError> {
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
-    let mut params = ListParams::default().fields("status.phase=Running").limit(PAGE_SIZE);
+    let params = ListParams::default().fields("status.phase=Running").limit(PAGE_SIZE);
     let mut by_owner = BTreeMap::<WorkloadRef, BTreeMap<PodNames, Vec<Value>>>::new();
-    loop {
-        let page = api.list(&params).await.map_err(|error| ClusterError::of("cannot list pods", &error))?;
-        for pod in page.items.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
-            let owner = OperatorOwner::of(&json!(pod.metadata)).and_then(|owner| owner.reference(namespace));
-            if let Some(owner) = owner {
-                let names = PodNames::like(pod.metadata.name.as_deref().unwrap_or_default());
-                by_owner.entry(owner).or_default().entry(names).or_default().push(json!(pod));
-            }
+    let listed = each_item(&api, params, |pod| {
+        let owner = OperatorOwner::of(&json!(pod.metadata)).and_then(|owner| owner.reference(namespace));
+        if let Some(owner) = owner
+            && pod.metadata.deletion_timestamp.is_none()
+        {
+            let names = PodNames::like(pod.metadata.name.as_deref().unwrap_or_default());
+            by_owner.entry(owner).or_default().entry(names).or_default().push(json!(pod));
         }
-        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
-        if params.continue_token.is_none() {
-            break;
-        }
-    }
+    });
+    listed.await.map_err(|error| ClusterError::of("cannot list pods", &error))?;
 
     let mut groups = Vec::new();
     for (owner, by_pattern) in &by_owner {

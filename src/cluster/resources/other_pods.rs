@@ -1,15 +1,17 @@
 //! What runs in a namespace besides the workloads that kapr resizes: `CronJob`s, and the pods of other controllers.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
-use kube::{Api, Client};
+use kube::Client;
+use kube::api::{DynamicObject, ListParams};
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::workloads::{PAGE_SIZE, team_annotations};
+use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::cache::pod_watch::list_pods;
 use crate::cluster::wire::convert::{pod_view, template_resources};
 use crate::cluster::wire::partial_pod::{PartialPod, Spec, StringInterner};
+use crate::cluster::wire::partial_workload::scoped_api;
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::managed_by::ManagedBy;
@@ -17,6 +19,7 @@ use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
+use crate::core::model::workload::WorkloadKind;
 
 pub(crate) struct CronJob {
     pub namespace: String,
@@ -36,20 +39,12 @@ pub(crate) async fn cron_jobs(
     selector: &str,
 ) -> Result<Vec<CronJob>, ClusterError> {
     // Untyped, because a deserialization error could quote environment variables.
-    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("batch", "v1", "CronJob"));
-    let api = namespace.map_or_else(
-        || Api::<DynamicObject>::all_with(client.clone(), &resource),
-        |namespace| Api::namespaced_with(client.clone(), namespace, &resource),
-    );
-    let (mut params, mut cron_jobs) = (ListParams::default().labels(selector).limit(PAGE_SIZE), Vec::new());
-    loop {
-        let page = api.list(&params).await.map_err(|error| ClusterError::of("cannot list cronjobs", &error))?;
-        cron_jobs.extend(page.items.into_iter().filter_map(|item| cron_job(item.metadata, item.data)));
-        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
-        if params.continue_token.is_none() {
-            return Ok(cron_jobs);
-        }
-    }
+    let api = scoped_api::<DynamicObject>(client, WorkloadKind::CronJob, namespace);
+    let params = ListParams::default().labels(selector).limit(PAGE_SIZE);
+    let mut cron_jobs = Vec::new();
+    let listed = each_item(&api, params, |item| cron_jobs.extend(cron_job(item.metadata, item.data))).await;
+    listed.map_err(|error| ClusterError::of("cannot list cronjobs", &error))?;
+    Ok(cron_jobs)
 }
 
 fn cron_job(meta: ObjectMeta, mut object: Value) -> Option<CronJob> {

@@ -7,10 +7,11 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
-use super::inventory::each_item;
+use super::inventory::paged;
 use super::owners::{controller, controlling_workload};
 use super::revisions::{StoredTemplate, in_order};
 use crate::cluster::ClusterError;
+use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::wire::partial_workload::{api, resource};
 use crate::core::model::template_revision::TemplateRevision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
@@ -48,7 +49,8 @@ async fn by_workload<K: Resource + Clone + Debug + DeserializeOwned>(
             stored.entry((workload, owner.uid.clone())).or_default().push(template_of(&object));
         }
     };
-    each_item(&api, "", visit).await.map_err(|error| ClusterError::of(format!("cannot list {plural}"), &error))?;
+    let listed = each_item(&api, paged(""), visit).await;
+    listed.map_err(|error| ClusterError::of(format!("cannot list {plural}"), &error))?;
 
     let releases = stored.into_iter().filter_map(|((workload, uid), templates)| {
         Some(Releases { workload, uid, revisions: in_order(templates.into_iter())? })

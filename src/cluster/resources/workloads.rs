@@ -16,7 +16,7 @@ use super::{argo, operators};
 use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
-use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resource};
+use crate::cluster::wire::partial_workload::{PartialWorkload, api, resource, scoped_api};
 use crate::core::model::add_on::AddOn;
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::OperatorOwner;
@@ -39,7 +39,7 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
         return argo::rollout(client, reference).await;
     }
     if !reference.kind.is_resizable() {
-        return manifest_json(client, reference).await?.map(|object| view_of_json(reference, &object)).transpose();
+        return manifest(client, reference).await?.map(|object| view_of_json(reference, &object)).transpose();
     }
     let Some(object) = get(client, reference).await? else { return Ok(None) };
     let view = view(reference, &object);
@@ -92,11 +92,7 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
 }
 
 /// The workload as stored, without resolving a Rollout's `workloadRef`. `None` if it does not exist.
-pub(crate) async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
-    Ok(manifest_json(client, reference).await?.map(|object| object.to_string()))
-}
-
-async fn manifest_json(client: &Client, reference: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
+pub(crate) async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
     if reference.kind.is_custom() {
         return operators::pods_as_workload(client, reference).await;
     }
@@ -158,8 +154,7 @@ pub(crate) async fn list_metadata<V>(
     selector: &str,
     view: impl Fn(ObjectMeta) -> Option<V>,
 ) -> Result<Vec<V>, ClusterError> {
-    let api = namespace
-        .map_or_else(|| Api::all_with(client.clone(), &resource(kind)), |name| api::<Status>(client, kind, name));
+    let api = scoped_api::<PartialWorkload>(client, kind, namespace);
     let mut params = ListParams::default().labels(selector).limit(PAGE_SIZE);
     let mut workloads = Vec::new();
     loop {

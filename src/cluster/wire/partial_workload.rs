@@ -3,8 +3,8 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::{ApiResource, GroupVersionKind};
-use kube::core::Object;
-use kube::{Api, Client};
+use kube::core::{DynamicResourceScope, Object};
+use kube::{Api, Client, Resource};
 use serde::Deserialize;
 
 use super::partial_pod;
@@ -60,4 +60,15 @@ pub(crate) fn resource(kind: WorkloadKind) -> ApiResource {
 
 pub(crate) fn api<S: Clone>(client: &Client, kind: WorkloadKind, namespace: &str) -> Api<PartialWorkload<S>> {
     Api::namespaced_with(client.clone(), namespace, &resource(kind))
+}
+
+/// For one namespace, or for all.
+pub(crate) fn scoped_api<K>(client: &Client, kind: WorkloadKind, namespace: Option<&str>) -> Api<K>
+where
+    K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
+{
+    match namespace {
+        Some(name) => Api::namespaced_with(client.clone(), name, &resource(kind)),
+        None => Api::all_with(client.clone(), &resource(kind)),
+    }
 }
