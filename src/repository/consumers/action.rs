@@ -2,6 +2,7 @@
 
 use super::destination::has_destination;
 use super::kind::Kind;
+use super::stages::is_in;
 use super::statement::{PARAMETER, Statement, Text, VARIABLE, words};
 use crate::repository::files::{base_name, is_yaml};
 
@@ -57,10 +58,6 @@ const WRITING_CALLS: [&str; 8] =
 
 /// How far back the origin of a temporary file is looked for.
 const MAX_LINES_TO_COPY: usize = 100;
-
-fn is_in(list: &str, word: &str) -> bool {
-    list.split_whitespace().any(|known| known == word)
-}
 
 /// `is_ancestor`: the word at `index` names a directory above that of the file.
 pub(super) fn action(text: &Text, statement: &Statement, index: usize, is_ancestor: bool) -> Action {

@@ -27,11 +27,11 @@ const TARGET_WORDS: &str = "deploy deployment to values apply install release cd
 /// The words that do not change what a title means.
 const FILLERS: &str = "yaml yml json sh bash py name env environment cluster if elif then the";
 
-fn is_in(list: &str, word: &str) -> bool {
-    list.split(' ').any(|known| known == word)
+pub(super) fn is_in(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|known| known == word)
 }
 
-fn words(text: &str) -> Vec<String> {
+pub(crate) fn words(text: &str) -> Vec<String> {
     text.split(|next: char| !next.is_alphabetic()).filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
 }
 

@@ -8,7 +8,7 @@ use super::verify::Verifier;
 use crate::core::model::resources::Resources;
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, value_at};
-use crate::repository::consumers::stages::stages;
+use crate::repository::consumers::stages::{stages, words};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::{Snapshot, base_name, folder};
 use crate::repository::json::{self, items, leaves, string};
@@ -126,10 +126,6 @@ pub(super) fn has_other_purpose(patch: &SourceDocument, object: &Value) -> bool 
         known.iter().any(|known| known == word || known == singular) || stages(word).next().is_some()
     };
     !words(base_name(&patch.file)).iter().all(is_general)
-}
-
-fn words(text: &str) -> Vec<String> {
-    text.split(|next: char| !next.is_alphabetic()).filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
 }
 
 /// The names of the fields that a patch sets in a workload, its pod template, its containers or its Helm values.
