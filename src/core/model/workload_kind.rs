@@ -33,6 +33,33 @@ pub struct CustomKind {
     api_version: String,
 }
 
+/// What sets a kind apart. The methods of [`WorkloadKind`] with the same names explain the fields.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about a kind")]
+struct Capabilities {
+    is_built_in: bool,
+    is_argo_rollout: bool,
+    has_replica_sets: bool,
+    may_have_parent: bool,
+    runs_per_node: bool,
+    runs_to_completion: bool,
+    has_immutable_template: bool,
+    needs_controller_revisions: bool,
+}
+
+impl Capabilities {
+    const NONE: Self = Self {
+        is_built_in: false,
+        is_argo_rollout: false,
+        has_replica_sets: false,
+        may_have_parent: false,
+        runs_per_node: false,
+        runs_to_completion: false,
+        has_immutable_template: false,
+        needs_controller_revisions: false,
+    };
+    const BUILT_IN: Self = Self { is_built_in: true, ..Self::NONE };
+}
+
 impl From<WorkloadKind> for &'static str {
     fn from(kind: WorkloadKind) -> Self {
         kind.name()
@@ -140,108 +167,60 @@ impl WorkloadKind {
         if kind == Self::CronJob.name() { &["spec", "jobTemplate", "spec", "template"] } else { &["spec", "template"] }
     }
 
+    const fn capabilities(self) -> Capabilities {
+        match self {
+            Self::Deployment => Capabilities { has_replica_sets: true, ..Capabilities::BUILT_IN },
+            Self::StatefulSet | Self::CronJob => Capabilities::BUILT_IN,
+            Self::DaemonSet => {
+                Capabilities { runs_per_node: true, needs_controller_revisions: true, ..Capabilities::BUILT_IN }
+            }
+            Self::ReplicaSet => Capabilities { may_have_parent: true, ..Capabilities::BUILT_IN },
+            Self::Job => {
+                Capabilities { runs_to_completion: true, has_immutable_template: true, ..Capabilities::BUILT_IN }
+            }
+            Self::Rollout => Capabilities { is_argo_rollout: true, has_replica_sets: true, ..Capabilities::NONE },
+            Self::Custom(_) => Capabilities::NONE,
+        }
+    }
+
     /// Whether the API server serves it without a CRD, and so normalizes its template.
     pub(crate) const fn is_built_in(self) -> bool {
-        match self {
-            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job | Self::CronJob => {
-                true
-            }
-            Self::Rollout | Self::Custom(_) => false,
-        }
+        self.capabilities().is_built_in
     }
 
     /// Whether the Argo Rollouts controller manages it.
     pub(crate) const fn is_argo_rollout(self) -> bool {
-        match self {
-            Self::Rollout => true,
-            Self::Deployment
-            | Self::StatefulSet
-            | Self::DaemonSet
-            | Self::ReplicaSet
-            | Self::Job
-            | Self::CronJob
-            | Self::Custom(_) => false,
-        }
+        self.capabilities().is_argo_rollout
     }
 
     /// Whether it manages one ReplicaSet per template.
     pub(crate) const fn has_replica_sets(self) -> bool {
-        match self {
-            Self::Deployment | Self::Rollout => true,
-            Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job | Self::CronJob | Self::Custom(_) => {
-                false
-            }
-        }
+        self.capabilities().has_replica_sets
     }
 
     /// Whether another workload may own it, and so share its pods.
     pub(crate) const fn may_have_parent(self) -> bool {
-        match self {
-            Self::ReplicaSet => true,
-            Self::Deployment
-            | Self::StatefulSet
-            | Self::DaemonSet
-            | Self::Job
-            | Self::Rollout
-            | Self::CronJob
-            | Self::Custom(_) => false,
-        }
+        self.capabilities().may_have_parent
     }
 
     /// Whether it runs one pod per node, so that a pod is recreated on the same node.
     pub(crate) const fn runs_per_node(self) -> bool {
-        match self {
-            Self::DaemonSet => true,
-            Self::Deployment
-            | Self::StatefulSet
-            | Self::ReplicaSet
-            | Self::Job
-            | Self::Rollout
-            | Self::CronJob
-            | Self::Custom(_) => false,
-        }
+        self.capabilities().runs_per_node
     }
 
     /// Whether its pods run to completion, so that an eviction loses their work.
     pub(crate) const fn runs_to_completion(self) -> bool {
-        match self {
-            Self::Job => true,
-            Self::Deployment
-            | Self::StatefulSet
-            | Self::DaemonSet
-            | Self::ReplicaSet
-            | Self::Rollout
-            | Self::CronJob
-            | Self::Custom(_) => false,
-        }
+        self.capabilities().runs_to_completion
     }
 
     /// Whether its pod template cannot be changed.
     pub(crate) const fn has_immutable_template(self) -> bool {
-        match self {
-            Self::Job => true,
-            Self::Deployment
-            | Self::StatefulSet
-            | Self::DaemonSet
-            | Self::ReplicaSet
-            | Self::Rollout
-            | Self::CronJob
-            | Self::Custom(_) => false,
-        }
+        self.capabilities().has_immutable_template
     }
 
     /// Whether its current revision must be read from `ControllerRevision`s, because its status lacks it.
     pub(crate) const fn needs_controller_revisions(self) -> bool {
-        match self {
-            Self::DaemonSet => true,
-            Self::Deployment
-            | Self::StatefulSet
-            | Self::ReplicaSet
-            | Self::Job
-            | Self::Rollout
-            | Self::CronJob
-            | Self::Custom(_) => false,
-        }
+        self.capabilities().needs_controller_revisions
     }
 
     /// How to keep a template change from replacing its pods. `None` if template changes never replace them.
