@@ -13,7 +13,7 @@ use super::evaluators::{
     cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, promql, restarts,
 };
 use super::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
-use super::policy::{AnalysisPolicy, EvaluatorSpec};
+use super::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use super::sample::{PodSample, SampleState};
 use super::selector::SeriesSelector;
 use super::series::{Labels, QueryResult};
@@ -100,6 +100,16 @@ impl EvaluatorRules {
             below: false,
             compresses: false,
             severe: None,
+        }
+    }
+
+    /// For a value from 0 to 1, which is compared with the control group if the policy has one.
+    pub(crate) fn share(threshold: Decimal, policy: &AnalysisPolicy) -> Self {
+        Self {
+            margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
+            lower_bound: Some(Decimal::ZERO),
+            upper_bound: Some(Decimal::ONE),
+            ..Self::absolute(threshold, policy)
         }
     }
 }

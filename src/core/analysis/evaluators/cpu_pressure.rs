@@ -10,7 +10,7 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use crate::core::analysis::metric_names::{CPU, CPU_WAITING};
-use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
@@ -24,12 +24,9 @@ struct CpuPressure {
 
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
-        margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
-        lower_bound: Some(Decimal::ZERO),
-        upper_bound: Some(Decimal::ONE),
         compresses: true,
         severe: Some(SevereRule { factor: 1, margin: Decimal::percent(50) }),
-        ..EvaluatorRules::absolute(spec.threshold.unwrap_or(Decimal::percent(25)), policy)
+        ..EvaluatorRules::share(spec.threshold.unwrap_or(Decimal::percent(25)), policy)
     };
     vec![Box::new(CpuPressure { rules })]
 }

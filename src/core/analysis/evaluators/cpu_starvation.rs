@@ -14,7 +14,7 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use crate::core::analysis::metric_names::{CPU, CPU_WAITING};
-use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::window::{SeriesIndex, Window};
@@ -37,13 +37,10 @@ struct CpuStarvation {
 
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
-        margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
         // The value is already relative to the baseline, so it needs no wider margin without a control group.
         min_margin: Some(policy.margin()),
-        lower_bound: Some(Decimal::ZERO),
-        upper_bound: Some(Decimal::ONE),
         severe: Some(SevereRule { factor: 1, margin: SEVERE }),
-        ..EvaluatorRules::absolute(spec.threshold.unwrap_or(THRESHOLD), policy)
+        ..EvaluatorRules::share(spec.threshold.unwrap_or(THRESHOLD), policy)
     };
     vec![Box::new(CpuStarvation { rules, threshold_without_psi: spec.threshold.unwrap_or(THRESHOLD_WITHOUT_PSI) })]
 }

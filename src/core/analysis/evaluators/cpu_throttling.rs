@@ -28,16 +28,13 @@ struct CpuThrottling {
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let threshold = spec.threshold.unwrap_or(policy.threshold);
     let rules = EvaluatorRules {
-        margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
         // The default margin suits the noise around a ratio of 0.2. Near zero there is less noise, and the full margin
         // would mask a low threshold.
         min_margin: (policy.margin.is_none() && threshold < policy.margin()).then_some(threshold),
-        lower_bound: Some(Decimal::ZERO),
-        upper_bound: Some(Decimal::ONE),
         saturates: policy.control == ControlMode::Auto,
         requires_load: true,
         severe: Some(SevereRule { factor: 1, margin: Decimal::percent(60) }),
-        ..EvaluatorRules::absolute(threshold, policy)
+        ..EvaluatorRules::share(threshold, policy)
     };
     vec![Box::new(CpuThrottling { rules })]
 }

@@ -8,7 +8,7 @@ use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::ExpectedPod;
 use crate::core::analysis::metric_names::{CPU_WAITING, MEMORY_STALLED};
-use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
@@ -25,12 +25,9 @@ struct MemoryPressure {
 
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
-        margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
         min_margin: policy.margin.is_none().then_some(MARGIN),
-        lower_bound: Some(Decimal::ZERO),
-        upper_bound: Some(Decimal::ONE),
         severe: Some(SevereRule { factor: 3, margin: Decimal::percent(10) }),
-        ..EvaluatorRules::absolute(spec.threshold.unwrap_or(MARGIN), policy)
+        ..EvaluatorRules::share(spec.threshold.unwrap_or(MARGIN), policy)
     };
     vec![Box::new(MemoryPressure { rules })]
 }
