@@ -397,14 +397,7 @@ pub(crate) fn format_values(values: &ContainerResources) -> String {
 
 /// The entries of `values` whose container and key are also in `keys`. The amounts in `keys` are ignored.
 pub(crate) fn restrict_to_keys(values: &ContainerResources, keys: &ContainerResources) -> ContainerResources {
-    let mut out = ContainerResources::new();
-    for (name, selection) in keys {
-        let Some(source) = values.get(name) else { continue };
-        for (key, _) in selection.present().filter(|(key, _)| source.get(*key).is_some()) {
-            out.entry(name.clone()).or_default().set(key, source.get(key));
-        }
-    }
-    out
+    values.settings().filter(|setting| keys.amount(&setting.slot).is_some()).collect()
 }
 
 /// The template values that differ from the target. Keys that the template lacks are omitted, but not their container.

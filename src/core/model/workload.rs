@@ -98,6 +98,13 @@ impl WorkloadView {
     pub fn owns(&self, pod: &PodView) -> bool {
         pod.owner_uid.as_deref().is_some_and(|owner| self.pod_owners.contains(owner))
     }
+
+    pub(crate) fn hpas(&self) -> impl Iterator<Item = &Hpa> {
+        self.conflicting_controllers.iter().filter_map(|controller| match controller {
+            ConflictingController::Hpa(hpa) => Some(hpa),
+            ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => None,
+        })
+    }
 }
 
 /// The pods of an older template that the controller replaces by itself.

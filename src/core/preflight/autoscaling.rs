@@ -4,7 +4,6 @@ use super::PreflightReport;
 use crate::core::model::hpa::{Hpa, TargetShift, UtilizationTarget};
 use crate::core::model::ineligible::PodWarning;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::core::model::workload::ConflictingController;
 
 impl PreflightReport {
     /// `None` if neither the HPA's status nor the usage history has the load.
@@ -17,7 +16,7 @@ impl PreflightReport {
                 let projected = match shift.pods {
                     Some((_, projected)) => projected,
                     None => self.pods_for_usage(
-                        self.hpas().find(|hpa| hpa.name == *name)?,
+                        self.workload.hpas().find(|hpa| hpa.name == *name)?,
                         *key,
                         container.as_deref(),
                         shift,
@@ -34,14 +33,7 @@ impl PreflightReport {
         let measures = |target: &UtilizationTarget| {
             values.settings().any(|one| one.slot.key == target.key && target.applies_to(&one.slot.container))
         };
-        self.hpas().find(|hpa| hpa.scales_on_usage() && hpa.targets.iter().any(measures))
-    }
-
-    fn hpas(&self) -> impl Iterator<Item = &Hpa> {
-        self.workload.conflicting_controllers.iter().filter_map(|controller| match controller {
-            ConflictingController::Hpa(hpa) => Some(hpa),
-            ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => None,
-        })
+        self.workload.hpas().find(|hpa| hpa.scales_on_usage() && hpa.targets.iter().any(measures))
     }
 
     /// `only` is the container that the HPA measures, if it does not measure all.

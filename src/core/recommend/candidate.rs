@@ -193,11 +193,7 @@ impl Candidate {
     }
 
     pub(super) fn hpas(&self) -> impl Iterator<Item = &Hpa> {
-        let controllers = self.workload().into_iter().flat_map(|workload| &workload.conflicting_controllers);
-        controllers.filter_map(|controller| match controller {
-            ConflictingController::Hpa(hpa) => Some(hpa),
-            ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => None,
-        })
+        self.workload().into_iter().flat_map(WorkloadView::hpas)
     }
 
     pub(super) fn settings(&self) -> Result<TeamSettings, InvalidAnnotation> {

@@ -8,13 +8,13 @@ use jiff::Timestamp;
 use crate::core::base::level::Level;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{PodDisposition, Run, Stage, StepRecord};
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::{Event, PodEvent, Started};
 use crate::core::rollout::machine::inspection::RunInspection;
+use crate::core::rollout::machine::pods::selection::share;
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 
 /// Turns snapshots of a run into events. Its fields hold what has been reported so far.
@@ -166,11 +166,6 @@ fn waiting(run: &Run, inspection: &RunInspection) -> Option<WaitingOn> {
         return Some(WaitingOn { reason: WaitReason::Resume, since: run.last_entry_at, until: None });
     }
     inspection.waiting.clone()
-}
-
-fn share(run: &Run, step: usize) -> Share {
-    let shares = run.started.policy.steps.shares();
-    shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
 }
 
 fn started(watched: &WatchedWorkload, run: &Run) -> Started {
