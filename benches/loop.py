@@ -180,8 +180,8 @@ def kill_and_resume(namespace: str, count: int, flags: str) -> Cost:
 
     status = run(f"{KAPR} status {flags}")
     [resume] = re.findall(r"^ +kubectl kapr (.*\bresume .*)", status, re.MULTILINE)
-    # No manifest comes, so the workloads are released without their values in the template.
-    return measure(f"{KAPR} {resume} --yes", exit_code=8)
+    # No manifest comes, so the holds time out.
+    return measure(f"{KAPR} {resume} --yes", exit_code=5)
 
 
 def one_loop(count: int, server: str, kills: bool) -> dict[str, Cost]:
