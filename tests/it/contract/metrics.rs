@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use crate::metrics::{SandboxTransport, prometheus_client};
 use crate::support::cpu_load;
-use crate::support::eventually::eventually;
+use crate::support::eventually::{eventually, eventually_scraped};
 
 const LOOKBACK: Duration = Duration::from_secs(30);
 
@@ -112,7 +112,7 @@ async fn wait_for_states(
     prometheus: &Prometheus,
     predicate: impl Fn(&BTreeMap<String, SampleState>) -> bool,
 ) -> (Timestamp, BTreeMap<String, SampleState>) {
-    eventually("the expected sample states", async || {
+    eventually_scraped("the expected sample states", async || {
         let end = now(prometheus).await;
         let states = states_at(cluster, prometheus, end).await;
         predicate(&states).then_some((end, states))

@@ -7,14 +7,23 @@ pub const TIMEOUT: Duration = Duration::from_mins(4);
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Polls until `probe` returns a value. Follows tokio's clock, which may be paused.
-pub async fn eventually<T>(description: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn eventually<T>(description: &str, probe: impl AsyncFnMut() -> Option<T>) -> T {
+    poll_every(INTERVAL, description, probe).await
+}
+
+/// Like [`eventually`], for a condition that changes only with a scrape.
+pub async fn eventually_scraped<T>(description: &str, probe: impl AsyncFnMut() -> Option<T>) -> T {
+    poll_every(Duration::from_secs(1), description, probe).await
+}
+
+async fn poll_every<T>(interval: Duration, description: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = probe().await {
             return value;
         }
         assert!(tokio::time::Instant::now() < deadline, "timed out waiting for: {description}");
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(interval).await;
     }
 }
 
