@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Records one batch of the detection benchmark on a running cluster. `run` starts it; see docs/internals/detection.md."""
+"""Records one batch of the detection benchmark on a running cluster. `run` starts it; see benches/README.md."""
 
 import asyncio
 import pathlib

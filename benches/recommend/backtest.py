@@ -1,6 +1,6 @@
 """`benches/run backtest`: runs `recommend` and `rollout` on the Bitbrains trace, moves on a week, and repeats.
 
-See docs/internals/recommend-benchmarks.md for the method and the credit."""
+See benches/README.md for the method and the credit."""
 
 import argparse
 import concurrent.futures

@@ -1,4 +1,4 @@
-"""Reads the `rnd` trace of GWA-T-12 by Bitbrains. See docs/internals/recommend-benchmarks.md for the credit."""
+"""Reads the `rnd` trace of GWA-T-12 by Bitbrains. See benches/README.md for the credit."""
 
 import dataclasses
 import itertools

@@ -1,6 +1,6 @@
 """`benches/run recommend`: kapr and KRR on the same synthetic history, before the cuts and a week after them.
 
-Without KAPR_BENCH_KRR, only kapr runs. See docs/internals/recommend-benchmarks.md."""
+Without KAPR_BENCH_KRR, only kapr runs. See benches/README.md."""
 
 import argparse
 import dataclasses

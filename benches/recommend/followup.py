@@ -1,6 +1,6 @@
 """`benches/run followup`: `status --verify` judges real runs from synthetic following weeks whose truth is known.
 
-See docs/internals/follow-up-benchmark.md."""
+See benches/README.md."""
 
 import argparse
 import dataclasses

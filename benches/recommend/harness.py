@@ -18,7 +18,7 @@ UNITS = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "Ki": 1 << 10, "Mi": 1 
 
 
 def required_env(name):
-    return os.environ.get(name) or sys.exit(f"{name} is not set: see docs/internals/recommend-benchmarks.md")
+    return os.environ.get(name) or sys.exit(f"{name} is not set: see benches/README.md")
 
 
 def data_directory():

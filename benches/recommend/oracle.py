@@ -1,6 +1,6 @@
 """`benches/run oracle`: `recommend` reads two weeks of known demand from Prometheus, and is judged on the third.
 
-With KAPR_BENCH_KRR, it also runs KRR. See docs/internals/recommend-benchmarks.md."""
+With KAPR_BENCH_KRR, it also runs KRR. See benches/README.md."""
 
 import argparse
 import itertools

@@ -1,4 +1,4 @@
-"""`benches/run releases`: the cost of `status --verify -A` without records. See docs/internals/follow-up-benchmark.md."""
+"""`benches/run releases`: the cost of `status --verify -A` without records. See benches/README.md."""
 
 import argparse
 import json

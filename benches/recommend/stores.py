@@ -1,6 +1,6 @@
 """`benches/run stores`: the same histories in Prometheus and VictoriaMetrics must give the same, right values.
 
-KAPR_BENCH_VICTORIA is the executable of a single-node VictoriaMetrics. See docs/internals/recommend-benchmarks.md."""
+KAPR_BENCH_VICTORIA is the executable of a single-node VictoriaMetrics. See benches/README.md."""
 
 import contextlib
 import itertools

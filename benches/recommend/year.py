@@ -1,6 +1,6 @@
 """`benches/run year`: a year of weekly `recommend` and `rollout` on the Bitbrains trace, with modelled symptoms.
 
-See docs/internals/recommend-benchmarks.md for the method and the credit."""
+See benches/README.md for the method and the credit."""
 
 import argparse
 import dataclasses

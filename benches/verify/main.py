@@ -1,6 +1,6 @@
 """Rolls out a cut to a fleet under `--verify`, and measures what that costs kapr and a real Prometheus.
 
-docs/internals/performance.md describes the method. Exits with 1 if a goal is missed.
+benches/README.md describes the method. Exits with 1 if a goal is missed.
 """
 
 import argparse
