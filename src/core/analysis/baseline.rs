@@ -1,5 +1,12 @@
 //! The samples from before the run. The baseline belongs to the workload: a pod that has none of its own, because it is
 //! new or has just started, is compared with the pods that ran then.
+//!
+//! The same queries, evaluated before the run's first write, give each pod's baseline. If that window has values that
+//! were never validated, because a run was superseded, aborted or just rolled back, the baseline ends before the first
+//! of those runs instead. `auto` and `--verify` then also check what the run sets lower than at that time, and a pod
+//! that still has such values is not in the control group.
+//!
+//! Pods that had just started count only if there are no others. Counts of OOM kills stay with their container.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -4,6 +4,33 @@
 //! by the margin, and its own baseline by the margin after correcting for the control group's drift.
 //!
 //! A second comparison with much higher cutoffs finds severe harm, which needs no control group.
+//!
+//! # Margins
+//!
+//! The default margins rest on these false failure rates of unchanged pods, by window (W). The workload was always
+//! throttled in 20 % of its periods, on a real kubelet (containerd, cgroup v1) scraped by Prometheus 3.16.
+//!
+//! | W | threshold 0.25 alone | any pod, margin 0.10 | the same, 0.15 | pair mean, margin 0.10 | baseline alone, margin 0.10 |
+//! |---|---|---|---|---|---|
+//! | 15 s | 41 % | 6.9 % | 1.8 % | 1.4 % | 13 % |
+//! | 30 s | 40 % | 5.4 % | 0 | 0.4 % | 15 % |
+//! | 60 s | 37 % | 1.4 % | 0 | 0.3 % | 22 % |
+//! | 120 s | 34 % | 1.1 % | 0 | 0 | 25 % |
+//!
+//! Real limit cuts raised the ratio over the control group (limit 60m, base ratio about 0.20) by +0.48 to +0.59 at 30m,
+//! +0.36 to +0.46 at 40m, and +0.08 to +0.24 at 52m. All of these margins detect a cut of a third or more; a cut of
+//! 13 % is borderline for short windows.
+//!
+//! `benches/false-alarms` makes 20 harmless changes on ten busy pods. With four workloads at once (window 30 s, ratio
+//! 0.15 to 0.24), the threshold alone failed 2. kapr failed none, and found 4 inconclusive because other load caused
+//! missed scrapes; run it on an idle node.
+//!
+//! # Without a control group
+//!
+//! An idle control group has a throttling ratio of 0 if every pod was idle in the baseline. Otherwise it counts as no
+//! control group, because a leader may always be busier than the other pods.
+//!
+//! For latency and errors, a pod is compared with the higher of its own baseline and the mean baseline.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,18 @@
 //! The early check: while a step waits, a short window is examined for severe harm. It can fail a step, but never pass
 //! one.
+//!
+//! The window has its own settle gate. With a 30 s scrape, that is 2 minutes of data, 3 minutes after the resize. For a
+//! container that started during the run, that time counts from when it became ready. The next step waits for the
+//! result.
+//!
+//! Under `auto`, severe latency or errors may be a short outage of something else, so only the early check judges them,
+//! and the step does not pass meanwhile:
+//!
+//! | in the same window | they fail the step | denied |
+//! |---|---|---|
+//! | throttling or pressure on a lowered resource | at once | yes |
+//! | a control group that was spared | if a window that starts 45 s later has them too | yes |
+//! | neither | if a window that starts 45 s later has them too | no |
 
 use std::time::Duration;
 

@@ -2,6 +2,14 @@
 //! and the rules to judge the sample by. Aggregation, the control group, retries and recording are shared.
 //!
 //! To add an evaluator, add a file to `evaluators/` and register it here.
+//!
+//! kapr sends one query per metric, by exact name. Its length does not depend on the number of pods.
+//!
+//! The queries return the window's raw samples, not a ratio. A server-side ratio drops a pod whose numerator is
+//! missing, turns an idle pod into NaN, and hides the age of its data.
+//!
+//! Histogram buckets are the exception: they multiply the number of series, so the server sums their increase by pod.
+//! The raw request counter next to them shows whether the data is fresh and complete.
 
 use std::time::Duration;
 

@@ -3,6 +3,9 @@
 //!
 //! Without waiting for the lag, the window includes data from before the resize: in nine of nine experiments, it showed
 //! throttling that had already ended.
+//!
+//! The kubelet refreshes its counters every 10 to 20 s (up to 28 s for idle containers), so waiting only W leaked old
+//! data into the window in 9 of 9 resizes, W + 15 s in 2 of 9, and W + 20 s in none. W is `--lookback`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! OOM kills of child processes. The container survives them, so they show in a metric but not in pod status.
+//!
+//! If a control pod or the pod's baseline has `n > 0` kills, a canary pod fails only above `2n + 2`. A kill fails the
+//! step at the first measurement, with any aggregation. If the server never had the counter, usage is judged alone,
+//! with a warning.
 
 use std::collections::BTreeMap;
 use std::fmt;

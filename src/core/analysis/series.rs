@@ -1,5 +1,7 @@
 //! Query results. Each series is reduced to a few numbers as it arrives, so the size of a result does not depend on
 //! the scrape interval. Only the usage history keeps all points.
+//!
+//! The response is parsed as a stream: 5,000 pods with two containers (60 MB and more of text) took 20 MB of memory.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;

@@ -1,5 +1,14 @@
 //! The analysis state machine: from the measurements of all evaluators to the next query, a wait or a decision.
 //! Errors and inconclusive results never count as a pass and never deny a revision.
+//!
+//! A window **shows harm** if it fails, or lacks only a control group to fail.
+//!
+//! - A denial needs two failures that both had a control group, or severe harm.
+//! - Under `auto`, two windows with harm also deny without a control group, if the last measurement of a lowered
+//!   resource shows harm. Starvation does not count, because it may be lower load.
+//! - An error is retried after 5, 10 and 20 s; four in a row end the analysis like `--analysis-timeout`.
+//! - Nothing watches the pods after kapr exits, so only missing data stops a run. An explicit `--on-inconclusive`
+//!   applies after the timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

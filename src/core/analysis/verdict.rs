@@ -1,4 +1,8 @@
 //! The verdict of one measurement. It is Pass or Fail only if no value of the unknown pods could change it.
+//!
+//! A Pass also requires data for 80 % of the canary pods that are not excluded, at least one pod under load (half of
+//! them for `PercentageOfPods`), a response without warnings, and every metric that the baseline had. An evaluator that
+//! applies to no pod is skipped with a warning.
 
 use std::fmt;
 

@@ -1,6 +1,9 @@
 //! The measurement window, an index of its series by pod and container, and the data quality rules that give each
 //! expected container a state. The rules apply to every evaluator that reads raw series, and were calibrated on a real
-//! kubelet and Prometheus (docs/internals/analysis.md).
+//! kubelet (containerd, cgroup v1) and Prometheus 3.16.
+//!
+//! Every expected pod gets a state, whether or not the response has series for it. These rules work with and without
+//! `honor_timestamps`. Duplicate series (Prometheus replicas, double scrapes) count once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

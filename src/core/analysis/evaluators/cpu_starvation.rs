@@ -3,6 +3,10 @@
 //! On a saturated node every pod waits for CPU, so pressure says little, but usage follows the requests. A pod also uses
 //! less when it has less to do, so the expectation is the lowest that the data supports. This needs only CPU usage, which
 //! every monitoring stack keeps.
+//!
+//! A pod that merely has less to do scores 0: with PSI, one that waits less than 10 % of the time or no more than
+//! before; without PSI, one that uses less than half of its new request. Without PSI, a failure needs both a baseline
+//! and a control group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

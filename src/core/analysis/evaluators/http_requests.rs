@@ -1,6 +1,9 @@
 //! `latency` and `errors`: the 95th percentile of a pod's request durations, and the share of its requests that failed.
 //!
 //! A pod fails only if its increase exceeds the margins, and still does so at the lower confidence bound.
+//!
+//! That bound (97.7 %, one-sided) is the Wilson bound of the error rate, or the binomial bound of the percentile's
+//! rank. A value above the cutoff with a bound below it is Inconclusive, and is measured again one window later.
 
 use std::time::Duration;
 
