@@ -1,4 +1,7 @@
 //! The text of a pull request, for `recommend -o markdown` and `plan -o markdown`.
+//!
+//! - A message that holds for several workloads appears once.
+//! - A word that a forge could read as markup, a mention, a link or a quick action is shown as code.
 
 pub(crate) mod plan;
 

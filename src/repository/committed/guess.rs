@@ -1,4 +1,7 @@
 //! The check of a source that was guessed, because the workload's owner is neither readable nor declared.
+//!
+//! If the guess does not render the live resources, a change of resources in a values file that may feed the workload
+//! makes the source unreadable. So do the first resources in a values file with the workload's name.
 
 use serde_json::Value;
 

@@ -1,4 +1,7 @@
 //! The proof that a branch removes a workload, and has neither broken its manifest nor handed it to another source.
+//!
+//! A workload counts as removed if its source still renders completely, and the branch adds or changes nothing that
+//! could deploy it: no other owner, no chart that is not rendered, and no broken manifest.
 
 use serde_json::Value;
 

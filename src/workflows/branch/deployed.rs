@@ -1,4 +1,8 @@
 //! The branch that a cluster deploys, as far as the clone knows it, and its merge base with the commit under review.
+//!
+//! - The remote is the one whose URL the Application names. Otherwise it is `origin`, the only one, or the first with a
+//!   default branch, starting with the current branch's.
+//! - If the clone does not know the remote's `HEAD`, the default branch is `main`, `master` or `trunk`.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,16 @@
 //! `--from git`: the workloads of a namespace whose values the checked-out branch changes. `core::review` decides what
 //! may happen to each.
+//!
+//! Say that a branch lowers a limit in a base, while the deployed branch has since set that limit in an overlay. Git
+//! merges the two without a conflict, and the lower limit never takes effect. kapr therefore compares rendered objects.
+//!
+//! | rendered commit | why |
+//! |---|---|
+//! | HEAD | it has the new values |
+//! | its merge base with the deployed branch | it has the old ones |
+//! | the tip of the deployed branch, if that is newer | it may have a hotfix |
+//! | the merge of the two, if the tip is newer | edits of different layers can hide or uncover a value without a conflict |
+//! | the pushed branch, if that is newer | a reviewer may have replaced a value |
 
 mod deployed;
 mod hold;

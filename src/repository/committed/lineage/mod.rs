@@ -1,5 +1,18 @@
 //! What a branch changes of the things that kapr takes from the cluster, or leaves out, when it renders a workload: its
 //! owner, the parents of that, their values and their revisions.
+//!
+//! - kapr compares objects, so another Application in the same file touches nothing.
+//! - A field of an `ApplicationSet` that kapr cannot expand is taken from the live Application.
+//! - `${LIMIT:=1Gi}` has its default if the Flux Kustomization has `substitute`, and neither `substituteFrom` nor a
+//!   parent's patch can override it.
+//!
+//! kapr cannot render the patches and variables of an owner's parent, the parameters of a generator that it cannot
+//! expand, or values in a Secret or in a ConfigMap of another source. A change of these makes the source unreadable if
+//! it may set resources. kapr assumes so if the change names CPU, memory, `resources` or a preset, has a quantity, or
+//! selects other files. An image tag, a sync policy or an RBAC rule passes.
+//!
+//! The revision of a parent, or one of several revisions of an Application, is not rendered. The source is unreadable
+//! if CPU, memory or a quantity differs in the workload's files.
 
 mod sets;
 
