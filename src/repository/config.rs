@@ -1,4 +1,8 @@
 //! `.kapr.yaml` at the root of a repository, where `commit` saves `--values-file` and `--values-path` for later runs.
+//!
+//! An entry of `.kapr.yaml` identifies its cluster by the UID of `kube-system`, or by that of the workload if
+//! `kube-system` is not readable. An older entry without a cluster is used only if the cluster does not point
+//! elsewhere.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,10 @@
 //! Which resources block of a custom resource a container of its workload has.
+//!
+//! 1. kapr follows the owner references to the last custom resource. If git lacks that or its block, kapr looks for the
+//!    workload itself.
+//! 2. It takes the known field if that is set and agrees with the live container.
+//! 3. Otherwise it takes the one `resources` block that equals the live container's. The block of another named
+//!    container does not count.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,10 @@
 //! Reads the history of a workload's source.
+//!
+//! To find reverts, kapr reads the commits that change a line about resources in the source's files. Renames are
+//! followed.
+//!
+//! A message with `run N (REVISION)`, `Undoes run N (REVISION)` or the trailers also counts as a commit of those
+//! values, however old it is.
 
 use jiff::Timestamp;
 

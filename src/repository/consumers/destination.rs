@@ -1,4 +1,13 @@
 //! Where a statement appears to deploy: the namespace, cluster, release and environment that it or its surroundings name.
+//!
+//! - A command deploys to another environment if it names another namespace or Helm release, or a stage such as
+//!   `staging` that the workload's namespace, name, context and source do not mention. Without such a word, the
+//!   workload is assumed to be in production. A command also does if it deploys the same file for each item of a loop
+//!   or matrix, or wherever a required argument or a variable such as `ENV` says.
+//! - The names of contexts and kubeconfigs differ between machines. They count only if they mention a stage, or if two
+//!   commands name different ones.
+//! - In the name of a file or job, `test` and `dev` count only as the target: in `deploy-to-test`, but not in
+//!   `test-and-deploy`. `--set` values do not count, except those of keys such as `env` and `namespace`.
 
 use std::collections::BTreeSet;
 

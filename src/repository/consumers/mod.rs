@@ -1,5 +1,26 @@
 //! The tracked files that refer to an edited file, and that kapr does not render: scripts, Makefiles, CI workflows and
 //! the configuration of other deploy tools. They are only read as text, so each verdict is what the file appears to do.
+//!
+//! kapr searches the tracked files for the edited file, its directory, its chart and the kustomizations that read it.
+//! It follows globs, braces, `ls`, `find`, `$(…)`, absolute paths, URLs, and the variables, defaults and loops that a
+//! file defines.
+//!
+//! - A write is a redirection, an output flag, a copy, a make target, `sed -i` of the resources, or a program's write
+//!   call.
+//! - A path is literal if it stands for the same files in every run. It may have a glob, or a variable for the root, as
+//!   in `$ROOT/k8s/web.yaml`.
+//! - A write to a temporary directory does not count.
+//! - An `ApplicationSet` that kapr cannot expand makes the edit not verified if it names the file or its directory
+//!   literally.
+//!
+//! # What the search leaves out
+//!
+//! - Documentation, comments, and the settings of linters and bots are ignored.
+//! - In a line of more than 8 KiB, such as minified code, only literal paths are found.
+//! - kapr does not follow a path from one file into another, such as a directory that a workflow passes to a script. It
+//!   names only the first file.
+//! - A wholly variable path, as in `-f "$1"`, refers to no file. A verb that directly follows a script, as in
+//!   `ci.sh deploy`, is taken for a subcommand.
 
 mod action;
 mod destination;

@@ -1,4 +1,10 @@
 //! Rendering of the candidate pipelines of a workload, and the choice among those that produce it.
+//!
+//! If several sources match, the one that is clearly closest to the cluster wins. That comparison ignores resources,
+//! images, versions and replicas. In a tie, values that equal the installed ones win.
+//!
+//! The command refuses if no source wins, or if another candidate fails to render. It also refuses if the workload has
+//! no owner and is closer to an overlay's base than to the overlay.
 
 use super::distance::{build_distance, distance, keep_closest, prefer, workload_distance};
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};

@@ -1,4 +1,8 @@
 //! An index of the work tree: where objects are defined, what each kustomization reads, and which environments exist.
+//!
+//! A declaration is **parked** if it is a plain file that nothing deploys, in a directory that names no cluster, region
+//! or stage. A parked copy with the same name, source and destination is no second source, and only makes the edit not
+//! verified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,6 +4,12 @@
 //! tried nearly always sets its container. So the effect of an edit can be predicted. All edits are planned against
 //! predictions, and the source is then rendered with all of them. Only if that render is exactly the predicted one do
 //! the predictions for the steps towards it enter the cache. Otherwise, each edit gets a render of its own.
+//!
+//! One build verifies the edits of a kustomization only for edits that cannot reach another workload, because two wrong
+//! edits could cancel out. So a shared patch, a replacement of resources, and a base that is remote or included twice
+//! each take a build per workload.
+//!
+//! The commits before the last one of a release are not rendered one by one.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,19 @@
 //! The order in which locations are tried: where a person would look for the value, and where a merge deploys it.
+//!
+//! Say that an overlay has the patches `replicas.yaml` and `web-patch.yaml`. Either could take the values and render
+//! the same result, and kapr picks `web-patch.yaml`.
+//!
+//! If several files could take the values, kapr tries them in this order:
+//!
+//! 1. A file that sets the value today, and that no other environment reads.
+//! 2. A file that has other resources of the container.
+//! 3. The workload's manifest, its general patch, or the last values file.
+//! 4. A new patch or section.
+//! 5. A lower layer of values, or a patch with another purpose, such as `replicas.yaml`.
+//! 6. The Application's own file, if nothing in the repository syncs it.
+//!
+//! A lower layer of Helm values comes first only if the repository declares the owner. It does not if it looks like a
+//! common one, such as `common.yaml`, or is a chart's `values.yaml` below another values file.
 
 use serde_json::Value;
 

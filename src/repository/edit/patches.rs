@@ -1,4 +1,9 @@
 //! Locations in the patches of the deployed kustomization: the patch that it has for an object, or else a new one.
+//!
+//! If a strategic merge would reorder the containers, kapr writes a new JSON patch, even beside another patch.
+//!
+//! New lines follow the indentation and line endings of their file. A new patch follows its kustomization. Where that
+//! has no example, the closest YAML files decide.
 
 use serde_json::{Value, json};
 

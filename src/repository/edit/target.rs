@@ -1,4 +1,10 @@
 //! Where a container's resources are: in the rendered workload or, if the chart cannot be rendered, in its values.
+//!
+//! Without a render, a location counts as unambiguous in these cases:
+//!
+//! - Flags name it.
+//! - It is the only values block, or set of flat keys, that fits the workload's name and live resources.
+//! - It is in a kustomization without JSON or selector patches on the resources.
 
 use serde_json::Value;
 

@@ -1,4 +1,7 @@
 //! Rendering with `kubectl kustomize` and `helm template` in a scratch directory, cached by the contents of the inputs.
+//!
+//! The scratch copy takes its paths, modes and links from git's index. A file that is not on disk is read from git.
+//! Fields that differ between two renders of the same input are ignored.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

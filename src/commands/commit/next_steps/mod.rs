@@ -1,5 +1,9 @@
 //! The next steps that `commit` prints: commands that deploy the commits without replacing pods. The push, merge or
 //! apply that changes a pod template must run while `adopt` holds the workload.
+//!
+//! On a review branch of workloads that Argo CD or Flux syncs, `commit` suggests `rollout --from git` and
+//! `adopt --from git`. That needs a merge base with the deployed branch, and no `--file`. Otherwise it repeats `-f`, or
+//! gives the values with `--set` if they came from standard input or a URL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,21 @@
 //! Helmfile: the releases of each environment, and their layers of values. `helmfile` itself is never run.
+//!
+//! The workload's environment is the one whose merged values are the installed ones.
+//!
+//! - A release of the same name in another namespace is another environment. One with other values than the installed
+//!   ones makes the edit not verified.
+//! - An unknown part of a path, as in `sites/{{ env "SITE" }}.yaml`, makes an environment of each file that matches.
+//! - A helmfile that declares `{{ .Environment.Name }}` as its environment has one for each file that it selects by
+//!   that name. The edit is not verified if there is no such file, or if the environments may come from `readFile`,
+//!   another function or an untracked base.
+//! - The `default` environment exists even if only others are declared. It counts like them if it has a values file of
+//!   its own, or if a script runs `helmfile` without `--environment`. Otherwise an edit that changes it is not
+//!   verified. It is ignored where it lacks a file or state value that it needs.
+//! - One environment may go to several targets. The edit is refused if scripts run it with different contexts or
+//!   namespaces, as flags or as variables such as `NAMESPACE`, or in a job for several environments. It is not verified
+//!   if a script names one target or sets state values, or if a template function gives the release's name, namespace
+//!   or `kubeContext`.
+//! - Hooks, and the files that `readFile`, `printf` and `exec` name, are judged like scripts.
 
 mod release;
 mod select;
