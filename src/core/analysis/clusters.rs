@@ -6,6 +6,12 @@
 //! | the same | `node` | a pod that was just deleted |
 //! | both of `web-0` | `region` and `id` | another cluster |
 //! | both of `web-0` | `prometheus_replica` | an HA pair |
+//!
+//! This method has two limits:
+//!
+//! - Another cluster whose pods do not run now is found only by the label `cluster`.
+//! - A pod that was deleted in the last five minutes can pass for another cluster's, if a custom node label is on its
+//!   series.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,6 @@
 //! Whether an HPA runs more pods for the same total usage since a request was lowered.
+//!
+//! Pods up to `minReplicas` are never too many.
 
 use super::baseline::Baseline;
 use super::case::Case;

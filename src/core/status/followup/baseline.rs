@@ -7,6 +7,16 @@
 //! | 3 | all of it | `Whole` |
 //! | 8 | the weekend | `Partial`: it covers later weekends, and no Tuesday |
 //! | 12 | nothing | `Gone`: the last week is judged by itself |
+//!
+//! Prometheus may have only a part of the week before the cut left. That part is compared with the hours that have up
+//! to 125% of its highest total CPU usage. From day 7, they must also be the same hours of the week.
+//!
+//! Incidents, which are OOM kills, evictions and restarts, are compared with that part only if three of them would have
+//! fallen into it.
+//!
+//! Levels are compared only if there is a day of history from before the run. On the first day, any history is enough
+//! for the rule about the last five minutes. Incidents need no history on that day, because their timing ties them to
+//! the cut.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! The OOM kills, evictions and restarts of a cut's container, and what they say against it.
+//!
+//! - An OOM kill of a child process counts like one of the container.
+//! - An evicted pod that still exists counts if the kubelet names its container's memory. A deleted one counts if a pod
+//!   used 90% of the request within the last two hours.
+//! - Restarts at a memory limit that has been raised since count against no other value.
+//! - Restarts that a `resizePolicy` causes do not count.
+//! - Restarts count against a request only in the first week after its cut.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -12,6 +12,10 @@
 //!
 //! The timelines of `core::record::standing` have the cuts, `case` judges one by its `symptoms` and their `cause`, and `verdict`
 //! has the result.
+//!
+//! Suppose that a request was cut from 1000m to 400m, and then to 300m. If 400m met the earlier load for a day without
+//! a symptom, kapr suggests going back to 400m. Otherwise it suggests 1000m. In general, it blames the cut after the
+//! last amount that has held up.
 
 pub(crate) mod acceptance;
 mod autoscaler;

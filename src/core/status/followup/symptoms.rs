@@ -1,4 +1,14 @@
 //! Compares one symptom since a cut with the time before it.
+//!
+//! A comparison of levels misses two kinds of regression, so kapr checks for them separately. Both need the same rise
+//! as a level does.
+//!
+//! - A short weekly peak, which the level leaves out: the value has regressed if the symptom was that far above the
+//!   highest earlier hour, at the same time in two weeks.
+//! - A long incident before the cut has raised that week's level: the value has regressed if the symptom was that far
+//!   above a usual day's peak for more than three times as many hours as before, plus three.
+//!
+//! Throttling and CPU pressure in a container's first five minutes do not count.
 
 use std::time::Duration;
 
