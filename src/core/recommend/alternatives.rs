@@ -1,4 +1,8 @@
 //! What a flag or another target for an HPA would free. Each figure comes from a second draft with that change.
+//!
+//! An absolute HPA target is suggested only if the pods can get below it, because it would otherwise keep the HPA at
+//! `maxReplicas`. For CPU, the pods' usage at `maxReplicas` counts. For memory, their steady working set counts. A
+//! memory target is rounded up to a whole Mi.
 
 use std::time::Duration;
 

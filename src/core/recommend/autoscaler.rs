@@ -3,6 +3,13 @@
 //! the HPA misses its target even at `maxReplicas`.
 //!
 //! An `AverageValue` target does not move with the request, which keeps half of it. Limits stay above every target.
+//!
+//! - In an HPA's total usage, a pod counts only between its first and its last sample.
+//! - It counts as the average of the others for its first five minutes.
+//! - The target is missed at `maxReplicas` if both that total and the pods' level are more than 10% above it.
+//! - A paused KEDA `ScaledObject` still bounds the values. kapr reads its triggers if it may list `ScaledObject`s.
+//! - Limits are raised as for any workload, except in a Guaranteed pod. There, the measured request must rise with its
+//!   limit, so a CPU limit is raised only for heavy throttling or a missed target.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

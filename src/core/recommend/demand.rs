@@ -1,4 +1,8 @@
 //! What the history shows about a container's need for one resource.
+//!
+//! A DaemonSet is treated differently, because its request must fit on every node. If its level is more than a quarter
+//! above that of its median pod, the level only stops a cut. The median pod then decides a raise or a missing request.
+//! The same holds for a limit that the request follows, except after an OOM kill or heavy throttling.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! The workloads are fitted one after the other, because one branch has them all. Nothing that a cut frees is counted,
 //! because its canary may fail.
+//!
+//! In a cluster of up to 200 nodes, kapr assumes that a pod may move to any node without a taint, unless it belongs to
+//! a DaemonSet. Selectors, affinities, surge pods and init containers that follow a value are not considered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,10 @@
 //! The list of bounds for each request and limit of a container, from the weakest to the strongest.
+//!
+//! These are the exceptions to the raise after a symptom.
+//!
+//! - Restarts alone raise no request, and no limit that a request follows. They only stop a further cut.
+//! - A DaemonSet with a busier pod takes no step while its median pod uses less than half of the request.
+//! - Without PSI, a working set above the request may be page cache. Only the usual rule raises that request.
 
 use super::Rule;
 use super::bound::Bound;

@@ -1,4 +1,6 @@
 //! Workloads that are read together. They share their queries, and only their points are in memory.
+//!
+//! Only two such groups are in memory at a time. A larger workload takes about 150 kB for each container and 14 days.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

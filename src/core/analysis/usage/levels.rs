@@ -3,6 +3,13 @@
 //! The highest usage at each time rises with the number of pods. So does the highest of their own percentiles, because
 //! a rare peak fills a large share of a short-lived pod's time. Where the pods' percentiles differ, a histogram of all
 //! samples therefore decides, and their medians tell a leader from a pod that had a peak.
+//!
+//! If 30 pods use 100m and their leader uses 400m, the 95th percentile of all pods is 100m. A request of that size
+//! would be too small for the leader, so kapr takes 400m as the level.
+//!
+//! A pod counts as busier only if its usage is not a passing peak. It must have run for two thirds of the week, or have
+//! a median that is a quarter above that of the other pods. To raise the level, the week must have had such a pod for
+//! 56 hours, which is a third of it. It need not be the same pod throughout.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,9 @@
 //! The queue of usage queries: batches what the figures need, and splits a batch that is too expensive.
+//!
+//! - Status 422, a size limit or a timeout: the batch is halved, and then the period, down to eight hours. If three
+//!   workloads still fail, the command fails.
+//! - A warning that the answer is truncated: the answer is dropped, and the batch is split in the same way. A workload
+//!   that still fails is skipped.
 
 use std::collections::BTreeMap;
 

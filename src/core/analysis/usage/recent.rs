@@ -1,4 +1,7 @@
 //! The usage of the last hours, and how much of it is new.
+//!
+//! Recent usage is ignored if the same time a week ago reached four fifths of it. For example, a recent 500m does not
+//! stop a cut if the pods used 400m a week earlier.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,6 +1,13 @@
 //! When containers started, and whether their first minutes are a startup or their work.
 //!
 //! A container that starts has a new series. Where the `id` label is dropped, it continues its CPU counter from zero.
+//!
+//! A container's first five minutes are left out of recent usage. If containers started in at least 2% of the
+//! intervals, those minutes are also left out of the CPU percentile and of throttling. Fewer starts hardly move these
+//! figures.
+//!
+//! Short-lived containers, such as workers that each take one task, are the exception. If at most half of the
+//! containers run for about 20 minutes, their starts are the work, and count everywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

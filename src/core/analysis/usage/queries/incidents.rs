@@ -1,6 +1,12 @@
 //! The queries for rare events: restarts, OOM kills and evictions, and the limits at which they happened.
 //!
 //! Most join several metrics at every step, so they are sent only after a guard has found something.
+//!
+//! A kill can happen before the first scrape, or in a gap of over an hour.
+//!
+//! - The kill of a child process is then blamed on the lowest limit at which the container's count was above zero.
+//! - The kill of a container has no known limit. It is found if the history also has that pod, by its `uid` label,
+//!   before its first restart.
 
 use super::{QueryWriter, STEP};
 use crate::core::analysis::metric_names::{

@@ -1,4 +1,10 @@
 //! The events after which `recommend` does not lower a value for a while.
+//!
+//! - A cut by a release counts like that of a run, as long as the revisions show it.
+//! - A revert, a hotfix, a run and a resize by hand are all raises. New pods that get the old template's values are
+//!   not.
+//! - A further raise during the hold after a cut starts that hold again. So does one to a higher amount after `allow`.
+//! - A run that validates the amount of the cut again ends the hold, unless the cut was denied.
 
 use std::time::Duration;
 
