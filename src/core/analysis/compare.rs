@@ -7,10 +7,10 @@
 //!
 //! # Margins
 //!
-//! The default margins rest on these false failure rates of unchanged pods, by window (W). The workload was always
-//! throttled in 20 % of its periods, on a real kubelet (containerd, cgroup v1) scraped by Prometheus 3.16.
+//! The default margins rest on these false failure rates of unchanged pods, by window (W) and margin (+). The workload
+//! was always throttled in 20 % of its periods, on a real kubelet (containerd, cgroup v1) scraped by Prometheus 3.16.
 //!
-//! | W | threshold 0.25 alone | any pod, margin 0.10 | the same, 0.15 | pair mean, margin 0.10 | baseline alone, margin 0.10 |
+//! | W | threshold 0.25 alone | any pod +0.10 | any pod +0.15 | mean of a pair +0.10 | baseline alone +0.10 |
 //! |---|---|---|---|---|---|
 //! | 15 s | 41 % | 6.9 % | 1.8 % | 1.4 % | 13 % |
 //! | 30 s | 40 % | 5.4 % | 0 | 0.4 % | 15 % |

@@ -9,7 +9,7 @@
 //! | HEAD | it has the new values |
 //! | its merge base with the deployed branch | it has the old ones |
 //! | the tip of the deployed branch, if that is newer | it may have a hotfix |
-//! | the merge of the two, if the tip is newer | edits of different layers can hide or uncover a value without a conflict |
+//! | the merge of HEAD and a newer tip | edits of different layers can hide or uncover a value without a conflict |
 //! | the pushed branch, if that is newer | a reviewer may have replaced a value |
 
 mod deployed;

@@ -4,7 +4,7 @@
 //!
 //! Shared memory and `tmpfs` are demand, but the kernel counts them as cache. A recent cAdvisor tells them apart. With
 //! an older one, a container's memory-backed `emptyDir` volumes are assumed to be full. Other shared memory, such as
-//! PostgreSQL's buffers, then gets only a note.
+//! the buffers of Postgres, then gets only a note.
 //!
 //! With `--overcommit-memory`, the share of time above the new request counts the 5-minute peaks of all pods' working
 //! sets. It is an upper bound, because a peak up to 4% below the request may count.
