@@ -39,7 +39,7 @@ pub enum ControlMode {
     /// The pods that the run has not resized, and each canary pod's baseline.
     #[default]
     Auto,
-    /// The threshold alone. Often fails unchanged workloads; see docs/internals/analysis.md for the rates.
+    /// The threshold alone. Often fails unchanged workloads; see `compare.rs` for the rates.
     None,
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn refresh_interval(lag: Duration) -> Duration {
 }
 
 /// The range of one measurement, `(end - lookback, end]`. Counters are scraped every `interval` and are up to `lag` old
-/// when scraped. docs/internals/analysis.md calls these E, W, S and H.
+/// when scraped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Window {
     /// In the server's time.

@@ -1,5 +1,5 @@
 //! Which changes are worth a review and a canary. The thresholds are judged by the back-test in
-//! docs/internals/recommend-benchmarks.md.
+//! benches/README.md.
 
 use super::Rule;
 use super::proposal::{MIB, Proposal};

@@ -1,5 +1,5 @@
 //! The detection benchmark: real rollouts with the default waits, against series and pod status that were recorded on a
-//! real node. See docs/internals/detection.md.
+//! real node. See benches/README.md.
 
 mod disturbances;
 mod disturbed;
