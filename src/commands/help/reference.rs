@@ -105,7 +105,7 @@ pub(crate) fn cli_reference(command: Command) -> String {
     let mut text = String::from(
         "# Command reference\n\nGenerated from the program; do not edit. `cargo run -- reference` regenerates it.\n",
     );
-    add_section(&command, 2, &mut text);
+    add_section(&command, 2, &mut Described::new(), &mut text);
     let globals: Vec<&Arg> = visible_arguments(&command).filter(|arg| arg.is_global_set()).collect();
     if !globals.is_empty() {
         text.push_str("\n## Global flags\n\nThese flags may appear before or after the subcommand.\n\n");
@@ -116,7 +116,10 @@ pub(crate) fn cli_reference(command: Command) -> String {
     text
 }
 
-fn add_section(command: &Command, heading_level: usize, text: &mut String) {
+/// The first command that has each line of a flag.
+type Described = BTreeMap<String, String>;
+
+fn add_section(command: &Command, heading_level: usize, described: &mut Described, text: &mut String) {
     let name = command.get_bin_name().unwrap_or_else(|| command.get_name());
     let _ = writeln!(text, "\n{} {name}\n", "#".repeat(heading_level));
     if let Some(about) = command.get_long_about().or_else(|| command.get_about()) {
@@ -127,9 +130,7 @@ fn add_section(command: &Command, heading_level: usize, text: &mut String) {
     let local_args: Vec<&Arg> = visible_arguments(command).filter(|arg| !arg.is_global_set()).collect();
     if !local_args.is_empty() {
         text.push('\n');
-        for arg in local_args {
-            add_argument(arg, text);
-        }
+        add_arguments(name, &local_args, described, text);
     }
     if let Some(examples) = command.get_before_long_help() {
         // The first line is a heading; the rest is a code block.
@@ -138,7 +139,27 @@ fn add_section(command: &Command, heading_level: usize, text: &mut String) {
         let _ = writeln!(text, "\n{head}\n\n```\n{lines}\n```");
     }
     for subcommand in visible_subcommands(command) {
-        add_section(subcommand, heading_level + 1, text);
+        add_section(subcommand, heading_level + 1, described, text);
+    }
+}
+
+/// Only names a flag that an earlier command describes in the same words.
+fn add_arguments(command: &str, args: &[&Arg], described: &mut Described, text: &mut String) {
+    let mut shared = BTreeMap::<String, Vec<String>>::new();
+    for arg in args {
+        let mut line = String::new();
+        add_argument(arg, &mut line);
+        let first = described.entry(line.clone()).or_insert_with(|| command.to_owned());
+        match arg.get_long() {
+            Some(long) if first.as_str() != command => {
+                shared.entry(first.clone()).or_default().push(format!("`--{long}`"));
+            }
+            _ => text.push_str(&line),
+        }
+    }
+
+    for (first, flags) in shared {
+        let _ = writeln!(text, "- As for [`{first}`](#{}): {}", first.replace(' ', "-"), flags.join(", "));
     }
 }
 
