@@ -39,13 +39,15 @@ impl Expectation<'_> {
             return AfterDeploy::OtherValues(deployed);
         }
 
-        let problem = live.after_deploy(record, &deployed, allow_unhealthy);
-        let may_wait = has_time && live.may_recover(before, record, &deployed, allow_unhealthy);
-        match problem {
-            None => AfterDeploy::Succeeded,
-            Some(problem) if !is_changed && !self.is_named => AfterDeploy::OldTrouble(problem),
-            Some(problem) if may_wait => AfterDeploy::Wait(problem),
-            Some(problem) => AfterDeploy::Failed(problem),
+        let Some(problem) = live.after_deploy(record, &deployed, allow_unhealthy) else {
+            return AfterDeploy::Succeeded;
+        };
+        if !is_changed && !self.is_named {
+            AfterDeploy::OldTrouble(problem)
+        } else if has_time && live.may_recover(before, record, &deployed, allow_unhealthy) {
+            AfterDeploy::Wait(problem)
+        } else {
+            AfterDeploy::Failed(problem)
         }
     }
 }
