@@ -16,6 +16,7 @@ use crate::core::rollout::final_check::Live;
 use crate::core::rollout::final_check::deploy::{AfterDeploy, Expectation};
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
+use crate::engine::adopt::preflight::AtStake;
 use crate::engine::final_check::read_live;
 use crate::error::CommandResult;
 use crate::render::rollout::wording::changes;
@@ -34,6 +35,7 @@ pub(super) struct Expected<'a> {
     keeps_pods: bool,
     /// No hold has waited for its manifest, which must bring the values.
     awaits_manifest: bool,
+    had_unfinished_run: bool,
 }
 
 /// Corrects the `results`, which are by label. A workload that was left out gets one if it fails.
@@ -69,7 +71,13 @@ impl<'a> Expected<'a> {
             values,
             keeps_pods: true,
             awaits_manifest: false,
+            had_unfinished_run: false,
         }
+    }
+
+    pub(super) fn left_out(session: &'a Session, label: &str, at_stake: &AtStake) -> Self {
+        let expected = Self::new(session, label, &at_stake.workload, &at_stake.values).not_held();
+        Self { had_unfinished_run: at_stake.has_unfinished_run, ..expected }
     }
 
     /// It is judged at whatever values the deploy brings, which may be a fix.
@@ -117,6 +125,7 @@ impl<'a> Expected<'a> {
             before,
             values,
             keeps_pods: self.keeps_pods,
+            had_unfinished_run: self.had_unfinished_run,
             is_named,
             allow_unhealthy: args.allow_unhealthy,
         };
@@ -131,6 +140,10 @@ impl<'a> Expected<'a> {
                     session.warn(&[format!(
                         "the deploy changed the resources of {label} ({changes}): a normal rollout replaces the pods"
                     )]);
+                    return Ok(Some(Outcome::Unconfirmed));
+                }
+                AfterDeploy::OvertookRun => {
+                    self.report(&"the deploy changed its resources before its run had finished");
                     return Ok(Some(Outcome::Unconfirmed));
                 }
                 AfterDeploy::Failed(problem) => {

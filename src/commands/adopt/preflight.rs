@@ -23,7 +23,7 @@ pub(super) struct Checked<'a> {
     pub unchanged: Vec<String>,
     /// The labels of those whose undo is deployed without a hold.
     pub restarted: Vec<String>,
-    /// All that have values, held or not.
+    /// All that have values or an unfinished run, held or not.
     pub expected: Vec<Expected<'a>>,
     /// A workload that is left out has values that its template lacks, or is still held.
     pub has_skipped: bool,
@@ -95,7 +95,7 @@ pub(super) async fn check_all<'a>(
                     && reference.kind.is_argo_rollout()
                     && !matches!(error, PreflightError::NotAdmitted { .. }) =>
             {
-                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, kept: None }
+                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, at_stake: None }
             }
             Err(error) if args.contexts_arg.is_set() => {
                 let label = label(args, session, &reference);
@@ -114,12 +114,10 @@ pub(super) async fn check_all<'a>(
             AdoptionCheck::Ready(adoptable) => {
                 checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
             }
-            AdoptionCheck::LeftOut { reason, lacks_values, kept } => {
+            AdoptionCheck::LeftOut { reason, lacks_values, at_stake } => {
                 warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
                 checked.has_skipped |= lacks_values;
-                checked.expected.extend(
-                    kept.map(|(workload, values)| Expected::new(session, &label, &workload, &values).not_held()),
-                );
+                checked.expected.extend(at_stake.map(|at_stake| Expected::left_out(session, &label, &at_stake)));
             }
             AdoptionCheck::Restarted { reason, workload, values } => {
                 warn_left_out(args, session, &reason, &label);

@@ -12,7 +12,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::next_pod::TemplateChange;
-use crate::core::record::journal::Run;
+use crate::core::record::journal::{Record, Run};
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::Adoptable;
@@ -31,14 +31,30 @@ pub enum Selected {
     ByName,
 }
 
+/// What a deploy can overwrite in a workload that is not held.
+pub struct AtStake {
+    pub workload: WorkloadView,
+    /// The values that stand.
+    pub values: ContainerResources,
+    pub has_unfinished_run: bool,
+}
+
+impl AtStake {
+    fn of(workload: &WorkloadView, record: &Record, standing: &Standing) -> Option<Box<Self>> {
+        let values = standing.values();
+        let has_unfinished_run = record.active().is_some();
+        (has_unfinished_run || !values.is_empty())
+            .then(|| Box::new(Self { workload: workload.clone(), values, has_unfinished_run }))
+    }
+}
+
 pub enum AdoptionCheck {
     Ready(Box<Adoptable>),
     /// It is not held, and need not be. `lacks_values` is set if its template lacks values that stand.
     LeftOut {
         reason: Option<String>,
         lacks_values: bool,
-        /// The workload and the values that stand, if there are any.
-        kept: Option<(Box<WorkloadView>, ContainerResources)>,
+        at_stake: Option<Box<AtStake>>,
     },
     /// It needs no new hold, but an earlier command has not ended its own, so a deploy may not reach the pods.
     StillHeld,
@@ -71,12 +87,10 @@ impl PreflightRunner<'_> {
         let standing = standing.without(left_out).for_template(&workload.template);
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
         let is_still_held = record.active().is_some_and(Run::may_hold_workload);
+        let at_stake = AtStake::of(&workload, &record, &standing);
         if !has_values && !is_named && !is_still_held {
-            return Ok(AdoptionCheck::LeftOut {
-                reason: standing.last_lapse().map(ToString::to_string),
-                lacks_values: false,
-                kept: None,
-            });
+            let reason = standing.last_lapse().map(ToString::to_string);
+            return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false, at_stake });
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
         let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
@@ -114,8 +128,7 @@ impl PreflightRunner<'_> {
             }
             Err(PreflightFailure::Refused(error)) if is_optional => {
                 let lacks_values = lacks_values || options.verify_startup.is_some();
-                let kept = Some((Box::new(workload), standing.values()));
-                Ok(AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values, kept })
+                Ok(AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values, at_stake })
             }
             result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }

@@ -3,6 +3,8 @@
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use rstest::rstest;
+
 use super::process::{Cluster, CommandOutput, TestDir};
 use crate::runs::harness::WEB;
 use crate::support::eventually::eventually;
@@ -21,7 +23,11 @@ struct AdoptProcess<'a> {
 impl<'a> AdoptProcess<'a> {
     /// Starts `adopt` and waits until its command runs.
     async fn start(workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
-        let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
+        Self::selecting("deploy/web", workdir, cluster).await
+    }
+
+    async fn selecting(selection: &str, workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
+        let args = ["adopt", selection, "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
         let child = workdir.command(&args).spawn().unwrap();
         eventually("the command to run", async || workdir.dir.path().join("started").exists().then_some(())).await;
         Self { workdir, cluster, child }
@@ -56,6 +62,24 @@ async fn other_values_for_a_workload_that_is_not_held_are_reported() {
     let reported = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
     assert!(result.stderr.contains(reported), "{result:?}");
     assert!(!result.stderr.contains("touch started"), "{result:?}");
+}
+
+/// The template has 100m, and no hold can keep the pods of the canary.
+#[rstest]
+#[case::values_of_the_canary("150m", 8)]
+#[case::same_template("100m", 0)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deploy_of_other_values_during_a_run_is_no_success(#[case] deployed: &str, #[case] code: i32) {
+    let workdir = TestDir::new();
+    let cluster =
+        Cluster::with_manifest(&workdir, |web| web.replace("{name: web, ", "{name: web, labels: {team: shop}, ")).await;
+    let rollout = "rollout deploy/web -n shop --requests=cpu=150m --steps=1,100% --pause=manual --min-ready=0s --yes";
+    let output = workdir.run(&rollout.split(' ').collect::<Vec<_>>());
+    assert_eq!(output.code, Some(9), "{output:?}");
+
+    let result = AdoptProcess::selecting("--selector=team=shop", &workdir, &cluster).await.deploy(deployed).await;
+    assert_eq!(result.code, Some(code), "{result:?}");
+    assert_eq!(result.stderr.contains("before its run had finished"), code == 8, "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
