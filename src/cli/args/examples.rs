@@ -61,7 +61,7 @@ pub(crate) const STATUS: &str = "Examples:
   # List every workload with its usage, those in trouble first
   kubectl kapr status -A
 
-  # Check days later whether lowered values have held up
+  # Check days later whether lowered values have been enough
   kubectl kapr status -n shop --verify --exit-code";
 
 pub(crate) const REPORT: &str = "Examples:

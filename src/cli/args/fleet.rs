@@ -15,7 +15,7 @@ pub struct FleetArgs {
     pub parallel: Option<Parallel>,
     /// Start no further workload once more than this many have failed
     ///
-    /// Without it, a rollout stops at the first failure, but not for a workload that is held because it is idle.
+    /// Without it, a rollout stops at the first failure, but not for a workload that is inconclusive because it is idle.
     #[arg(long, value_name = "N|P%")]
     pub max_failed: Option<MaxFailed>,
     #[command(flatten)]

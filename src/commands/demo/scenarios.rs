@@ -23,7 +23,7 @@ pub enum Scenario {
     Startup,
     /// A lower CPU limit throttles the pods: the analysis fails twice, so the run is rolled back and denied
     Throttled,
-    /// Prometheus stops scraping during the run: the analysis is inconclusive, so the run is held
+    /// Prometheus stops scraping during the run: the analysis is inconclusive, so the run waits for you
     NoData,
     /// Three pods are evicted gracefully, after two responders and within a disruption budget
     Evict,
@@ -168,7 +168,7 @@ impl Scenario {
                         during the rollout.",
                 set_value: "app=limits.cpu=500m",
                 expected_exit: Exit::Inconclusive,
-                epilogue: "Missing data is never a pass, but it does not deny the revision either. The run is held \
+                epilogue: "Missing data is never a pass, but it does not deny the revision either. The run waits \
                            until you run `resume`, `resume --skip-analysis` or `rollback`.",
                 ..defaults
             };

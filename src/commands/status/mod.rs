@@ -64,7 +64,7 @@ pub struct StatusArgs {
     /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
-    /// Check in Prometheus whether lowered values have held up since their runs or releases
+    /// Check in Prometheus whether lowered values have been enough since their runs or releases
     #[arg(long, conflicts_with = "watch")]
     pub verify: bool,
     /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run
