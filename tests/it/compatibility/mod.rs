@@ -5,4 +5,5 @@ mod records;
 mod release_0_4;
 mod release_0_5;
 mod release_0_6;
+mod release_0_7;
 mod wire_names;

@@ -18,6 +18,13 @@ pub(super) fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> T {
     parsed
 }
 
+/// Fails if a field is lost.
+pub(super) fn read(text: &str) -> Record {
+    let mut data = serde_json::from_str::<BTreeMap<String, Value>>(text).unwrap();
+    let compacted = data.remove("folded").as_ref().map(round_trip::<CompactedHistory>).unwrap_or_default();
+    Record::replay(compacted, data.values().map(round_trip::<Append>).collect::<Vec<_>>()).unwrap()
+}
+
 #[rstest]
 #[case(1, &["RolledBack", "ValidatedWithoutPersistence", "Superseded", "ValidatedWithoutPersistence"], 1)]
 #[case(2, &["Aborted"], 0)]

@@ -1,19 +1,9 @@
 //! Reads records that version 0.6.0 has written on its sandbox.
 
-use std::collections::BTreeMap;
-
-use kapr::core::record::journal::{Append, CompactedHistory, Record, Stage};
+use kapr::core::record::journal::Stage;
 use kapr::core::record::run::outcome::RunOutcome;
-use serde_json::Value;
 
-use super::records::round_trip;
-
-/// Fails if a field is lost.
-fn read(text: &str) -> Record {
-    let mut data = serde_json::from_str::<BTreeMap<String, Value>>(text).unwrap();
-    let compacted = round_trip::<CompactedHistory>(&data.remove("folded").unwrap());
-    Record::replay(compacted, data.values().map(round_trip::<Append>).collect::<Vec<_>>()).unwrap()
-}
+use super::records::read;
 
 #[test]
 fn the_rollback_of_a_branch_with_two_runs_is_read_completely() {
