@@ -1,4 +1,9 @@
 //! The commit message for validated values: the change and its evidence.
+//!
+//! - After a prefix of Conventional Commits, the subject starts in lower case:
+//!   `chore: set resources of deployment/web in shop`.
+//! - The subject has at most 72 columns, and the body is wrapped at 72. A trailer, a single word and the prefix are
+//!   never broken or cut.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,16 @@
 //! What follows a request or limit inside its own workload: the resources of an init container that reads the same key,
 //! and settings that a chart computes from the amount. No resize can apply them, so the merge replaces the pods.
+//!
+//! A chart may derive other fields from a request or limit. These are accepted:
+//!
+//! | field | condition |
+//! |---|---|
+//! | the resources of an init container | it is not a sidecar, and stays within its limits |
+//! | a variable or an argument | only amounts change, by at most four times the factor of a request or limit, and not to zero |
+//! | a variable that comes or goes with the value | it has an amount |
+//! | an annotation of a pod template in the release | it is a checksum |
+//! | the content or name of a ConfigMap or Secret in the release | it is not immutable; if only amounts change in a ConfigMap, the rule for variables applies |
+//! | the requests of a hook, such as a migration Job | they stay within its limits |
 
 use std::sync::LazyLock;
 

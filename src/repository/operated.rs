@@ -5,6 +5,14 @@
 //! 2. It takes the known field if that is set and agrees with the live container.
 //! 3. Otherwise it takes the one `resources` block that equals the live container's. The block of another named
 //!    container does not count.
+//!
+//! | if | `commit -f` |
+//! |---|---|
+//! | the custom resource has the container's block | edits that block |
+//! | several blocks match | refuses, and lists their paths |
+//! | no block is set | creates the field that `core::model::operator_fields` names. It writes all CPU and memory values that the container has, because some operators drop their defaults once the block has a value |
+//! | a container has no block, such as a sidecar of the operator | names it, commits the others, and exits with 8 |
+//! | you may not `get` the custom resource | finds the block in git alone, so the edit is not verified |
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,13 @@
 //! Fits the values of `-f` to their source: workloads that share one block get the highest of their values, and a
 //! container without a block does not stop the others.
+//!
+//! Several workloads may take their resources from one block of a custom resource, or from one key of a chart.
+//!
+//! - If the file has values for all of them, the highest of each are committed once.
+//! - A workload that has no new value for a key keeps its amount, so that key is not cut.
+//! - Two containers of one workload that share a block must have the same values in the file.
+//! - If the file lacks one of them, or its values have failed, the workload is refused. `--allow-shared` changes that
+//!   one too.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,11 @@
 //! Having nothing to write is a success only if the cluster and the remote agree: rejected values in either need an
 //! undo commit.
+//!
+//! Without GitOps, a rollback restores the template too. So if one of the last two runs has passed and was then rolled
+//! back, and there is nothing to write, kapr asks the remote for the current branch, or for the default branch if the
+//! current one is not pushed. If commits that you have not pulled bring the rolled-back values, the workload is
+//! refused. This downloads those commits, and changes no ref. With `--offline`, or if a request fails or takes 20
+//! seconds, kapr uses the last fetch and warns.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,17 @@
 //! The fields of custom resources from which known operators take the resources of a container.
 //!
-//! They were checked against the published CRDs that `docs/reference/commit.md` names.
+//! They were checked against the published CRDs of these releases.
+//!
+//! | operator, and the release whose CRDs were checked | kind | field below `spec` |
+//! |---|---|---|
+//! | CloudNativePG 1.30 | Cluster | `resources` |
+//! | | Pooler | container `pgbouncer` in `template` |
+//! | Prometheus Operator 0.93 | Prometheus, `PrometheusAgent`, Alertmanager, `ThanosRuler` | the main container's entry in `containers` if it has resources, or else `resources` |
+//! | Strimzi 1.2 | `KafkaNodePool`, `KafkaConnect`, `KafkaMirrorMaker2`, `KafkaBridge` | `resources` |
+//! | | Kafka | `resources` of `entityOperator.topicOperator`, `entityOperator.userOperator`, `cruiseControl` or `kafkaExporter`; before `v1`, also of `kafka` |
+//! | ECK 3.5 | Elasticsearch | `resources` of the node set if it is set, or else container `elasticsearch` in its `podTemplate` |
+//! | | Kibana | `resources` if it is set, or else container `kibana` in `podTemplate` |
+//! | OpenKruise, not checked | `CloneSet`, StatefulSet, DaemonSet, `BroadcastJob` | the container in `template` |
 
 use super::workload::WorkloadRef;
 

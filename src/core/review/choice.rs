@@ -1,5 +1,17 @@
 //! What `commit` writes for one workload: the validated values that stand, and the restored ones where git has rejected
 //! values.
+//!
+//! # Rejected values on a review branch
+//!
+//! Without `-f`, `commit` takes the rejected values out of the branch.
+//!
+//! - It does not matter who wrote them, or whether that was before or after the run.
+//! - Each goes back to the validated value that stands, or else to that of the merge base with the deployed branch.
+//! - Allowed values stay on the branch, unless the template has them.
+//! - What the branch has added is removed as with `--from git`. If a key that the merge base lacks cannot be removed,
+//!   the workload is refused: remove that key by hand.
+//! - Without a merge base, the branch is treated like the deployed one, and gets the values that the rollback has
+//!   restored.
 
 use super::history::History;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};

@@ -21,6 +21,22 @@
 //!   names only the first file.
 //! - A wholly variable path, as in `-f "$1"`, refers to no file. A verb that directly follows a script, as in
 //!   `ci.sh deploy`, is taken for a subcommand.
+//!
+//! # Verdicts
+//!
+//! The verdict depends on whether Argo CD or Flux names the workload's source. If so, the owner is known to deploy it,
+//! and rendering verifies the edit.
+//!
+//! | a script, Makefile, CI workflow or configuration that | with such an owner | without |
+//! |---|---|---|
+//! | writes the file by a literal path | a patch in the overlay, or else refused | refused |
+//! | writes a path with a variable that can match the file | not verified | refused; noted if it only copies the file or creates it with `cat` |
+//! | deploys it to another environment by a literal path | refused | refused |
+//! | deploys it to another environment by a path with a variable | noted | refused |
+//! | may deploy it in any other way, including to this environment or a test cluster | noted | not verified |
+//! | only reads it, appends to it, restores its backup, or edits another field | noted | noted |
+//! | deploys another overlay, or other values, whose render does not change | ignored | ignored |
+//! | lints, lists or prints it, or is triggered by it | ignored | ignored |
 
 mod action;
 mod destination;

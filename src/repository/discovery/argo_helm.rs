@@ -1,4 +1,10 @@
 //! The Helm build of one source of an Argo CD Application.
+//!
+//! - `repoURL: oci://HOST/charts/web` is the whole address with `path: .` or `chart: web`. Another `chart` is appended
+//!   to it.
+//! - Values files that come with the chart apply too, and are never edited.
+//! - Of several charts in one Application, the workload's `helm.sh/chart` label picks one. Otherwise the chart that
+//!   renders the workload does.
 
 use serde_json::{Value, json};
 

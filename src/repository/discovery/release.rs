@@ -1,5 +1,12 @@
 //! Comparison of values files with the values of an installed Helm release. Helm stores only the merged values, and not
 //! the files and `--set` flags that they came from.
+//!
+//! For a plain Helm release, these rules choose among the values files:
+//!
+//! - `apps/dex/values.yaml` is no rival to `apps/kong/values.yaml` if both `dex` and `kong` are installed. kapr lists
+//!   the names of the releases in all namespaces, or else in the command's.
+//! - A file that equals the installed values wins.
+//! - A release without values needs an empty file that is named after it, such as `kong.yaml` or `kong/values.yaml`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

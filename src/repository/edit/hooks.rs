@@ -1,4 +1,12 @@
 //! Verification of what a git hook has made of an edit: everything must render as it does with the planned edit.
+//!
+//! | the hook | kapr |
+//! |---|---|
+//! | stages its changes and passes | keeps the commit, and updates the index |
+//! | changes tracked files and fails, as under pre-commit | commits again with those files, up to twice |
+//! | passes without staging its changes | keeps the commit and warns; it stages the changes unless they change the render |
+//! | bumps `version` in `Chart.yaml` | does not count the new labels as a change |
+//! | changes the render of the commit, or keeps failing | makes no commit, and restores the files |
 
 use std::collections::{BTreeMap, BTreeSet};
 

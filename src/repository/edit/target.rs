@@ -5,6 +5,16 @@
 //! - Flags name it.
 //! - It is the only values block, or set of flat keys, that fits the workload's name and live resources.
 //! - It is in a kustomization without JSON or selector patches on the resources.
+//!
+//! # Why an edit is not verified
+//!
+//! | cause | limit |
+//! |---|---|
+//! | rendering is impossible or incomplete, as for a remote chart with `--offline` | kapr cannot tell whether the edit drops a preset |
+//! | the owner's source is not found | |
+//! | a `*.gotmpl` file has unknown actions | only its plain lines are edited |
+//! | an Argo CD plugin renders the manifest or kustomization | it is edited only if it has the live resources |
+//! | the kustomization has `helmCharts` | only its plain manifests are edited |
 
 use serde_json::Value;
 

@@ -1,6 +1,19 @@
 //! What the earlier contents of a workload's source say about its runs, whatever the commit messages say.
 //!
 //! The cluster may not show it yet, or any more: a revert may await its deploy, and a clone may lack what was deployed.
+//!
+//! If git lacks validated values or has rejected ones, `commit` renders the source before and after each commit since
+//! the run started.
+//!
+//! | a commit has | without a workload name, `commit` |
+//! |---|---|
+//! | added or removed the validated values | leaves them out |
+//! | set a value that no run has started from or tried | leaves the run's values out |
+//! | restored the old values, and git has the rejected ones again | leaves the rejected values alone |
+//! | first added the rejected values after their rollback | takes them for a release and leaves them alone, unless its message names their run |
+//!
+//! On the deployed branch, and in an undo, `commit` leaves out a cut that a run with `--from git` has validated and
+//! that git lacks. A deploy through `adopt` leaves it out too.
 
 use jiff::Timestamp;
 

@@ -16,6 +16,17 @@
 //!   if a script names one target or sets state values, or if a template function gives the release's name, namespace
 //!   or `kubeContext`.
 //! - Hooks, and the files that `readFile`, `printf` and `exec` name, are judged like scripts.
+//!
+//! # What is evaluated
+//!
+//! kapr reads a helmfile once for each environment, with its bases, nested helmfiles, release templates (`inherit`, its
+//! `except`, and `defaultInherit`) and `installed` conditions. It runs neither `helmfile`, hooks nor template
+//! functions. It follows references to `.Environment`, `.Release` and `.Values`, also in conditions and loops and
+//! through `get`, `default`, `quote`, `toYaml` and `nindent`. Any other result, such as that of `env`, `exec` or
+//! `readFile`, is unknown.
+//!
+//! The edit goes into a layer that only this environment reads, or into its branch of a conditional. A shared layer or
+//! the chart's defaults are edited only if no other release changes. kapr creates no values file.
 
 mod release;
 mod select;
