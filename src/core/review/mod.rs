@@ -14,6 +14,17 @@
 //! | 100m | 300m | | `Refused`: [`Objection::Stale`], because a hotfix is not synced yet |
 //! | 50m | 50m | | `AlreadyDeployed`, before any canary |
 //! | 50m | 50m | 50m was rolled back | `Refused`: [`Objection::EmptyUndo`] |
+//!
+//! # Values that the branch no longer has
+//!
+//! A reviewer may take out one of a workload's values after its canary. The pods still have it, so the merge would
+//! replace them.
+//!
+//! - The next `rollout --from git` puts git's value back, and `adopt` waits for that.
+//! - It does not undo a raise that came from another source than a branch. The workload is then refused as
+//!   `NotOnBranch`.
+//! - If the branch no longer changes the workload at all, its pods keep the values until you undo the run. `rollout`
+//!   and `adopt` warn about that.
 
 pub(crate) mod choice;
 mod decision;

@@ -1,4 +1,17 @@
 //! Which runs are those of a branch, and what `rollback --from git` does with them.
+//!
+//! A run is the branch's if it has read one of its commits, or has tested the change that HEAD makes.
+//!
+//! | the run | result |
+//! |---|---|
+//! | has a cut | It is undone, except for the raises of earlier runs. |
+//! | has only raised values | It stays, and is named. |
+//! | has values that the template or the deployed branch has | It stays. Fetch first, so that kapr sees a recent merge. |
+//! | has a cut below a later run, or its branch was rewritten in another clone | The cut stays. The command says how to undo it, and exits with 8. |
+//!
+//! If the branch has had no run in the namespace, but pods of another one have its cut, it prints the command for that
+//! namespace and exits with 8. Without permission to list all records, it looks only in the namespaces that the changed
+//! manifests name.
 
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting};

@@ -2,6 +2,14 @@
 //!
 //! - A message that holds for several workloads appears once.
 //! - A word that a forge could read as markup, a mention, a link or a quick action is shown as code.
+//!
+//! - The total is for the live replicas, unless the branch changes them. It leaves out refused workloads.
+//! - It includes the pods of custom resources. CronJobs have a sum of their own, for one pod each and without a cost.
+//! - It includes the pods that an HPA will add, at the load in the HPA's status or else at the p95 usage. If both are
+//!   unknown, it says so.
+//! - The reason comes from the commit of `commit -f`. A value that someone has written or edited is "set on the
+//!   branch".
+//! - If `plan` refuses the whole branch, it still prints the text, without usage, cost and planned checks.
 
 pub(crate) mod plan;
 

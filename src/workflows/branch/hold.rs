@@ -1,4 +1,7 @@
 //! Asks the preflight of `adopt` whether a workload can be held, so that the gate knows before the merge.
+//!
+//! A chart that Helm applies client-side and that sets the field of the hold is `NotHeldNow`. Only its release's Secret
+//! shows that, and the reviewed plan may not have read the Secret.
 
 use std::time::Duration;
 

@@ -11,6 +11,17 @@
 //! | the tip of the deployed branch, if that is newer | it may have a hotfix |
 //! | the merge of HEAD and a newer tip | edits of different layers can hide or uncover a value without a conflict |
 //! | the pushed branch, if that is newer | a reviewer may have replaced a value |
+//!
+//! # Every changed file is accounted for
+//!
+//! | the file | result |
+//! |---|---|
+//! | is an input of a source that was rendered at both commits | the decisions |
+//! | changes a workload's owner, or the template of its `ApplicationSet` | the source is rendered with that change |
+//! | moves the revision that an owner syncs | the source is rendered at both revisions |
+//! | changes something above the source that kapr cannot render, and may set resources | the source is `Unreadable` |
+//! | changes the `resources` of an operator's custom resource | `CannotBeTested` |
+//! | is none of these | a warning lists it as not checked, and so does `notChecked` in JSON |
 
 mod deployed;
 mod hold;

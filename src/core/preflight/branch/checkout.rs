@@ -1,4 +1,11 @@
 //! Where HEAD stands between the deployed branch and its own upstream, as far as the clone has fetched them.
+//!
+//! | state | meaning | consequence |
+//! |---|---|---|
+//! | `Ahead` | a merge would change the deployed branch | |
+//! | `OnDeployedBranch` | also at its tip, if HEAD is detached or tracks it | with nothing to hold, `adopt` names the values that wait on a branch, and asks first |
+//! | `BehindUpstream`, `Diverged` | the pushed branch has commits that HEAD lacks | `rollout` warns, and refuses values that they replace |
+//! | `Merged` | a merge would change no file, as after a squash merge | an undo needs a new branch, so `commit` and `adopt` refuse it |
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Checkout {

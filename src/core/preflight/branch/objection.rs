@@ -1,4 +1,14 @@
 //! Why a branch's values for a workload are refused.
+//!
+//! # Stale branches
+//!
+//! A branch changes a limit from 1Gi to 384Mi. It is stale in each of these cases:
+//!
+//! - The deployed branch has changed the limit since, to anything but 384Mi.
+//! - The template has a third value, and it is not the last one that kapr persisted.
+//! - The branch was rebased onto another limit, and its commit from `commit -f` still says that it replaces 1Gi.
+//!
+//! It is also stale if the merge would change a value that the branch itself does not change.
 
 use std::fmt;
 

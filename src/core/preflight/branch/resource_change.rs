@@ -1,4 +1,10 @@
 //! A change of requests or limits that no resize reaches, such as in a `CronJob` or at the level of the pod.
+//!
+//! A request that git did not have counts as added, even if an operator or a LimitRange gave a higher default to pods
+//! that kapr cannot resize.
+//!
+//! An added limit can be tested, and needs `--allow-one-way`. A missing request follows its limit, so the canary
+//! changes both.
 
 use std::fmt;
 

@@ -2,6 +2,15 @@
 //!
 //! Run 3 has validated 50m for a request, and a release has since set 300m. The container's [`Lapse`] is of run 3, with the
 //! value 50m and the reason [`LapseReason::Overtaken`] by 300m.
+//!
+//! - The values of that run stand or fall together. If it set CPU and memory, a release that changes only the CPU
+//!   overtakes both.
+//! - An earlier run's value can get lost. Run 1 validates 50m of CPU, but is never adopted, and a restart brings back
+//!   the template's 100m. Run 2 then validates a memory request on those pods. The 50m no longer stands, because the
+//!   workload has moved on without it.
+//! - A sidecar that is injected at admission is left out and named: set its values in the injector's configuration. Its
+//!   values do not hide that a release has overtaken the others.
+//! - Accepting a release needs a pod that can be resized. Without one, `status` does not suggest it.
 
 use std::fmt;
 

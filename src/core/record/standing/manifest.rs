@@ -7,6 +7,10 @@
 //! | 100m or 50m | no | no |
 //! | 30m | yes | no |
 //! | 300m | yes | yes |
+//!
+//! `inject --proven` keeps an unseen raise, because it is about to be released. A value that the manifest of the last
+//! `kubectl apply` has is not new. Once the record has dropped a run, `inject` cannot tell what is new, and only the
+//! live template counts.
 
 use super::timeline::retained::{RetainedRuns, had_before};
 use crate::core::model::resources::{ContainerResources, Setting};

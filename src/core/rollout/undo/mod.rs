@@ -8,6 +8,16 @@
 //! | `rollback`, with one pod on a full node | 150m | 300m, 150m | `LastRun` | `commit`, `adopt`, `evict` |
 //! | `commit` and `adopt` | 300m | 300m, 150m | `NewRun` | `evict` |
 //! | `evict` | 300m | 300m | `Nothing` | |
+//!
+//! - Consecutive runs of a value with `--from git` are one change, until the template gets one of them. After 40m, 20m
+//!   and 30m, `rollback` returns to 40m. The names of their branches do not matter.
+//! - A request or limit that the branch has added cannot be removed in place, so it returns to the edit before.
+//! - A failed canary, and the rollback of a run from `--set` or `-f`, return to what the pods had before that run.
+//! - A rollback that lowers a value warns before it starts.
+//! - If a release brings only some of a run's values after its rollback, those count as intended.
+//! - A value of an earlier run that the pods have lost stays lost.
+//! - `rollback -f FILE` leaves a workload alone if its last run is in the template and has other values than the file.
+//!   That is last month's run, not this file's.
 
 mod start;
 mod steps;

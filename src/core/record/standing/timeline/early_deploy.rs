@@ -2,6 +2,14 @@
 //! No run has replaced the old values, so none can restore them.
 //!
 //! The record tells whether a run has brought the values. The timelines tell whether a release has.
+//!
+//! If the template already has the values of a file and no run has brought them, `rollout -f FILE` says so.
+//! `rollback -f FILE` refuses that workload (exit code 8) and names the earlier values. There is no run to roll back,
+//! so revert their commit and deploy it, or undo them like any release.
+//!
+//! The earlier values come from the workload's ReplicaSets or `ControllerRevisions`. If all of those have the file's
+//! values, the file only restates them, and there is nothing to do. If they cannot be read, or `revisionHistoryLimit`
+//! is 0, `rollback -f` refuses.
 
 use std::fmt;
 

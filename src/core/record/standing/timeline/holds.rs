@@ -5,6 +5,8 @@
 //!   not.
 //! - A further raise during the hold after a cut starts that hold again. So does one to a higher amount after `allow`.
 //! - A run that validates the amount of the cut again ends the hold, unless the cut was denied.
+//!
+//! A hold without any date does not expire. That is the case for a resize by hand, until the next run.
 
 use std::time::Duration;
 

@@ -15,6 +15,16 @@
 //!
 //! The timelines are a fold over the runs, and then over the live workload. When the record drops a run, it stores the
 //! state of that fold, from which later readers continue. `retained` answers the questions that need whole runs.
+//!
+//! # Dates
+//!
+//! - A release is dated by its ReplicaSet or `ControllerRevision`. These also show a merge without `adopt` that was
+//!   reverted.
+//! - Each run records the revisions since the run before it, because Kubernetes keeps only the last ten.
+//! - If a release's revision is gone, the release gets the latest possible date: that of the next revision or run. So
+//!   accept a release to fix its date.
+//! - If a merge and its revert have both left the revisions before a run has seen them, only `commit` finds them, in
+//!   git.
 
 mod changes;
 mod cuts;
