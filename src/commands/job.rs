@@ -1,4 +1,11 @@
 //! `kubectl kapr job`: prints a Job, with its RBAC objects, that runs a fleet rollout inside the cluster.
+//!
+//! - The Job's parallelism does not grow with `--verify`.
+//! - A deleted or evicted Job pod is replaced, and resumes its run. Unexpected errors are retried up to
+//!   `backoffLimitPerIndex`. A retry is refused if the Job's run was rolled back, aborted or superseded in the
+//!   meantime.
+//! - A `rollback` after the manifest was printed ends the Job's work on that workload, even if another user started the
+//!   run. Print a new manifest to try again.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,12 @@
 //! The request to stop a command or one of its runs. It keeps its first reason and time, so no wait can miss it.
+//!
+//! After a signal, kapr waits for pending responses and releases the lease. A second signal, more than half a second
+//! later, exits at once.
+//!
+//! A signal or `--timeout` also ends a command during an outage: within about 15 s, or a minute if the workload is held
+//! for an adoption. If a patch is still unanswered then, the lease is left to expire, so that the next process cannot
+//! race it. Each run has the whole `--timeout`, counted from the end of its preflight, which may itself take 30 s
+//! longer than that. With several workloads, the preflight includes the workload's part of the plan.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,10 @@
 //! The workloads of an `adopt` command: named, from recommendation files, or by label.
+//!
+//! - A workload needs a hold if its pods have values that its template lacks, and no release is replacing them.
+//! - A workload that needs no hold and cannot be adopted is left out. With `-l`, an Argo Rollout that cannot be held is
+//!   left out too. The exit code is 8 if the template of such a workload lacks values that stand.
+//! - An unreachable cluster is skipped (exit code 8), or refused with `--hold` or a command.
+//! - An empty selection is refused.
 
 use std::rc::Rc;
 

@@ -1,4 +1,9 @@
 //! `--verify`: adds the checks that suit the change, and notes why the others are impossible.
+//!
+//! - `--verify` refuses a workload if its Prometheus fails, an analysis setting cannot work, or a check in the plan has
+//!   become impossible.
+//! - It lists throttling as not checked for idle pods.
+//! - If the pods already have the values, `--verify` checks only those that an aborted run left.
 
 use super::analysis::Strictness;
 use super::{PreflightFailure, PreflightRunner};

@@ -1,4 +1,9 @@
 //! Several workloads without fleet flags: one plan and one prompt, then one run after another.
+//!
+//! - Denied values and those that need new pods are left out if other workloads have work (exit code 8). A workload at
+//!   zero replicas is left out in the same way, with exit code 0.
+//! - A refusal after the first change gives exit code 8.
+//! - A lack of quota is only a warning if an earlier workload may free some.
 
 use super::survey::{Surveyed, await_room, survey};
 use super::{planned_duration, prompt, show_plan};

@@ -1,4 +1,11 @@
 //! Whether a node can take a trial pod. It starts before any resize, so it cannot use the capacity that the run frees.
+//!
+//! In a cluster of up to 50 nodes, the plan looks for a node for the trial pod. It considers capacity, `nodeSelector`,
+//! taints, host ports and anti-affinity to the workload's own pods.
+//!
+//! A trial pod that lacks a node or quota waits while other trial pods run. That time counts against no timeout but
+//! `--timeout`. kapr looks for the other trial pods in the namespaces of the command's workloads. An index of a `job`
+//! sees only its own namespace.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

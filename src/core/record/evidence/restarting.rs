@@ -1,5 +1,16 @@
 //! The containers that are already restarting when a run starts. Pod status keeps only the last termination, so the run
 //! records them.
+//!
+//! A run that raises values and lowers none is rolled back for a restart or a crash loop, like any other. The same goes
+//! for an OOM kill, except at a memory limit that it raises. The values are not denied if each container that crashed
+//! meets one of these conditions:
+//!
+//! - The run does not change it.
+//! - It was already restarting: it had terminated in some pod of the workload in the 24 hours before the run. A restart
+//!   for an earlier resize, or during a run that was denied, does not count.
+//!
+//! The rule covers pod status, the `restarts` evaluator, the OOM kills that `memory-headroom` counts, and a failed
+//! startup check.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,18 @@
 //! The trial pod's manifest, and the API requests of the startup check as data.
+//!
+//! A trial pod has:
+//!
+//! - a readiness gate that nothing sets, so Services send it no traffic;
+//! - the label `kapr.dev/startup-trial` and no `pod-template-hash`, so no ReplicaSet adopts it;
+//! - `activeDeadlineSeconds` and the workload as its owner, so it ends even if kapr dies.
+//!
+//! A PDB logs an `UnmanagedPods` event while the trial pod exists.
+//!
+//! If a pod of the workload holds a Lease, the trial pod is a standby, and the result says that the leader's startup
+//! was not checked.
+//!
+//! AWS and GKE load balancers register pods before they are Ready. If admission would add their readiness gate, no pod
+//! is created and the check is inconclusive.
 
 use std::time::Duration;
 

@@ -3,6 +3,15 @@
 //! The workload is held (paused, partitioned or set to `OnDelete`), the template is patched, the pods are made to count
 //! as up to date, and the workload is released. Each next write is derived from the observed state, so resuming after a
 //! crash needs no special case. The record stores the plan and the settings that the hold overwrites, but no progress.
+//!
+//! - The workload's admission policies would mutate the template, so they are unbound before the hold, and removed
+//!   after a success.
+//! - A failed adoption restores those policies, and the pods that it resized. After a signal, it waits 20 seconds for
+//!   the pods, and leaves the rest to `resume`.
+//! - If the controller does not react within a minute, or something reverts kapr's writes 20 times, the adoption is
+//!   undone (exit code 8). If that fails too, the workload is released with a warning.
+//! - During an outage, each write is retried for 10 minutes, or 30 seconds after Ctrl-C. The workload then stays held
+//!   until `resume`; releasing it by hand rolls out the validated values.
 
 mod adoptable;
 pub(crate) mod argo;

@@ -1,5 +1,12 @@
 //! The gate between waves of contexts. A workload starts only if each earlier context validated its own values for it,
 //! needed no change, or does not have it. Anything else, including no answer, blocks it.
+//!
+//! - An earlier context blocks later waves if it is unreachable or not in `--contexts`.
+//! - Unhealthy pods in an earlier context block a workload too. So do values that an aborted run left, unless the
+//!   template has them.
+//! - Waves also gate `resume`, but never a rollback or abort.
+//! - If any selected run used `--pause manual`, `resume` exits with code 8 for a workload that lacks the file's values,
+//!   has not started, or failed its persistence or startup check.
 
 use super::{FleetMember, WorkloadOutcome};
 use crate::core::rollout::outcome::{Goal, Outcome};

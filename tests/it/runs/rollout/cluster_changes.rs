@@ -1,4 +1,19 @@
-//! Cluster changes during a run. Each has a defined outcome (docs/reference/runs.md).
+//! Cluster changes during a run. Each has a defined outcome.
+//!
+//! | event | what the run does | exit code |
+//! |---|---|---|
+//! | a pod is deleted, or the workload is scaled or restarted | selects other pods for the free slots | 0 |
+//! | the workload has no pods | waits up to `--resize-timeout` for new ones | 0 or 3 |
+//! | pods become unready during a pause | waits until they are ready or time out | 0 or 3 |
+//! | another client changes a selected pod's resources | names it, and leaves that pod alone | 8 |
+//! | the record is deleted | recreates it from memory, retrying until a signal, `--timeout` or a takeover; stops if another has replaced it | 0 or 6 |
+//! | the API server or etcd is unreachable | reports it within 5 s, and continues afterwards | 0 |
+//! | a kubelet stops | waits; after the timeout, reports its pods as `NotRestored` | 0 or 4 |
+//! | the credentials expire | reloads them; stops if they are rejected again | 0 or 7 |
+//! | a permission is revoked, or admission rejects the record or lease | stops, and can be resumed | 7 |
+//! | the response to a patch is lost | reads the pod before retrying; a rollback waits a minute, until that patch can no longer apply | 0 |
+//! | a record write gets no response | retries it; a signal or `--timeout` ends the retries after 3 s, and the run can be resumed | 0 |
+//! | the process is suspended for more than 5 s | relists the pods first; stops if another process has taken over | 0 or 6 |
 
 use std::sync::Arc;
 use std::time::Duration;

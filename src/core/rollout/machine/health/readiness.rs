@@ -1,4 +1,13 @@
 //! Readiness flapping: a resized pod that keeps losing readiness while pods at the old values do not.
+//!
+//! | the pods that still have the old values | a resized pod fails the step |
+//! |---|---|
+//! | stayed ready | at its second loss of readiness |
+//! | lost readiness once, or none is left | at its third |
+//! | include one that lost it twice | never, because the workload flaps anyway |
+//!
+//! A loss counts only while a container is running, so an unreachable node does not. `resume` restarts the counts. To
+//! catch flapping, `--pause` must span two losses.
 
 use crate::core::model::pod::{ContainerState, PodView};
 use crate::core::record::run::cause::Cause;

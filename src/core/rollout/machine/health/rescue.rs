@@ -1,4 +1,10 @@
 //! OOM kills during a rescue. They are recorded and reported, but fail no pod: a rollback would only lower the limit.
+//!
+//! - `--max-unavailable` and `PodDisruptionBudgets` still limit the restarts that a `resizePolicy` causes. If a
+//!   restarted pod is still down after `--resize-timeout`, the ready pods that would restart are skipped.
+//! - A kill at the new limit ends the analysis, because it would explain any harm. That includes the kills of child
+//!   processes that `memory-headroom` counts.
+//! - Later waves of a fleet get such a raise too. Repeating it exits with code 8 again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

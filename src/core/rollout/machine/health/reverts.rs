@@ -1,5 +1,9 @@
 //! Detects a controller that reverts the run's resizes, so that the run stops instead of patching one pod after
 //! another.
+//!
+//! If another client sets a pod back to its old values, one substitute takes its place. A second revert rolls the run
+//! back and names that client's field manager. A step that covers all pods continues unless more than half are
+//! reverted, and lists them (exit code 8).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,14 @@
 //! Pods that were unready or crash-looping before a raise. They fail the run only by getting worse.
+//!
+//! - The run waits for such a pod until `--resize-timeout`, or until it has crashed twice more.
+//! - Such a pod is no canary: its step takes another one, and no analysis counts it. Without a healthy pod, nothing is
+//!   persisted.
+//! - If all healthy pods had the values already, the exit code is 0, with a warning.
+//! - A container that begins to crash fails the run as usual.
+//! - If the last step leaves pods out and any pod is ready, the unhealthy ones are skipped.
+//!
+//! A pod that was unschedulable before the run, or whose init container is being OOM-killed, is awaited for 20 seconds
+//! only.
 
 use crate::core::model::pod::PodView;
 use crate::core::model::pod_health::{Restarts, Unhealthy};

@@ -1,5 +1,15 @@
 //! Desired container resources, the patch that reaches them, the restarts that it causes, and detection of changes by
 //! other clients.
+//!
+//! # Rollbacks and superseded runs
+//!
+//! A change that the last run has not made is recorded as a new run, which begins with its rollback.
+//!
+//! While the template has the run's values, new pods get them, and a repeated `rollback` resizes those pods too. It
+//! spares a pod that has one of the old values again.
+//!
+//! Pods of a superseded run keep its values until a step selects them, so none shrinks only to grow again. The rest are
+//! restored after the last step. A rollback restores the values from before both runs.
 
 use super::state::PodGoal;
 use crate::core::model::pod::{PodView, QosClass};

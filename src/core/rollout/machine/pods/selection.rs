@@ -2,6 +2,14 @@
 //!
 //! A step's share is a hard limit on the number of touched pods, whatever happened to earlier ones. A deleted pod frees
 //! its slot for another pod; a step that keeps losing pods fails the run.
+//!
+//! A resized pod occupies its slot until it is deleted or back at its old values, even if another client has changed
+//! it. A step below 100% replaces lost pods with others, but only as many as it covers: a step of two pods survives two
+//! losses, and the third ends the run. Pods that a template rollout or a scale-down removes do not count as losses.
+//!
+//! Pods created during a run join the current step or, during a pause, the next. After the last step they are resized
+//! without a pause. If that step covers all pods, the run waits up to `--resize-timeout` for pods that are starting or
+//! have a startup CPU boost, and lists those that it could not resize (exit code 8).
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,9 @@
 //! `--verify-startup=replace`: evicts one pod after the adoption and watches its replacement. If the replacement does
 //! not start, the run is rolled back.
+//!
+//! Pods below a StatefulSet's `partition` are recreated from `status.currentRevision`, which the controller moves only
+//! while all pods are ready. kapr sets it back with the template, so under a partition `--verify-startup=replace` needs
+//! `patch` on `statefulsets/status`.
 
 use super::{notice, values_mismatch};
 use crate::core::model::pod::{PodView, Target};
