@@ -1,4 +1,8 @@
 //! The cluster reads of `recommend --all-values`: the quotas and nodes that must hold higher requests.
+//!
+//! A warning says if higher requests exceed a quota, or what the nodes have free. A DaemonSet is left out if one of the
+//! nodes that run its pods cannot hold the requests. These checks need permission to read nodes, quotas, and the pods
+//! of all namespaces. Without it, a warning says what was not checked.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

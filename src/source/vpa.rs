@@ -1,5 +1,11 @@
 //! A `VerticalPodAutoscaler` as a recommendation: each container's target becomes its requests. `controlledValues` is
 //! passed on, because the resulting limits depend on the workload's template.
+//!
+//! - With `controlledValues: RequestsAndLimits`, the default, a limit in the template scales with its request: 100m
+//!   with a limit of 200m becomes 250m with 500m. With `RequestsOnly`, the limit is unchanged and caps the request.
+//! - If the namespace has a `LimitRange`, requests are adjusted until they and their limits fit it, as the VPA does.
+//!   Its default limits count as template limits. No other limit is added.
+//! - `kubectl kapr revision` has no template, so it prints the revision of the requests alone.
 
 use std::collections::BTreeSet;
 

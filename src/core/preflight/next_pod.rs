@@ -10,6 +10,22 @@
 //! | a new value is changed | any | [`AdmissionObjection::Changed`] |
 //! | another value is changed | it comes back different | [`AdmissionObjection::Changed`] |
 //! | over a quota, or not permitted | any | not checked |
+//!
+//! - The template gets the values of earlier runs that stand too, as it does when they are kept.
+//! - The CPU values of a container with a startup boost are ignored. kapr recognizes the annotations of the VPA and of
+//!   kube-startup-cpu-boost.
+//! - An undo is never stopped: values that a rollback has restored count as today's. `adopt` warns if admission objects
+//!   to them; `rollback` does not ask.
+//!
+//! A run that only warns records the objection:
+//!
+//! - Its result and `status` suggest `rollback` in place of `adopt` or `commit`, and `report` points to `status`. None
+//!   of them asks admission again; `adopt` does, so it works once the policy has changed.
+//! - Rolling the run back neither withdraws its values nor keeps `recommend` from lowering them.
+//!
+//! `commit` sends the dry runs too, also with `-f`. It warns about an objection, and refuses the workload under
+//! `--strict`. If the result is "not checked", as with read-only access, it uses the answer that the run has recorded,
+//! if any.
 
 use std::collections::BTreeSet;
 use std::fmt;

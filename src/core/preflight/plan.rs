@@ -1,4 +1,17 @@
 //! The plan of a run: each pod's eligibility, the steps, and irreversible changes. The run itself uses the same rules.
+//!
+//! # Warnings
+//!
+//! These findings, among others, appear as warnings, in the prompt or on stderr:
+//!
+//! - a lowered request or limit below what a pod uses now, by the metrics API or by Prometheus;
+//! - resizes that would be Deferred (`too full`) or Infeasible (`too large`);
+//! - a memory limit below 1.25 times the heap, or at or below a denied limit or the size of memory-backed `emptyDir`
+//!   volumes;
+//! - container restarts, an unknown heap or owner, or an affected autoscaler;
+//! - a `ResourceQuota` that has room for a surge pod today, but not afterwards for one with the new values;
+//! - no capacity for one more pod afterwards. This honors cordons, taints and `nodeSelector`, but not affinity. It is
+//!   skipped for DaemonSets, Jobs and pods that can preempt, and with a node autoscaler or more than 50 nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

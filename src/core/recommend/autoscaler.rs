@@ -10,6 +10,12 @@
 //! - A paused KEDA `ScaledObject` still bounds the values. kapr reads its triggers if it may list `ScaledObject`s.
 //! - Limits are raised as for any workload, except in a Guaranteed pod. There, the measured request must rise with its
 //!   limit, so a CPU limit is raised only for heavy throttling or a missed target.
+//!
+//! # A utilization target
+//!
+//! An HPA has a target of 50% and `minReplicas: 4`, and all pods together peak at 800m between two samples. With
+//! `--request-margin`, that is 920m, or 230m for each of four pods. That must be at most half of the request, so the
+//! request is not lowered below 460m.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

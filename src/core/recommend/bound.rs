@@ -8,6 +8,16 @@
 //! | `stops_cut` at 3Gi | 2Gi | the bound |
 //! | `minimum` 3Gi | 3Gi | the bound |
 //! | `minimum` 3Gi, `maximum` 2560Mi | 2560Mi | the later bound |
+//!
+//! # When bounds conflict
+//!
+//! | conflict | result |
+//! |---|---|
+//! | `kapr.dev/min`, a symptom or an OOM kill asks for more than `kapr.dev/max` | `kapr.dev/max` wins |
+//! | a LimitRange's minimum or ratio asks for a request above `kapr.dev/max` | the LimitRange wins |
+//! | `kapr.dev/min` is above a LimitRange's maximum | the LimitRange wins |
+//! | a request's minimum is above its limit | the limit is raised to make room |
+//! | a limit must rise above its request's maximum | the limit rises alone, except in a Guaranteed pod, where the maximum bounds both |
 
 use super::proposal::Proposal;
 

@@ -1,4 +1,10 @@
 //! What the user should know about a container besides its values: risks, and notes on what a value leaves out.
+//!
+//! | subject | there is a note if |
+//! |---|---|
+//! | one pod decides a request | that pod's percentile is the level, and is 1.5 times the median pod's |
+//! | startup | the last start used twice the CPU request, and at least 100m more than it. If p95 usage is above the request, the start is compared with that usage |
+//! | page cache | a lower value leaves no room for an inactive cache of at least 128Mi and a quarter of that value |
 
 use super::demand::{Demand, Starvation};
 use super::past_runs::HoldKind;

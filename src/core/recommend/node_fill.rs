@@ -1,4 +1,9 @@
 //! Which resource fills the nodes first. Lower requests for the other one free no node.
+//!
+//! - Each share is the requests of all namespaces, divided by what is allocatable.
+//! - The sums cover the nodes that run the selected workloads, or a sample of at most 32 of them.
+//! - Node pools, pod counts and other resources are not considered.
+//! - Without permission to get nodes and to list the pods of all namespaces, the lines are left out.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

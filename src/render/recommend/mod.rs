@@ -1,5 +1,11 @@
 //! The output of `recommend`: a table for many workloads, reasons and charts for a single one, JSON, and the comments
 //! in `-o yaml`.
+//!
+//! The largest saving comes first, with one core counted as 8 GiB. Notes of one kind are folded into one line, unless
+//! you pass `-o wide` or name the workloads. Risks and warnings are never folded.
+//!
+//! JSON has the values, the reasons and a summary of the usage. That summary has the level of the busier week, so it
+//! omits last week's if that was lower.
 
 mod balance;
 mod findings;

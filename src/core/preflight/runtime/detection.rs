@@ -1,4 +1,9 @@
 //! Selection of the pods to read, and detection of their heap settings.
+//!
+//! The default of Node.js is assumed if the command runs a script with `node`, `npm`, `npx`, `pnpm`, `yarn` or
+//! `pm2-runtime`. Its maximum varies with the version of V8.
+//!
+//! The default of .NET is assumed for `dotnet APP.dll`, for `dotnet run`, and for a setting of 100% or more.
 
 use std::collections::BTreeMap;
 

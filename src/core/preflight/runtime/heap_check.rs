@@ -1,4 +1,10 @@
 //! Comparison of a new memory limit with a runtime's maximum heap.
+//!
+//! - If the command names `java` or `node`, only that runtime counts. Otherwise a start script may pass any variable,
+//!   such as `JAVA_OPTS`, so each counts as part of the command line. Of several heaps, the largest counts.
+//! - A limit below the heap is only a warning for such variables, a default heap, settings for several runtimes, .NET,
+//!   `shared_buffers`, and `--maxmemory`, which can change while Redis runs.
+//! - A percentage applies to the limit that the container started with, or to the new limit if the resize restarts it.
 
 use std::collections::BTreeSet;
 

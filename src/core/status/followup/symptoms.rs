@@ -9,6 +9,8 @@
 //!   above a usual day's peak for more than three times as many hours as before, plus three.
 //!
 //! Throttling and CPU pressure in a container's first five minutes do not count.
+//!
+//! The throttling of an added limit is always new, so it is `Regressed` even without a baseline.
 
 use std::time::Duration;
 
