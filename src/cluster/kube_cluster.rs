@@ -1,5 +1,20 @@
 //! [`KubeCluster`]: the engine's access to a cluster, with the informers and caches that a fleet shares. Reads
 //! are retried by the client; writes are sent once.
+//!
+//! # API server responses
+//!
+//! Observed on 1.34, 1.37 and 1.38.
+//!
+//! | case | response | treated as |
+//! |---|---|---|
+//! | more than the node's allocatable | since 1.36, 403 with cause `NodeCapacity`; before, 200 and the condition | Infeasible |
+//! | a LimitRange or `ResourceQuota` is exceeded | 403 | `NamespaceLimit`: rolled back, not denied |
+//! | admission denies it, or mutates the values | 400 to 500, or 200 with other values | Refused, Altered |
+//! | a required webhook does not respond | 500 `failed calling webhook` | a dry run is refused; a run retries |
+//! | no permission | 403 with the verb and resource | the run stops |
+//! | the pod was recreated or deleted | 422 on `metadata.uid`, or 404 | Gone |
+//! | a conflict, or throttling | 409, 429 | retried with a backoff of 0.5 s to 15 s, or after `Retry-After` |
+//! | anything else | 5xx, or none | unknown: the pod is read before a retry |
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -341,7 +356,7 @@ impl KubeCluster {
     }
 }
 
-/// Classifies a rejected resize (docs/internals/resize.md, "API server responses").
+/// Classifies a rejected resize, as in the module's table.
 fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
     let message = errors::one_line(&status.message);
     if status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.reason == "NodeCapacity") {

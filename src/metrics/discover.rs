@@ -1,5 +1,13 @@
 //! Discovery of Prometheus-compatible servers: finds candidate Services by their labels, then queries each for the
 //! pods' series. Candidates are reached through the API server's proxy or else a port-forward, never with credentials.
+//!
+//! | server | Service name, or label `app.kubernetes.io/name` or `app` | component label, if any | path |
+//! |---|---|---|---|
+//! | Prometheus | `prometheus`, `prometheus-operated`, `prometheus-server`, or that of the kube-prometheus-stack or Rancher chart | `server`, `prometheus` | |
+//! | Thanos | `thanos-query`, `thanos-querier`, `thanos-query-frontend`, or `thanos` | `query`, `query-frontend`, `query-layer`, `query-cache` | |
+//! | Mimir | `mimir`, `mimir-distributed`, `grafana-mimir` | `gateway`, `nginx`, `query-frontend` | `/prometheus` |
+//! | VictoriaMetrics | `vmsingle`, `victoria-metrics-single` | `monitoring`, `server` | |
+//! | VictoriaMetrics cluster | `vmselect`, or `victoria-metrics-cluster` | `monitoring`, `vmselect` | `/select/0/prometheus` |
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,9 @@
 //! Direct HTTP transport, with bearer token, basic authentication, client certificate, custom CA and headers. Token,
 //! password and header files are reread for each request, because tokens rotate during a run.
+//!
+//! TLS files are reread for every run. Status 429 is retried five times, as is a response whose `Retry-After` asks for
+//! at most two minutes. 401 is retried once if a file or command may have a newer token. Redirects are not followed,
+//! because they usually lead to a login page.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! The queue in front of one Prometheus, which all runs of a command share.
+//!
+//! - At most 4 of the 8 concurrent queries read usage history.
+//! - A measurement that is due before `--analysis-timeout` is made, even if the queue delays it. `--timeout` includes
+//!   time in the queue.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

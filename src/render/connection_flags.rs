@@ -4,6 +4,9 @@
 //! They are added when text is written for a person, and never to data such as JSON, manifests or diffs. Hints and
 //! results have typed commands. The warnings, notices and reasons of `core` are strings, as in records and events, so
 //! commands in them are recognized by their text.
+//!
+//! A `helm` command keeps a flag that Helm lacks, such as `--cluster`, so that it fails instead of deploying to another
+//! cluster. `argocd` commands get no flags.
 
 use super::term::text::{sanitize, shell_quote};
 use crate::core::model::suggestion::{Hint, Program, Suggestion};

@@ -3,6 +3,9 @@
 //! The clients of a [`Connection`] share one connection pool and one set of credentials, so a credential plugin runs
 //! once. They differ only in their middleware ([`super::middleware`]). This module must not read the environment or
 //! write to the terminal.
+//!
+//! When credentials expire or are rejected, kapr reads the kubeconfig again. If that was a pipe, or the context is gone
+//! or names another user, it uses what it read at the start. If the context names another server, it stops.
 
 use std::fmt;
 use std::sync::Arc;

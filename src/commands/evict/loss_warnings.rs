@@ -1,4 +1,9 @@
 //! Warnings about losses from an eviction: `emptyDir` data, pods without a controller, downtime, and failed Jobs.
+//!
+//! The prompt names pods with `cluster-autoscaler.kubernetes.io/safe-to-evict: "false"` or
+//! `karpenter.sh/do-not-disrupt`. Neither annotation stops the eviction.
+//!
+//! The warning about a failed Job cannot predict the Job's `podFailurePolicy` rules for exit codes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,6 +4,17 @@
 //! requester. Each maps the observed state to the next write. See docs/internals/state-machine.md.
 //!
 //! Start with `requester`. [`respond`] is the other side: it decides when a responder runs its hook.
+//!
+//! | role | writes |
+//! |---|---|
+//! | requester | creates the `EvictionRequest`, withdraws it on a stop, and deletes it when the pod is gone or the withdrawal is acknowledged (5 s at most) |
+//! | controller | creates the `Eviction` `pod-N-POD`, owned by its requests; ends one responder and activates the next in one write; copies conditions to the requests |
+//! | evictor | as the last responder, calls the eviction subresource with retries, and reports in its entry |
+//!
+//! Responders are ordered by descending priority, then by domain from the top level, then by key. Every update has a
+//! UID precondition. The driver's also have a resourceVersion, and use the field managers
+//! `kapr-evictionrequest-controller` and `kapr-imperative-evictor`. `respond` applies only its own entry, and never
+//! forces conflicts.
 
 pub(crate) mod availability;
 pub mod budget;

@@ -1,4 +1,8 @@
 //! Whether `--off-target` evicts in vain: admission can give new pods other values than their template has.
+//!
+//! With `--off-target`, a new pod may still lack the values, as when admission changes them. The command then withdraws
+//! the remaining evictions and exits with code 8, or with code 7 if it has evicted no pod. A startup CPU boost does not
+//! count as a difference. The last replacement is checked only if it appears within 3 seconds of the last pod's end.
 
 use std::collections::BTreeSet;
 

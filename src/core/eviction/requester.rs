@@ -1,6 +1,11 @@
 //! The requester's state machine for one pod, including the controller writes that kapr makes in drive mode.
 //!
 //! In drive mode, kapr also acts as the evictionrequest-controller and the imperative evictor.
+//!
+//! Commands from the same account on the same machine share a pod's request, so either can withdraw it.
+//!
+//! If a StatefulSet has reused the pod's name within the hour, a rerun after a crash skips the new pod. Run the command
+//! once more to evict that pod.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -3,6 +3,15 @@
 //! Based on KEP-1287 "Resource States", KEP-5067 (generations) and observed kubelet behavior: an early status can have
 //! the new generation with the old resources. Neither the absence of conditions nor `allocatedResources` proves a
 //! resize; only actual resources that equal the target do.
+//!
+//! # DRA claims
+//!
+//! The kubelet adds the CPU and memory of a pod's DRA claims to its containers' limits (KEP-5517), so status can exceed
+//! the spec. Such a pod has `status.nodeAllocatableResourceClaimStatuses` in 1.37, and
+//! `status.extraNodeAllocatableResources` in 1.38. For it, a reported limit at or above the spec's counts as applied
+//! once no resize condition remains, and the baseline takes its limits from the spec. So if another client's resize of
+//! a Burstable pod is pending, a rollback sets that limit. A withdrawn resize returns to the recorded limits. `status`
+//! and the analysis use the reported limits. This follows the proposal, and was not observed with a real DRA driver.
 
 use std::time::Duration;
 

@@ -1,6 +1,13 @@
 //! Client-side checks of whether a pod can be resized to a target.
 //!
 //! The checks run in order of relevance: pod state, conflicting controllers, the target, then version limits.
+//!
+//! # Pods in an OOM crash loop
+//!
+//! In a run that also lowers a value, an unready pod is eligible only if the change raises the memory limit of a
+//! container that is being restarted after an OOM kill, and its other containers run. The resize resets the kubelet's
+//! backoff. The pod must then stay ready for at least 10 s. An OOM kill within 5 s of the resize is attributed to the
+//! old limit, unless a rescue sees by its time that it came later. A rollback does not wait for the container to run.
 
 use std::sync::Arc;
 

@@ -2,6 +2,33 @@
 //!
 //! Entries are written ahead of the actions they describe, so after a crash the record covers every pod that may have
 //! been touched. `store/` does the I/O.
+//!
+//! # Stages
+//!
+//! The stage is derived by replaying the record's entries:
+//!
+//! | entry | written when | stage afterwards |
+//! |---|---|---|
+//! | `runStarted` | a run starts | Stepping |
+//! | `taken` | pods are selected, with their baselines and restart counts | Stepping, or still `RollingBack` |
+//! | `atTarget` | the step is full, its pods are Ready, and skipped pods are restored | Pausing |
+//! | `analyzing`, `looked` | the pause has elapsed; a measurement has arrived | Analyzing |
+//! | `approved` | `resume` grants a pending approval; the pause and analysis checks then repeat | Pausing |
+//! | `passed` | the pause or the analysis has passed | Stepping, next step |
+//! | `leftAlone` | a pod is skipped, evicted, or changed by another client | unchanged |
+//! | `persisting`, `adopt` | the values are to be kept by a policy, or in the template | Persisting |
+//! | `adopting`, `templateRestored` | a template change is planned, with the old values and strategy; it has been reverted | unchanged |
+//! | `startup` | the startup check enters a phase | Persisting if the run had ended, otherwise unchanged |
+//! | `trialPodRequested`, `trialPodDeleted` | a trial pod may exist from now on; it is gone | unchanged |
+//! | `persisted` | a command sees that a policy has written the template | Ended |
+//! | `persistenceCleared`, `persistenceRestored` | a dry run confirms that a policy is removed, or reinstalled | unchanged |
+//! | `rollbackStarted`, `denied` | the run fails, or on `rollback` or `abort` | `RollingBack` |
+//! | `stopped` | a signal, timeout, takeover, lost permission or inconclusive analysis, with no patch request in flight | unchanged |
+//! | `stopped` with `AwaitingApproval` | with `--pause manual`, in place of `passed` until the step is approved | Pausing |
+//! | `resumed` | a process resumes the run; clears takeover requests | unchanged |
+//! | `wish` | another process asks the lease holder to make way for its revision | unchanged |
+//! | `allowed` | `allow` removes a revision from the deny-list | unchanged |
+//! | `ended` | the run has an outcome; in a rollback, once no lost patch can still apply | Ended |
 
 pub mod adoption;
 mod compacted;
