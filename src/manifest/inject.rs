@@ -1,6 +1,13 @@
 //! `inject`: writes recommended requests and limits into the text of manifests.
 //!
 //! Idempotent: equal quantities are left as written. Objects that are not workloads pass through.
+//!
+//! - Deployments, StatefulSets, DaemonSets, ReplicaSets and Argo Rollouts match by kind, name and namespace. The
+//!   namespace is ignored if the manifest has none, or if neither the recommendation nor `-n` sets one.
+//! - A JSON stream stays JSON.
+//! - A container is skipped with a warning if the manifest lacks it, if its request would exceed its limit, or if its
+//!   values are behind a YAML alias or merge key (`<<`). That is an error with `--strict`, or if every container is
+//!   skipped.
 
 use std::collections::BTreeMap;
 

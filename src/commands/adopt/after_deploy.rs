@@ -1,4 +1,8 @@
 //! The final check of each workload after the deploy command, whether it was held or not.
+//!
+//! The check waits if no pod is ready, or if only pods that the deploy is replacing are unhealthy. Its limit is the
+//! run's `--resize-timeout`, and at most `--hold-timeout`. It only warns about a workload that you have not named, and
+//! whose values the deploy has not changed.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! The deploy command of `adopt … -- COMMAND`, which applies the manifests while their workloads are held.
+//!
+//! Messages name only the program, because its arguments may hold a token. If the command fails, the error repeats the
+//! last five lines of its stderr, and of its stdout unless that is a terminal. For this, those streams pass through
+//! `tee`. On Windows, or without `tee`, nothing is repeated.
 
 use std::time::Duration;
 

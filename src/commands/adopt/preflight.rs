@@ -1,4 +1,14 @@
 //! Checks every selected workload before any is changed.
+//!
+//! | situation | does the command after `--` run? |
+//! |---|---|
+//! | a cluster is unreachable | no |
+//! | a workload has resized pods and cannot be held | no, because the deploy would replace them. `--from git` makes an exception for one that can never be held |
+//! | the template already has values at which pods crash | yes, because it may carry the fix |
+//! | a workload's template already matches its pods | yes, but that workload is not held. If the command deploys other values for it, its pods are replaced (exit code 8) |
+//! | with `-f` or `-l`, a workload's run has not finished, and it has no validated values | yes. That workload is left out with a warning, so a changed template replaces its pods. Other values for it give exit code 8 |
+//! | a killed `adopt` still holds a workload whose template has got the values | yes, but that workload stays held until you run `resume` (exit code 8) |
+//! | with `--from git`, a workload that the unmerged branch does not change is still held | yes, with a warning |
 
 use futures::stream::{StreamExt as _, iter};
 

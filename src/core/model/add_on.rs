@@ -1,4 +1,10 @@
 //! Add-ons: workloads whose template the cluster's provider owns.
+//!
+//! | provider | kapr recognizes an add-on by |
+//! |---|---|
+//! | GKE, and others with the addon manager | the label `addonmanager.kubernetes.io/mode: Reconcile`, unless Argo CD or Flux deploys the workload |
+//! | AKS | that label, or `kubernetes.azure.com/managedby: aks` |
+//! | EKS | the field manager `eks`, if it owns a container's resources |
 
 use serde_json::Value;
 

@@ -1,4 +1,23 @@
 //! How a Deployment's pod moves under `--surge`. The dry run, the prompt and the run all ask [`SurgeFacts::route`].
+//!
+//! # Why a pod cannot surge
+//!
+//! - the strategy is `Recreate`, or `maxSurge` is 0;
+//! - it has a `ReadWriteOnce` or `ReadWriteOncePod` claim;
+//! - a Service, PDB or `NetworkPolicy` of its namespace selects it by `pod-template-hash`. kapr does not read the
+//!   policies of other namespaces;
+//! - its PDB allows no eviction, as with `maxUnavailable: 0` or `minAvailable: 100%`. Detaching would get around that
+//!   budget;
+//! - one more pod would not satisfy its PDB, or it has several PDBs;
+//! - a `DoNotSchedule` spread constraint would count it beside other pods while it is detached. Add
+//!   `matchLabelKeys: [pod-template-hash]` to the constraint. With `--node`, a spread by hostname is no obstacle;
+//! - a required anti-affinity by another key than the hostname keeps it apart from other pods;
+//! - admission rejects the write that detaches it, which `--dry-run=server` shows;
+//! - its ReplicaSet cannot create the replacement, as under a full quota. That shows only after it is detached;
+//! - a run is in progress on its workload.
+//!
+//! kapr checks again just before it detaches a pod. If that check fails for a workload's last ready pod, the pod stays
+//! even with `preferred`. The result has the command for the pods that stay.
 
 use serde_json::Value;
 

@@ -5,6 +5,14 @@
 //! to it. The old manifest would therefore select the edited ReplicaSet and change nothing. `status.collisionCount` is
 //! an input of the hash, so incrementing it retires every existing label. The controller then compares templates, as it
 //! does after an upgrade that changes its hash function.
+//!
+//! | refused | why |
+//! |---|---|
+//! | blue-green strategy | `paused` does not stop the new ReplicaSet |
+//! | `antiAffinity` | the stable pods would repel each other; add it later only with a template change |
+//! | a first canary step other than `setWeight`, `pause` or `setCanaryScale` | it runs even while paused |
+//! | a stable ReplicaSet that differs from the template | the controller would not recognize it |
+//! | `workloadRef` | the template belongs to a Deployment; change that |
 
 use serde_json::{Value, json};
 
