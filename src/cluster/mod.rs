@@ -1,5 +1,9 @@
 //! The Kubernetes client. `kube::Error` does not leave this module, and no rollout
 //! decision is made here.
+//!
+//! A rejection by the server is a value; an error means that the outcome is unknown. The wire formats of different
+//! Kubernetes versions are unified in `cluster/wire/convert.rs`; `core` gates behavior that differs by version on
+//! `server_minor`. Other layers pass kube's client along but never name its types.
 
 use std::sync::Arc;
 

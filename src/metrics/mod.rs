@@ -1,4 +1,8 @@
 //! The metrics client and its transports. Sends queries and parses results; `core` judges them.
+//!
+//! Responses are summarized one series at a time, so memory grows with the number of series, not of samples. Only
+//! history queries keep their points, for a few workloads at a time (`core/analysis/usage/`). Every client comes from
+//! the command's `PrometheusClients`, and no timeout may enclose the wait in its queue.
 
 mod aws;
 mod clients;

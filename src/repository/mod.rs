@@ -3,6 +3,11 @@
 //! `committed/` reads the values that a commit renders.
 //!
 //! Only `git_change.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
+//!
+//! Every chart goes through `render/unpack.rs`, whatever its source, and `render/stored.rs` completes that of a
+//! release. `ahead.rs` fills the cache of renders on all cores, and its predictions are confirmed before anything is
+//! committed. `Lookup::resources_path` says where an object has a container's resources: in its pod template, or in the
+//! block of a custom resource that `operated.rs` finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 

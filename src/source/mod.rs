@@ -2,6 +2,8 @@
 //!
 //! Each yields a [`LoadedRecommendation`]: a validated [`Recommendation`] with its policy and origin. Each third-party
 //! format (`VerticalPodAutoscaler`, KRR) has its own module. Nothing here accesses a cluster.
+//!
+//! Whatever it returns is valid. kapr's own format is strict; unusable entries from other tools are named and skipped.
 
 pub(crate) mod diagnostic;
 pub mod document;

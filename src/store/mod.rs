@@ -1,4 +1,7 @@
 //! Storage of a workload's record and lease. This layer does not interpret entries.
+//!
+//! An update is conditional on a resource version, except that a free Lease is acquired with JSON Patch `test`
+//! operations.
 
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::{Append, CompactedHistory, Record};

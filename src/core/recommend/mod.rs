@@ -2,6 +2,11 @@
 //!
 //! Start with `sizing`, which has the rules for the values. Only the bound for a short history scales a current value,
 //! so `recommend` is otherwise idempotent.
+//!
+//! `recommend` drafts values, runs the real preflight on each draft that a rollout can apply, and withdraws those that
+//! it refuses. Each bound of a value names its `Rule`, by which `balance.rs` sums up what is not freed.
+//! `alternatives.rs` drafts again to tell what a flag or another HPA target would free. `room.rs` fits the higher
+//! requests of `--all-values` into quotas and nodes. `node_fill.rs` tells which resource fills the nodes first.
 
 mod alternatives;
 mod autoscaler;

@@ -1,5 +1,30 @@
 //! Serialization of a run's policy. Older versions reject unknown fields inside `policy` but ignore its unknown
 //! siblings, so new settings that are safe to ignore are stored as siblings.
+//!
+//! # Optional fields of a record
+//!
+//! | field | since version | without it |
+//! |---|---|---|
+//! | `job` | | no Job has started the run |
+//! | `keepsValidation` | | an aborted or superseded adoption counts as unvalidated |
+//! | `oomKilled`, `oomContainers` | | an OOM kill is read from its message |
+//! | `allowedRuns` | 0.5.0 | withdrawn values need `allow` again |
+//! | `chosen` | | a run analyzes every step, and treats its evaluators as explicit |
+//! | `causeUnknown` | | an inconclusive analysis counts as one that saw no harm |
+//! | `templateRevisions`, `timelines`, `allowedAmounts` | 0.6.0 | a value's past ends with the ten retained runs |
+//! | `restarting` | | no container counts as restarting before the run |
+//! | `notAdmitted` | | the values of a run count as admitted |
+//! | `symptoms` of an acceptance | 0.7.0 | every kind is accepted |
+//! | `isDatedRelease`, `hasOnlyReleases`, `firstReleased`, `allowedReleases` | 0.7.0 | a release makes no cut |
+//! | `rescue` | | an OOM kill rolls a raise back |
+//! | `task` | | the run counts as a rollout, and not as a mere adoption or the undo of another change |
+//! | `limitsFitUsage`, `fitsUsage` | | a refused memory limit is not called possibly safe |
+//! | `unwellPods`, `wasUnwell`, `hasUnwellPods` | | an unready pod is skipped, or fails the raise |
+//! | `metricSet` | | the metrics have cAdvisor's names |
+//! | `needsSignature` | | `resume` does not ask for `--prometheus-sigv4` |
+//! | `overruled` | | a reviewer's value may be lowered again |
+//!
+//! A hold after the cut of a release has the run number 0. The origin of a run from a branch starts with `git HEAD `.
 
 use std::collections::BTreeMap;
 

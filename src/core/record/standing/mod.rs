@@ -12,6 +12,29 @@
 //!
 //! [`timeline`] has the past of each value. `ledger` picks the values to write, and `live` compares each validated one with
 //! the template and the pods.
+//!
+//! # Who answers what
+//!
+//! | question | answered by |
+//! |---|---|
+//! | Is it a cut? | `Direction::of`, and `lowered` for several values |
+//! | Which cuts have led to this amount? | `Standing::cuts` |
+//! | Has a release cut it, without any run? | `has_recent_cut`, from the revisions alone |
+//! | Was it deployed before its canary? | `EarlyDeploy::find` |
+//! | Was it denied, rolled back or reverted? | `ValueTimelines::rejections` |
+//! | May `recommend` lower it? | `ValueTimelines::holds` |
+//! | What does a rollback undo, and which steps remain? | `Undo::of` in `core/rollout/undo/`, from `timeline/changes.rs` |
+//! | Has git replaced it, before any deploy? | `SourceHistory`, which only `commit` can read |
+//! | Since when has a container had its values? | `RetainedRuns::time_in_force` |
+//! | Which values and metrics is a canary compared with? | `RetainedRuns::trace` |
+//! | Has a run tried it, seen it or brought it? | `RetainedRuns` |
+//! | Which amount must a manifest get? | `Ledger` |
+//!
+//! `RetainedRuns` sees only the runs that the record still has, because its answers depend on single pods, and on runs
+//! that repeat an amount.
+//!
+//! `Ledger` is apart from the timelines because they follow the cluster, and a manifest may be ahead of that or behind
+//! it.
 
 mod direction;
 pub mod lapse;
