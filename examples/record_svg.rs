@@ -1,8 +1,8 @@
 //! Records a command's terminal output as an animated SVG:
 //!
-//!     cargo run --example record_svg -- docs/run.svg 80 54 kubectl-kapr demo --scenario recommend
+//!     cargo run --example record_svg -- docs/run.svg 80 26 total kubectl-kapr demo --scenario recommend
 //!
-//! The README's animation is recorded this way.
+//! The README's animation is recorded this way. It starts at the first screen that has the given text, here `total`.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 use vt100::{Cell, Color, Parser, Screen};
 
 const MIN_FRAME_DURATION: Duration = Duration::from_millis(900);
-const LAST_FRAME_DURATION: Duration = Duration::from_secs(7);
+/// Of the first and the last frame.
+const RESULT_DURATION: Duration = Duration::from_secs(7);
 /// Cell size and margin, in pixels.
 const CELL_WIDTH: f32 = 8.4;
 const CELL_HEIGHT: f32 = 18.0;
@@ -56,9 +57,10 @@ fn open_terminal(_: u16, _: u16) -> Result<PseudoTerminal, Box<dyn Error>> {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
-    let (Some(file), Some(columns), Some(rows), Some(program)) = (args.next(), args.next(), args.next(), args.next())
+    let (Some(file), Some(columns), Some(rows), Some(first_text), Some(program)) =
+        (args.next(), args.next(), args.next(), args.next(), args.next())
     else {
-        return Err("usage: record_svg FILE COLUMNS ROWS COMMAND…".into());
+        return Err("usage: record_svg FILE COLUMNS ROWS FIRST_TEXT COMMAND…".into());
     };
     let (columns, rows) = (columns.parse()?, rows.parse()?);
     let PseudoTerminal { master: mut reader, slave } = open_terminal(columns, rows)?;
@@ -81,14 +83,24 @@ fn main() -> Result<(), Box<dyn Error>> {
         .spawn()?;
     let scrollback_lines = 0;
     let terminal = Parser::new(rows, columns, scrollback_lines);
+    let terminal = skip_until(&first_text, &output, terminal)?;
     let frames = record(&output, terminal, || child.try_wait().is_ok_and(|status| status.is_some()));
     std::fs::write(file, animated_svg(&frames, columns, rows)?)?;
     Ok(())
 }
 
+fn skip_until(text: &str, output: &Receiver<Vec<u8>>, mut terminal: Parser) -> Result<Parser, String> {
+    while !terminal.screen().contents().contains(text) {
+        let bytes = output.recv().map_err(|_| format!("the command did not print {text:?}"))?;
+        terminal.process(&bytes);
+    }
+    Ok(terminal)
+}
+
 /// Captures frames until the command has exited and its output is drained.
 fn record(output: &Receiver<Vec<u8>>, mut terminal: Parser, mut has_exited: impl FnMut() -> bool) -> Vec<Frame> {
-    let (mut frames, mut captured_at) = (Vec::<Frame>::new(), Instant::now());
+    let mut frames = vec![Frame { svg: render_screen(terminal.screen()), seconds: RESULT_DURATION.as_secs_f32() }];
+    let mut captured_at = Instant::now();
     loop {
         let is_over = match output.recv_timeout(Duration::from_millis(100)) {
             Ok(bytes) => {
@@ -111,7 +123,7 @@ fn record(output: &Receiver<Vec<u8>>, mut terminal: Parser, mut has_exited: impl
         captured_at = Instant::now();
         if is_over {
             if let Some(last) = frames.last_mut() {
-                last.seconds = LAST_FRAME_DURATION.as_secs_f32();
+                last.seconds = RESULT_DURATION.as_secs_f32();
             }
             return frames;
         }
@@ -123,7 +135,7 @@ fn animated_svg(frames: &[Frame], columns: u16, rows: u16) -> Result<String, std
     let height = f32::from(rows) * CELL_HEIGHT + 2.0 * MARGIN;
     let total_seconds = frames.iter().map(|frame| frame.seconds).sum::<f32>();
     let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\">\n<style>\n\
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width:.0}\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\">\n<style>\n\
          text{{font:14px ui-monospace,SFMono-Regular,Menlo,Consolas,'DejaVu Sans Mono',monospace;white-space:pre}}\n\
          .f{{visibility:hidden;animation:{total_seconds:.1}s step-end infinite}}\n"
     );
@@ -138,11 +150,8 @@ fn animated_svg(frames: &[Frame], columns: u16, rows: u16) -> Result<String, std
         writeln!(styles, "#f{number}{{animation-name:k{number}}}")?;
         writeln!(groups, "<g class=\"f\" id=\"f{number}\">{}</g>", frame.svg)?;
     }
-    let last = frames.len().saturating_sub(1);
-    writeln!(
-        out,
-        "{styles}@media (prefers-reduced-motion:reduce){{.f{{animation:none}}#f{last}{{visibility:visible}}}}"
-    )?;
+    // Without animation, the first frame stays.
+    writeln!(out, "{styles}#f0{{visibility:visible}}@media (prefers-reduced-motion:reduce){{.f{{animation:none}}}}")?;
     write!(out, "</style>\n<rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"#16181d\"/>\n{groups}</svg>\n")?;
     Ok(out)
 }
