@@ -12,6 +12,30 @@
 //! once no resize condition remains, and the baseline takes its limits from the spec. So if another client's resize of
 //! a Burstable pod is pending, a rollback sets that limit. A withdrawn resize returns to the recorded limits. `status`
 //! and the analysis use the reported limits. This follows the proposal, and was not observed with a real DRA driver.
+//!
+//! # Classifying a pod
+//!
+//! The first matching rule gives the state. Only the recommendation's containers count.
+//!
+//! | pod status | state | the run |
+//! |---|---|---|
+//! | terminating, `Succeeded` or `Failed` | Gone | selects a substitute |
+//! | the spec differs from the target | Foreign | patches it, or leaves it alone if it already has |
+//! | `observedGeneration` is behind | Pending | waits |
+//! | `PodResizePending`, reason `Infeasible` | Infeasible | applies `--on-infeasible` |
+//! | `PodResizePending`, another reason | Deferred | waits, then applies `--on-deferred` |
+//! | `PodResizeInProgress`, reason `Error` | Failed | fails after 10 s, since the kubelet retries |
+//! | `PodResizeInProgress`, or a container is not running | InProgress | waits: a stopped container's status only echoes the allocation |
+//! | `allocatedResources` and `resources` equal the target | Applied | waits for readiness |
+//! | `allocatedResources` differ | Pending, or InProgress if `resources` differ too | waits |
+//! | only `resources` differ | InProgress | fails as Diverged after 30 s |
+//!
+//! A condition older than the pod's generation refers to an earlier resize and is ignored; 1.33 reports no generations.
+//! The kubelet reports tiny CPU values as the kernel's minimum, so all requests up to 2m count as equal, as do all
+//! limits up to 10m.
+//!
+//! Only the reason `OOMKilled` counts as an OOM kill, not exit code 137. Each resize of a resource with
+//! `RestartContainer` explains one restart. Events from before the patch do not count.
 
 use std::time::Duration;
 

@@ -2,6 +2,15 @@
 //!
 //! Decisions ask for a capability instead of comparing kinds. Each capability is an exhaustive `match` or derives
 //! from one, so that the compiler asks about every new kind.
+//!
+//! # Adding a kind
+//!
+//! Add the variant and its capabilities, and extend `ALL` and `VPA_AND_KRR_KINDS`. The compiler then flags the matches
+//! on its wire format and controller. It does not flag:
+//!
+//! - the lists in `cluster/rbac/`, `cluster/resources/names.rs` (completion) and `source/document.rs`;
+//! - messages that name a kind;
+//! - the sandbox, and `tests/fixtures/wire-names.txt`.
 
 use std::fmt;
 
