@@ -1,5 +1,10 @@
 //! The engine connects the core to the cluster, the store and Prometheus: it observes, reconciles, records and performs
 //! effects.
+//!
+//! - Requests run concurrently with a run's loop and return as inputs. It awaits only writes to the record, and the
+//!   reads of preemptions and of a workload whose record was deleted.
+//! - One `Shutdown` (`shutdown.rs`) per command keeps the first reason to stop, and every wait selects on it. A run
+//!   adds its `--timeout`.
 
 pub(crate) mod adopt;
 mod all_values;

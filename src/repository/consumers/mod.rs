@@ -37,6 +37,9 @@
 //! | only reads it, appends to it, restores its backup, or edits another field | noted | noted |
 //! | deploys another overlay, or other values, whose render does not change | ignored | ignored |
 //! | lints, lists or prints it, or is triggered by it | ignored | ignored |
+//!
+//! A noted script leaves the edit verified, so it does not fail `--strict`. With `--allow-shared`, kapr makes the
+//! refused edits, and marks them as not verified.
 
 mod action;
 mod destination;

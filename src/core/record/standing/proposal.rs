@@ -11,8 +11,8 @@
 //!
 //! # A rerun of `commit -f`
 //!
-//! The values of `-f` count as proposed too, for a workload with such a commit and in a shallow clone. The values that
-//! stand from earlier runs are written together with the proposed ones.
+//! The values of `-f` count as proposed too, for a workload that has a commit of `commit -f`, and in a shallow clone.
+//! The values that stand from earlier runs are written together with the proposed ones.
 //!
 //! Proposed values have **failed** if a run of them was denied or rolled back. `allow` lifts a denial or a rollback by
 //! hand. After any other rollback, validate the values again.

@@ -8,10 +8,6 @@
 //! - Pod counts are derived from the pods' states and never stored.
 //! - The stage changes only through a recorded entry, so resuming is folding the same entries.
 //! - Pod and step timeouts count only the time during which the API server was reachable (`core/base/time.rs`).
-//! - Requests run concurrently with the loop and return as inputs. It awaits only writes to the record, and the reads
-//!   of preemptions and of a workload whose record was deleted.
-//! - One `Shutdown` (`engine/shutdown.rs`) per command keeps the first reason to stop, and every wait selects on it. A
-//!   run adds its `--timeout`.
 
 mod adopt;
 mod analysis;
