@@ -13,7 +13,7 @@ use super::{AdoptArgs, PREFLIGHT_CONCURRENCY};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::rollout::final_check::Live;
@@ -39,7 +39,8 @@ pub(super) struct Expected<'a> {
     keeps_pods: bool,
     /// No hold has waited for its manifest, which must bring the values.
     awaits_manifest: bool,
-    had_unfinished_run: bool,
+    unpassed: ContainerResources,
+    in_git: ContainerResources,
 }
 
 /// Corrects the `results`, which are by label. A workload that was left out gets one if it fails.
@@ -75,13 +76,14 @@ impl<'a> Expected<'a> {
             values,
             keeps_pods: true,
             awaits_manifest: false,
-            had_unfinished_run: false,
+            unpassed: ContainerResources::new(),
+            in_git: ContainerResources::new(),
         }
     }
 
     pub(super) fn left_out(session: &'a Session, label: &str, at_stake: &AtStake) -> Self {
         let expected = Self::new(session, label, &at_stake.workload, &at_stake.values).not_held();
-        Self { had_unfinished_run: at_stake.has_unfinished_run, ..expected }
+        Self { unpassed: at_stake.unpassed.clone(), in_git: at_stake.in_git.clone(), ..expected }
     }
 
     /// It is judged at whatever values the deploy brings, which may be a fix.
@@ -129,7 +131,8 @@ impl<'a> Expected<'a> {
             before,
             values,
             keeps_pods: self.keeps_pods,
-            had_unfinished_run: self.had_unfinished_run,
+            unpassed: &self.unpassed,
+            in_git: &self.in_git,
             is_named,
             allow_unhealthy: args.allow_unhealthy,
         };
@@ -146,8 +149,8 @@ impl<'a> Expected<'a> {
                     )]);
                     return Ok(Some(Outcome::Unconfirmed));
                 }
-                AfterDeploy::OvertookRun => {
-                    self.report(&"the deploy changed its resources before its run had finished");
+                AfterDeploy::Unpassed(values) => {
+                    self.report(&format!("its manifest has {}, whose run has not passed", format_values(&values)));
                     return Ok(Some(Outcome::Unconfirmed));
                 }
                 AfterDeploy::Failed(problem) => {

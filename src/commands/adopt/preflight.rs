@@ -6,7 +6,7 @@
 //! | a workload has resized pods and cannot be held | no, because the deploy would replace them. `--from git` makes an exception for one that can never be held |
 //! | the template already has values at which pods crash | yes, because it may carry the fix |
 //! | a workload's template already matches its pods | yes, but that workload is not held. If the command deploys other values for it, its pods are replaced (exit code 8) |
-//! | with `-f` or `-l`, a workload's run has not finished, and it has no validated values | yes. That workload is left out with a warning, so a changed template replaces its pods. Other values for it give exit code 8 |
+//! | with `-f` or `-l`, a workload's run has not finished, and it has no validated values | yes. That workload is left out with a warning, so a changed template replaces its pods. The values of that run give exit code 8 |
 //! | a killed `adopt` still holds a workload whose template has got the values | yes, but that workload stays held until you run `resume` (exit code 8) |
 //! | with `--from git`, a workload that the unmerged branch does not change is still held | yes, with a warning |
 
@@ -33,7 +33,7 @@ pub(super) struct Checked<'a> {
     pub unchanged: Vec<String>,
     /// The labels of those whose undo is deployed without a hold.
     pub restarted: Vec<String>,
-    /// All that have values or an unfinished run, held or not.
+    /// All that have values or a run that has not passed, held or not.
     pub expected: Vec<Expected<'a>>,
     /// A workload that is left out has values that its template lacks, or is still held.
     pub has_skipped: bool,
@@ -76,7 +76,15 @@ async fn check_one(
     how: Selected,
 ) -> Result<AdoptionCheck, PreflightFailure> {
     let preflight = snapshot.session.preflight();
-    let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
+    let mut check =
+        Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
+    if let AdoptionCheck::LeftOut { at_stake: Some(at_stake), .. } = &mut check
+        && !at_stake.unpassed.is_empty()
+        && args.waits_for_manifest()
+    {
+        at_stake.in_git = Box::pin(snapshot.values_at_head(&args.git, workload)).await.unwrap_or_default();
+    }
+
     let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
     let cuts = &adoptable.validated.unmerged_cuts;
     if cuts.is_empty() || !args.waits_for_manifest() {

@@ -36,15 +36,18 @@ pub struct AtStake {
     pub workload: WorkloadView,
     /// The values that stand.
     pub values: ContainerResources,
-    pub has_unfinished_run: bool,
+    /// See `Standing::unpassed`.
+    pub unpassed: ContainerResources,
+    /// What the checkout renders, if that was read.
+    pub in_git: ContainerResources,
 }
 
 impl AtStake {
     fn of(workload: &WorkloadView, record: &Record, standing: &Standing) -> Option<Box<Self>> {
         let values = standing.values();
-        let has_unfinished_run = record.active().is_some();
-        (has_unfinished_run || !values.is_empty())
-            .then(|| Box::new(Self { workload: workload.clone(), values, has_unfinished_run }))
+        let unpassed = standing.unpassed(record, &workload.template);
+        (!unpassed.is_empty() || !values.is_empty())
+            .then(|| Box::new(Self { workload: workload.clone(), values, unpassed, in_git: ContainerResources::new() }))
     }
 }
 

@@ -68,8 +68,9 @@ async fn other_values_for_a_workload_that_is_not_held_are_reported() {
 #[rstest]
 #[case::values_of_the_canary("150m", 8)]
 #[case::same_template("100m", 0)]
+#[case::hotfix("300m", 0)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deploy_of_other_values_during_a_run_is_no_success(#[case] deployed: &str, #[case] code: i32) {
+async fn a_deploy_of_the_values_of_an_unfinished_run_is_no_success(#[case] deployed: &str, #[case] code: i32) {
     let workdir = TestDir::new();
     let cluster =
         Cluster::with_manifest(&workdir, |web| web.replace("{name: web, ", "{name: web, labels: {team: shop}, ")).await;
@@ -79,7 +80,7 @@ async fn a_deploy_of_other_values_during_a_run_is_no_success(#[case] deployed: &
 
     let result = AdoptProcess::selecting("--selector=team=shop", &workdir, &cluster).await.deploy(deployed).await;
     assert_eq!(result.code, Some(code), "{result:?}");
-    assert_eq!(result.stderr.contains("before its run had finished"), code == 8, "{result:?}");
+    assert_eq!(result.stderr.contains("has not passed"), code == 8, "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,9 +27,10 @@
 //! | the proposal added a patch, and the merge base has an amount for the value | removes the patch |
 //! | the proposal added a key that the template lacks | cannot remove the key, and advises `git revert` |
 
-use super::Standing;
 use super::timeline::RejectionKind;
+use super::{Standing, lowered};
 use crate::core::model::resources::{ContainerResources, Setting};
+use crate::core::record::journal::Record;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ProposalVerdict {
@@ -42,6 +43,17 @@ pub(crate) enum ProposalVerdict {
 }
 
 impl Standing {
+    /// The values of the last run that no deploy should bring: all while it is unfinished, and its cuts once it has
+    /// ended without a pass. A raise that fails in place may well suit new pods.
+    pub(crate) fn unpassed(&self, record: &Record, template: &ContainerResources) -> ContainerResources {
+        let Some(run) = record.run.as_ref().filter(|run| !run.is_validated()) else { return ContainerResources::new() };
+        let target = &run.started.target;
+        let values = if run.is_ended() { lowered(target, [template]) } else { target.clone() };
+
+        let standing = self.values();
+        values.settings().filter(|value| !standing.has(value) && !template.gives(value)).collect()
+    }
+
     /// The verdict on `values` as a whole: a value that has failed together with others may pass without them.
     pub(crate) fn verdict(&self, template: &ContainerResources, values: &ContainerResources) -> ProposalVerdict {
         if self.unproven(template, values).is_empty() {

@@ -7,14 +7,15 @@ use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::Record;
 
 /// What a deploy should leave.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Expectation<'a> {
     pub before: &'a WorkloadView,
     pub values: &'a ContainerResources,
     /// No restart was announced, so other values are a failure.
     pub keeps_pods: bool,
-    /// As it was before the deploy, because the run's own process may end it when the template changes.
-    pub had_unfinished_run: bool,
+    /// See `Standing::unpassed`.
+    pub unpassed: &'a ContainerResources,
+    /// What the checkout renders. A sync may bring that after the command has ended.
+    pub in_git: &'a ContainerResources,
     pub is_named: bool,
     pub allow_unhealthy: bool,
 }
@@ -24,8 +25,8 @@ pub(crate) enum AfterDeploy {
     Succeeded,
     /// The template has got these in place of the expected ones.
     OtherValues(ContainerResources),
-    /// The template has changed during a run, so all pods get values without its verdict.
-    OvertookRun,
+    /// All pods get these values, although their run has not passed.
+    Unpassed(ContainerResources),
     /// New pods may end the problem.
     Wait(Problem),
     Failed(Problem),
@@ -37,15 +38,17 @@ impl Expectation<'_> {
     pub(crate) fn judge(&self, live: Live<'_>, record: &Record, has_time: bool) -> AfterDeploy {
         let Self { before, values, allow_unhealthy, .. } = *self;
         let template = &live.workload.template;
-        let is_changed = *template != before.template;
-        if self.had_unfinished_run && is_changed {
-            return AfterDeploy::OvertookRun;
+        let brought = self.unpassed.settings().filter(|value| template.gives(value) || self.in_git.gives(value));
+        let brought: ContainerResources = brought.collect();
+        if !brought.is_empty() {
+            return AfterDeploy::Unpassed(brought);
         }
-        // The run judges its own pods.
-        if self.had_unfinished_run && values.is_empty() {
+        // That run has judged its own pods.
+        if !self.unpassed.is_empty() && values.is_empty() {
             return AfterDeploy::Succeeded;
         }
 
+        let is_changed = *template != before.template;
         let has_other_values = is_changed && !template.gives_all(values);
         let deployed = if has_other_values { restrict_to_keys(template, values) } else { values.clone() };
         if has_other_values && self.keeps_pods {

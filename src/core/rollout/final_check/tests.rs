@@ -209,7 +209,8 @@ fn a_raise_that_is_too_small_hides_no_kill_of_another_container(#[case] killed: 
 #[case::deployed(NEW, Some(NEW), "", "Succeeded")]
 #[case::other_values("requests.cpu=1", Some("requests.cpu=1"), "", "OtherValues")]
 #[case::announced_restart("requests.cpu=1", Some("requests.cpu=1"), "not held", "Succeeded")]
-#[case::during_a_run(NEW, Some(NEW), "unfinished run", "OvertookRun")]
+#[case::unpassed("requests.cpu=5m", Some(NEW), "not held", "Unpassed")]
+#[case::unpassed_before_the_sync(OLD, Some(OLD), "unpassed in git", "Unpassed")]
 #[case::pod_lacks_the_values(NEW, Some(OLD), "", "Failed")]
 #[case::no_pod_yet(NEW, None, "", "Wait")]
 #[case::no_pod_in_time(NEW, None, "out of time", "Failed")]
@@ -226,7 +227,8 @@ fn a_deploy_is_judged_by_the_template_and_the_pods(
         before: &workload(OLD),
         values: &containers(&[("app", NEW)]),
         keeps_pods: setting != "not held",
-        had_unfinished_run: setting == "unfinished run",
+        unpassed: &containers(&[("app", "requests.cpu=5m")]),
+        in_git: &containers(&[("app", if setting == "unpassed in git" { "requests.cpu=5m" } else { NEW })]),
         is_named: setting == "named",
         allow_unhealthy: setting == "allow unhealthy",
     };
