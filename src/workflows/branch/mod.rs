@@ -26,6 +26,7 @@
 mod deployed;
 mod hold;
 pub(crate) mod merge;
+mod merged;
 pub(crate) mod reader;
 pub(crate) mod rollout;
 pub(crate) mod runs;

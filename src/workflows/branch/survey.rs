@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures::FutureExt as _;
-
 use super::deployed::{Deployed, Problem};
 use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
@@ -126,7 +124,7 @@ impl Survey {
             let reading = self.read_source(reader, workload).await;
             readings.extend(self.unless_passed(workload, reading)?.map(|reading| (workload, reading)));
         }
-        Box::pin(self.read_undone(session, reader, &mut readings)).await?;
+        Box::pin(self.read_merged(session, reader, &mut readings)).await?;
 
         let mut sources = Vec::new();
         for (workload, FullReading { reading, .. }) in &mut readings {
@@ -156,36 +154,12 @@ impl Survey {
         }
     }
 
-    /// A branch that merges nothing may be meant as an undo, so the sources of rolled-back workloads are rendered too.
-    async fn read_undone(
-        &self,
-        session: &Session,
-        reader: &BranchReader,
-        readings: &mut [(&WorkloadRef, FullReading)],
-    ) -> CommandResult<()> {
-        let merged = readings.iter_mut().filter(|(_, full)| {
-            matches!(&full.reading, Reading::Untouched(deployed) if matches!(deployed.checkout, Checkout::Merged { .. }))
-        });
-        let merged = merged.collect::<Vec<_>>();
-        session.start_namespace_informers(merged.iter().map(|(workload, _)| *workload));
-        let found =
-            read_concurrently(merged.iter().map(|(workload, _)| WorkloadState::find(session, workload).map(Ok)))
-                .await?;
-
-        for ((workload, full), present) in merged.into_iter().zip(found) {
-            let present = present.inspect_err(|error| warn_unchecked(workload, error));
-            if present.is_ok_and(|present| present.standing.restored.is_some())
-                && let Some(read @ Reading::Read(_)) =
-                    self.unless_passed(workload, Box::pin(reader.read(workload, true)).await)?
-            {
-                full.reading = read;
-            }
-        }
-        Ok(())
-    }
-
     /// Before the deploy of `adopt -f`, a failed read is only named.
-    fn unless_passed<T>(&self, workload: &WorkloadRef, result: CommandResult<T>) -> CommandResult<Option<T>> {
+    pub(super) fn unless_passed<T>(
+        &self,
+        workload: &WorkloadRef,
+        result: CommandResult<T>,
+    ) -> CommandResult<Option<T>> {
         match result {
             Err(error) if self.gate == Gate::Deploy && !matches!(error.kind, ErrorKind::Stopped(_)) => {
                 warn_unchecked(workload, &error);
@@ -425,7 +399,7 @@ fn needs_cluster(source: &BranchSource) -> bool {
     source.values.has_changes() || matches!(source.values.checkout, Checkout::Merged { .. })
 }
 
-fn warn_unchecked(workload: &WorkloadRef, failure: &CommandError) {
+pub(super) fn warn_unchecked(workload: &WorkloadRef, failure: &CommandError) {
     warn(&[format!("{workload} is not checked: {:#}", failure.error)]);
 }
 

@@ -105,3 +105,30 @@ async fn an_undo_needs_neither_unrelated_commits_nor_a_reachable_remote() {
     team.tree.git(&["remote", "set-url", "origin", "../missing.git"]);
     assert!(words(&team.kapr("commit -n shop --yes", 0)).contains("only as of the last fetch"));
 }
+
+/// `web` has 50m on the deployed branch, and 100m in its template.
+async fn merged_before_the_deploy(rollout_flags: &str, code: i32) -> Team {
+    let team = Team::start().await;
+    team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=50m --yes {rollout_flags}"), code);
+    team.tree.put("web.yaml", &team.tree.text("web.yaml").replace("cpu: 100m", "cpu: 50m"));
+    push_all(&team);
+    team
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn validated_values_that_are_merged_and_not_deployed_get_a_hold() {
+    let team = merged_before_the_deploy(PACE, 0).await;
+    // Only a hold waits for the manifest.
+    team.kapr("adopt -n shop --from git --hold-timeout=1s --yes -- true", 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn merged_values_of_a_run_that_has_not_passed_are_no_success() {
+    let team = merged_before_the_deploy("--steps=1,100% --pause=manual --min-ready=0s", 9).await;
+    team.kapr("adopt -n shop --from git --yes -- true", 7);
+
+    team.kapr("abort deployment/web -n shop --yes", 0);
+    team.recommend(&[("web", "50m")]);
+    let output = team.kapr("adopt -f ../shop.yaml --yes -- true", 8);
+    assert!(output.contains("whose run has not passed"), "{output}");
+}

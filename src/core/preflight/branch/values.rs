@@ -96,6 +96,15 @@ impl BranchValues {
         lowered(&self.proposed, [&self.head]).settings().filter(|setting| !is_rejected(setting)).collect()
     }
 
+    /// Compares those of `values` that are already merged with the template, because the merge base has them too.
+    pub(crate) fn count_as_changed(&mut self, values: &ContainerResources, template: &ContainerResources) {
+        for value in values.settings().filter(|value| self.head.has(value) && self.deployed.has(value)) {
+            if let Some(base) = self.base.get_mut(&value.slot.container) {
+                base.set(value.slot.key, template.amount(&value.slot));
+            }
+        }
+    }
+
     /// The slots that differ between the merge base and HEAD.
     pub(crate) fn changed_slots(&self) -> BTreeSet<Slot> {
         let slots = self.base.settings().chain(self.head.settings()).map(|setting| setting.slot);
