@@ -1,8 +1,8 @@
 //! Records a command's terminal output as an animated SVG:
 //!
-//!     cargo run --example record_svg -- docs/run.svg 80 26 total kubectl-kapr demo --scenario recommend
+//!     cargo run --example record_svg -- docs/run.svg 80 26 'memory requests' kubectl-kapr demo --scenario recommend
 //!
-//! The README's animation is recorded this way. It starts at the first screen that has the given text, here `total`.
+//! The README's animation is recorded this way. It starts at the first screen that has the given text.
 
 use std::error::Error;
 use std::fmt::Write as _;
