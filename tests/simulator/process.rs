@@ -226,6 +226,11 @@ impl Environment for Simulated {
         if name == "KUBECONFIG" { Some(KUBECONFIG.into()) } else { self.launch.variables.get(name).map(Into::into) }
     }
 
+    /// That of the tests is kapr's own repository.
+    fn working_directory(&self) -> Option<PathBuf> {
+        None
+    }
+
     fn home(&self) -> Option<PathBuf> {
         None
     }

@@ -46,6 +46,8 @@ pub trait Environment: Clock {
     fn is_terminal(&self, stream: Stream) -> bool;
     fn variable(&self, name: &str) -> Option<OsString>;
     fn home(&self) -> Option<PathBuf>;
+    /// Where the checkout is looked for without `--repo`.
+    fn working_directory(&self) -> Option<PathBuf>;
     /// A new identity for leases and records.
     fn identity(&self) -> ProcessIdentity;
     /// The numbers of the termination signals from now on. Before the first call, a signal ends the process. After it,

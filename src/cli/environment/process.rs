@@ -49,6 +49,10 @@ impl Environment for ProcessEnvironment {
         std::env::var_os(name)
     }
 
+    fn working_directory(&self) -> Option<PathBuf> {
+        Some(".".into())
+    }
+
     fn home(&self) -> Option<PathBuf> {
         let like_kubectl = if cfg!(windows) { super::windows_home::find(|name| self.variable(name)) } else { None };
         like_kubectl.or_else(std::env::home_dir)

@@ -38,6 +38,7 @@ use std::collections::BTreeMap;
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::Survey;
 use crate::cli::args::git::GitArgs;
+use crate::cli::environment;
 use crate::cli::session::Session;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
@@ -52,7 +53,8 @@ const MAX_NAMES: usize = 3;
 
 impl GitArgs {
     pub(crate) async fn open(&self, session: &Session) -> CommandResult<(Git, BranchReader)> {
-        let directory = self.repo.clone().unwrap_or_else(|| ".".into());
+        let directory = self.repo.clone().or_else(|| environment::current().working_directory());
+        let directory = directory.ok_or_else(|| CommandError::usage("there is no working directory: pass --repo"))?;
         let git = Git::open(&directory).await.map_err(|error| {
             CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
         })?;
