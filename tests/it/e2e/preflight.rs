@@ -143,7 +143,8 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
     let flags = ["--set=app=requests.cpu=25m", "--steps=100%", "--pause=0s", "--min-ready=0s", "--resize-timeout=5s"];
     let output = ns.kapr(&[&["rollout", "statefulset/web", "--yes"], &flags[..]].concat()).expect(8);
     assert!(output.stderr.contains("web-2"), "{}", output.stderr);
-    assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
+    // A raise reaches that pod too.
+    assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 3);
 }
 
 /// The 1.38 scheduler preempts pods without a PDB first, and violates a PDB if that is not enough.
