@@ -95,7 +95,9 @@ class Pods:
         app = metadata["labels"]["app"]
         nodes = self.ready.setdefault(app, {})
         conditions = {one["type"]: one["status"] for one in pod["status"].get("conditions", [])}
-        if conditions.get("Ready") == "True" and change != "DELETED" and "deletionTimestamp" not in metadata:
+        # A simulated node can report a pod as ready before it is scheduled.
+        is_ready = conditions.get("Ready") == "True" and "nodeName" in pod["spec"]
+        if is_ready and change != "DELETED" and "deletionTimestamp" not in metadata:
             nodes[metadata["uid"]] = pod["spec"]["nodeName"]
         elif nodes.pop(metadata["uid"], None) and not nodes:
             self.down.add(app)
