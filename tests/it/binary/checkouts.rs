@@ -110,8 +110,7 @@ async fn an_undo_needs_neither_unrelated_commits_nor_a_reachable_remote() {
 async fn merged_before_the_deploy(rollout_flags: &str, code: i32) -> Team {
     let team = Team::start().await;
     team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=50m --yes {rollout_flags}"), code);
-    team.tree.put("web.yaml", &team.tree.text("web.yaml").replace("cpu: 100m", "cpu: 50m"));
-    push_all(&team);
+    edit(&team, "cpu: 100m", "cpu: 50m");
     team
 }
 

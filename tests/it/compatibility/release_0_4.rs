@@ -1,13 +1,9 @@
 //! Reads what version 0.4.0 has written on its sandbox: a record, a recommendation file and commit messages.
 
-use std::collections::BTreeMap;
-
-use kapr::core::record::journal::{Append, CompactedHistory, Record};
 use kapr::core::record::lease::LeaseHolder;
 use kapr::core::status::history::history_entries;
-use serde_json::Value;
 
-use super::records::round_trip;
+use super::records::read;
 use crate::binary::gitops::Shop;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.4.0");
@@ -18,9 +14,7 @@ fn fixture(name: &str) -> String {
 
 #[test]
 fn a_record_with_a_failed_trial_and_an_adopted_analysis_is_read_completely() {
-    let mut data = serde_json::from_str::<BTreeMap<String, Value>>(&fixture("record.json")).unwrap();
-    let compacted = round_trip::<CompactedHistory>(&data.remove("folded").unwrap());
-    let record = Record::replay(compacted, data.values().map(round_trip::<Append>).collect::<Vec<_>>()).unwrap();
+    let record = read(&fixture("record.json"));
     let runs = history_entries(&record, &LeaseHolder::Vacant, jiff::Timestamp::UNIX_EPOCH);
     assert_eq!(runs.iter().map(|run| run.state).collect::<Vec<_>>(), ["RolledBack", "Persisted"]);
     assert_eq!(record.compacted.denied.len(), 1);
