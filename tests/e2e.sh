@@ -200,5 +200,6 @@ track "${last[@]}" &
 children=($!)
 set +m
 wait "${children[0]}" || failed=1
-grep -qE 'Starting [1-9]' "$folder"/*.log || { echo "tests/e2e.sh: no test ran" >&2; failed=1; }
+# The part `drain` does not use nextest.
+[ "${parts[*]}" = drain ] || grep -qE 'Starting [1-9]' "$folder"/*.log || { echo "tests/e2e.sh: no test ran" >&2; failed=1; }
 exit $failed
