@@ -201,7 +201,7 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
     let header_lines = vec![if present.standing.validated.is_empty() {
         format!("{workload}: restored by the rollback of run {number}")
     } else {
-        format!("{workload}: revision {revision}, validated in run {number}, started by {} at {at}", run.by)
+        format!("{workload}: revision {revision}, validated at {at} in run {number}, started by {}", run.by)
     }];
     Ok(ExportItem { recommendation, recommender_options: None, header_lines, template: None })
 }
