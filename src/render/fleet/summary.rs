@@ -11,7 +11,7 @@ use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_t
 use crate::core::base::exit::Exit;
 use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Purpose;
-use crate::core::model::suggestion::{Suggestion, Verb, command, follow_up};
+use crate::core::model::suggestion::{Suggestion, Verb, command};
 use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
@@ -311,18 +311,20 @@ fn take_out_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> Vec<Strin
     lines
 }
 
-/// One `status --verify` for each context in which lowered values are kept.
+/// The follow-up checks of the runs, as one command for each context and Prometheus.
 fn follow_up_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> Vec<String> {
-    let mut namespaces = BTreeMap::<Option<&str>, BTreeSet<&str>>::new();
-    for FleetItem { member, outcome } in &totals.items {
-        if member.is_cut && !member.restores && outcome.checks.is_some() && outcome.is_success() {
-            namespaces.entry(member.context.as_deref()).or_default().insert(&member.workload.namespace);
+    let mut namespaces = BTreeMap::<_, BTreeSet<&str>>::new();
+    for FleetItem { member, outcome } in totals.items.iter().filter(|item| item.outcome.is_success()) {
+        if let Some(check_flags) = &outcome.follow_up_flags {
+            namespaces.entry((member.context.as_deref(), check_flags)).or_default().insert(&member.workload.namespace);
         }
     }
-    let lines = namespaces.into_iter().map(|(context, namespaces)| {
+
+    let lines = namespaces.into_iter().map(|((context, check_flags), namespaces)| {
+        let check = Suggestion::kapr("status").with_flags(check_flags);
         let check = match namespaces.first() {
-            Some(only) if namespaces.len() == 1 => follow_up().in_namespace(only),
-            _ => follow_up().with_flags(" -A"),
+            Some(only) if namespaces.len() == 1 => check.in_namespace(only),
+            _ => check.with_flags(" -A"),
         };
         flags.for_member(context).show(check)
     });

@@ -89,7 +89,7 @@ pub(super) fn await_room(workloads: &mut [Surveyed<'_>], is_in_order: bool) {
 
 enum SurveyResult {
     Pending { frees_room: bool },
-    NothingToDo(WorkloadOutcome),
+    NothingToDo(Box<WorkloadOutcome>),
     NotFound(CommandError),
 }
 
@@ -111,7 +111,7 @@ pub(super) async fn survey<'a>(
         let frees_room = matches!(result, Ok(SurveyResult::Pending { frees_room: true }));
         let (outcome, error) = match result {
             Ok(SurveyResult::Pending { .. }) => (None, None),
-            Ok(SurveyResult::NothingToDo(outcome)) => (Some(outcome), None),
+            Ok(SurveyResult::NothingToDo(outcome)) => (Some(*outcome), None),
             Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
             Err(error) if error.is_failure() || matches!(error.kind, ErrorKind::Stopped(_)) => {
                 (Some(not_tried(&error)), Some(error))
@@ -176,21 +176,21 @@ async fn survey_rollout(
     if let Some(reason) = report.idle_reason(spec).filter(|_| args.selects_by_file()) {
         member.doubt = Some("no pod could validate the values");
         let unready = report.safety.unready.as_ref().filter(|_| !session.is_read_only);
-        return Ok(SurveyResult::NothingToDo(
+        return Ok(SurveyResult::NothingToDo(Box::new(
             unready.map_or_else(|| WorkloadOutcome::new(Outcome::NothingToDo, reason), unhealthy),
-        ));
+        )));
     }
     match report.errors(spec).into_iter().min_by_key(PreflightError::is_lack_of_room) {
         Some(first) => Err(first.into()),
         None if report.has_work(spec) => Ok(SurveyResult::Pending { frees_room: report.frees_room(spec) }),
-        None => Ok(SurveyResult::NothingToDo(match &report.safety.unready {
+        None => Ok(SurveyResult::NothingToDo(Box::new(match &report.safety.unready {
             // A plan only tells whether there is something to change.
             Some(problem) if !session.is_read_only => unhealthy(problem),
             _ => {
                 let note = args.early_deploy_note(spec, &report);
                 WorkloadOutcome::new(Outcome::Unchanged, note.unwrap_or_default())
             }
-        })),
+        }))),
     }
 }
 
@@ -212,7 +212,7 @@ async fn survey_control(
     let SelectedRun { run, warnings, .. } =
         match request.select_run(session, selected, (&workload, &record), &|_| {}).await? {
             Ok(selected) => selected,
-            Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
+            Err(reason) => return Ok(SurveyResult::NothingToDo(Box::new(nothing_to_do(&reason)))),
         };
     if request.action == ControlAction::RollBack && !request.args.yes {
         // These belong before the prompt too.

@@ -1,6 +1,7 @@
 //! Fleet commands against the sandbox.
 
 mod plan;
+mod summary;
 mod waves;
 
 use std::fmt::Write as _;

@@ -324,6 +324,8 @@ pub(crate) struct WorkloadOutcome {
     pub reason: String,
     /// The run's first suggested command.
     pub next: Option<Suggestion>,
+    /// The flags of the follow-up check, if the run suggests one.
+    pub follow_up_flags: Option<String>,
     /// The step of an undo that no command takes.
     pub remaining_edit: Option<String>,
     /// The custom resource that controls the workload, as `Kind name`.
@@ -362,6 +364,7 @@ impl WorkloadOutcome {
             outcome,
             reason: reason.into(),
             next: None,
+            follow_up_flags: None,
             remaining_edit: None,
             owner: None,
             run: None,
@@ -417,6 +420,7 @@ impl WorkloadOutcome {
             outcome: result.outcome.clone(),
             reason,
             next: result.next.first().cloned(),
+            follow_up_flags: result.next.iter().find(|next| next.is_follow_up()).map(|check| check.flags.clone()),
             remaining_edit: result.remaining_edit.clone(),
             owner: result.owner.clone(),
             run: Some(result.run),
