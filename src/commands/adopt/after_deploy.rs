@@ -13,14 +13,13 @@ use super::{AdoptArgs, PREFLIGHT_CONCURRENCY};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
-use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::model::resources::{ContainerResources, Setting, format_values};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::rollout::final_check::Live;
 use crate::core::rollout::final_check::deploy::{AfterDeploy, Expectation};
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
-use crate::engine::adopt::preflight::AtStake;
 use crate::engine::final_check::read_live;
 use crate::error::CommandResult;
 use crate::render::rollout::wording::changes;
@@ -39,7 +38,7 @@ pub(super) struct Expected<'a> {
     keeps_pods: bool,
     /// No hold has waited for its manifest, which must bring the values.
     awaits_manifest: bool,
-    unpassed: ContainerResources,
+    unpassed: Vec<Setting>,
     in_git: ContainerResources,
 }
 
@@ -76,14 +75,14 @@ impl<'a> Expected<'a> {
             values,
             keeps_pods: true,
             awaits_manifest: false,
-            unpassed: ContainerResources::new(),
+            unpassed: Vec::new(),
             in_git: ContainerResources::new(),
         }
     }
 
-    pub(super) fn left_out(session: &'a Session, label: &str, at_stake: &AtStake) -> Self {
-        let expected = Self::new(session, label, &at_stake.workload, &at_stake.values).not_held();
-        Self { unpassed: at_stake.unpassed.clone(), in_git: at_stake.in_git.clone(), ..expected }
+    /// The deploy fails if the template gets one of `unpassed`, or if a later sync would bring one from `in_git`.
+    pub(super) fn without(self, unpassed: Vec<Setting>, in_git: ContainerResources) -> Self {
+        Self { unpassed, in_git, ..self }
     }
 
     /// It is judged at whatever values the deploy brings, which may be a fix.

@@ -15,6 +15,7 @@ use futures::stream::{StreamExt as _, iter};
 use super::after_deploy::Expected;
 use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_held};
 use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
+use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -43,9 +44,7 @@ impl<'a> Checked<'a> {
     /// Prints the warnings of a workload that has passed, and keeps it as a target unless its template has the values.
     fn add(&mut self, args: &AdoptArgs, target: AdoptTarget<'a>) -> CommandResult<()> {
         let session = target.session;
-        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
-        self.expected.push(Expected::new(session, &target.label, workload, &validated.values));
-
+        let Adoptable { workload, warnings, .. } = &target.adoptable;
         let name = workload.reference.to_string();
         let warnings = warnings
             .iter()
@@ -76,16 +75,8 @@ async fn check_one(
     how: Selected,
 ) -> Result<AdoptionCheck, PreflightFailure> {
     let preflight = snapshot.session.preflight();
-    let mut check =
-        Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
-    if let AdoptionCheck::LeftOut { at_stake: Some(at_stake), .. } = &mut check
-        && !at_stake.unpassed.is_empty()
-        && args.waits_for_manifest()
-    {
-        at_stake.in_git = Box::pin(snapshot.values_at_head(&args.git, workload)).await.unwrap_or_default();
-    }
-
-    let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
+    let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
+    let AdoptionCheck::Ready { adoptable, .. } = &check else { return Ok(check) };
     let cuts = &adoptable.validated.unmerged_cuts;
     if cuts.is_empty() || !args.waits_for_manifest() {
         return Ok(check);
@@ -94,6 +85,32 @@ async fn check_one(
     let Some(in_git) = Box::pin(snapshot.values_at_head(&args.git, workload)).await else { return Ok(check) };
     let lacking = cuts.settings().filter(|cut| !in_git.gives(cut)).collect();
     Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
+}
+
+/// The checkout's values for a workload that has unpassed values, and no hold that waits for the sync. Otherwise empty.
+async fn values_to_sync(
+    args: &AdoptArgs,
+    snapshot: &Snapshot,
+    workload: &WorkloadRef,
+    check: &AdoptionCheck,
+) -> ContainerResources {
+    let is_exposed = match check {
+        AdoptionCheck::Ready { adoptable, unpassed } => !unpassed.is_empty() && adoptable.is_in_template(),
+        AdoptionCheck::LeftOut { at_stake, .. } => at_stake.as_ref().is_some_and(|one| !one.unpassed.is_empty()),
+        AdoptionCheck::Restarted { .. } | AdoptionCheck::StillHeld => false,
+    };
+    if !is_exposed || !args.waits_for_manifest() {
+        return ContainerResources::new();
+    }
+
+    Box::pin(snapshot.values_at_head(&args.git, workload)).await.unwrap_or_default()
+}
+
+struct CheckedWorkload<'a> {
+    session: &'a Session,
+    reference: WorkloadRef,
+    check: AdoptionCheck,
+    in_git: ContainerResources,
 }
 
 pub(super) async fn check_all<'a>(
@@ -121,21 +138,27 @@ pub(super) async fn check_all<'a>(
             }
             result => result?,
         };
-        Ok((session, reference, checked))
+        let in_git = values_to_sync(args, &snapshot, &reference, &checked).await;
+        Ok(CheckedWorkload { session, reference, check: checked, in_git })
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let mut checked = Checked::default();
-    while let Some((session, reference, check)) = checks.next().await.transpose()? {
+    while let Some(CheckedWorkload { session, reference, check, in_git }) = checks.next().await.transpose()? {
         progress::advance();
         let label = label(args, session, &reference);
         match check {
-            AdoptionCheck::Ready(adoptable) => {
+            AdoptionCheck::Ready { adoptable, unpassed } => {
+                let expected = Expected::new(session, &label, &adoptable.workload, &adoptable.validated.values);
+                checked.expected.push(expected.without(unpassed, in_git));
                 checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
             }
             AdoptionCheck::LeftOut { reason, lacks_values, at_stake } => {
                 warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
                 checked.has_skipped |= lacks_values;
-                checked.expected.extend(at_stake.map(|at_stake| Expected::left_out(session, &label, &at_stake)));
+                if let Some(at_stake) = at_stake {
+                    let expected = Expected::new(session, &label, &at_stake.workload, &at_stake.values);
+                    checked.expected.push(expected.not_held().without(at_stake.unpassed, in_git));
+                }
             }
             AdoptionCheck::Restarted { reason, workload, values } => {
                 warn_left_out(args, session, &reason, &label);

@@ -7,12 +7,12 @@ use crate::cluster::gitops::installed_release;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, Setting};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::next_pod::TemplateChange;
-use crate::core::record::journal::{Record, Run};
+use crate::core::record::journal::Run;
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::Adoptable;
@@ -37,22 +37,20 @@ pub struct AtStake {
     /// The values that stand.
     pub values: ContainerResources,
     /// See `Standing::unpassed`.
-    pub unpassed: ContainerResources,
-    /// What the checkout renders, if that was read.
-    pub in_git: ContainerResources,
+    pub unpassed: Vec<Setting>,
 }
 
 impl AtStake {
-    fn of(workload: &WorkloadView, record: &Record, standing: &Standing) -> Option<Box<Self>> {
-        let values = standing.values();
-        let unpassed = standing.unpassed(record, &workload.template);
-        (!unpassed.is_empty() || !values.is_empty())
-            .then(|| Box::new(Self { workload: workload.clone(), values, unpassed, in_git: ContainerResources::new() }))
+    pub(crate) fn of(workload: WorkloadView, values: ContainerResources, unpassed: Vec<Setting>) -> Option<Box<Self>> {
+        (!unpassed.is_empty() || !values.is_empty()).then(|| Box::new(Self { workload, values, unpassed }))
     }
 }
 
 pub enum AdoptionCheck {
-    Ready(Box<Adoptable>),
+    Ready {
+        adoptable: Box<Adoptable>,
+        unpassed: Vec<Setting>,
+    },
     /// It is not held, and need not be. `lacks_values` is set if its template lacks values that stand.
     LeftOut {
         reason: Option<String>,
@@ -90,9 +88,10 @@ impl PreflightRunner<'_> {
         let standing = standing.without(left_out).for_template(&workload.template);
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
         let is_still_held = record.active().is_some_and(Run::may_hold_workload);
-        let at_stake = AtStake::of(&workload, &record, &standing);
+        let unpassed = standing.unpassed(&record, &workload.template);
         if !has_values && !is_named && !is_still_held {
             let reason = standing.last_lapse().map(ToString::to_string);
+            let at_stake = AtStake::of(workload, standing.values(), unpassed);
             return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false, at_stake });
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
@@ -131,9 +130,10 @@ impl PreflightRunner<'_> {
             }
             Err(PreflightFailure::Refused(error)) if is_optional => {
                 let lacks_values = lacks_values || options.verify_startup.is_some();
+                let at_stake = AtStake::of(workload, standing.values(), unpassed);
                 Ok(AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values, at_stake })
             }
-            result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
+            result => result.map(|adoptable| AdoptionCheck::Ready { adoptable: Box::new(adoptable), unpassed }),
         }
     }
 

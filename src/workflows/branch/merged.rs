@@ -9,7 +9,6 @@ use super::reader::owners::FullReading;
 use super::reader::{BranchReader, Reading};
 use super::survey::{Survey, warn_unchecked};
 use crate::cli::session::{Session, read_concurrently};
-use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::review::Gate;
@@ -56,20 +55,18 @@ impl Survey {
     ) -> CommandResult<Option<Reading>> {
         let WorkloadState { reference, workload: Some(live), record, standing, .. } = present else { return Ok(None) };
         let may_be_undo = is_merged(deployed) && standing.restored.is_some();
-        let undeployed = if self.may_await_deploy(reader, deployed) {
-            [standing.missing_from(&live.template), standing.unpassed(record, &live.template)]
-        } else {
-            Default::default()
-        };
-        if !may_be_undo && undeployed.iter().all(ContainerResources::is_empty) {
+        let mut undeployed = Vec::new();
+        if self.may_await_deploy(reader, deployed) {
+            undeployed.extend(standing.missing_from(&live.template).settings());
+            undeployed.extend(standing.unpassed(record, &live.template));
+        }
+        if !may_be_undo && undeployed.is_empty() {
             return Ok(None);
         }
 
         let reading = self.unless_passed(reference, Box::pin(reader.read(reference, true)).await)?;
         let Some(Reading::Read(mut source)) = reading else { return Ok(None) };
-        for values in &undeployed {
-            source.values.count_as_changed(values, &live.template);
-        }
+        source.values.count_as_changed(&undeployed, &live.template);
         Ok((may_be_undo || source.values.has_changes()).then_some(Reading::Read(source)))
     }
 }

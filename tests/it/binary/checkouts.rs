@@ -131,3 +131,26 @@ async fn merged_values_of_a_run_that_has_not_passed_are_no_success() {
     let output = team.kapr("adopt -f ../shop.yaml --yes -- true", 8);
     assert!(output.contains("whose run has not passed"), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_run_does_not_hide_a_merged_cut_that_was_rolled_back() {
+    let team = merged_before_the_deploy(PACE, 0).await;
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+    team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=200m --yes {PACE}"), 0);
+    team.kapr("adopt -n shop --from git --yes -- true", 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_adoption_does_not_hide_a_merged_cut_that_was_rolled_back() {
+    let team = Team::start().await;
+    team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=80m --persist=adopt --yes {PACE}"), 0);
+    team.kapr(
+        "rollout deployment/web -n shop --requests=cpu=50m --steps=1,100% --pause=manual --min-ready=0s --yes",
+        9,
+    );
+    edit(&team, "cpu: 100m", "cpu: 50m");
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+
+    let output = team.kapr("adopt deployment/web -n shop --yes -- true", 8);
+    assert!(output.contains("whose run has not passed"), "{output}");
+}

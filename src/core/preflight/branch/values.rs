@@ -96,9 +96,10 @@ impl BranchValues {
         lowered(&self.proposed, [&self.head]).settings().filter(|setting| !is_rejected(setting)).collect()
     }
 
-    /// Compares those of `values` that are already merged with the template, because the merge base has them too.
-    pub(crate) fn count_as_changed(&mut self, values: &ContainerResources, template: &ContainerResources) {
-        for value in values.settings().filter(|value| self.head.has(value) && self.deployed.has(value)) {
+    /// Treats those of `values` that are merged as changes of the branch, so that the review judges them. The merge
+    /// base has them too, so it gets the amounts of the live template in their place.
+    pub(crate) fn count_as_changed(&mut self, values: &[Setting], template: &ContainerResources) {
+        for value in values.iter().filter(|value| self.head.has(value) && self.deployed.has(value)) {
             if let Some(base) = self.base.get_mut(&value.slot.container) {
                 base.set(value.slot.key, template.amount(&value.slot));
             }

@@ -43,15 +43,28 @@ pub(crate) enum ProposalVerdict {
 }
 
 impl Standing {
-    /// The values of the last run that no deploy should bring: all while it is unfinished, and its cuts once it has
-    /// ended without a pass. A raise that fails in place may well suit new pods.
-    pub(crate) fn unpassed(&self, record: &Record, template: &ContainerResources) -> ContainerResources {
-        let Some(run) = record.run.as_ref().filter(|run| !run.is_validated()) else { return ContainerResources::new() };
-        let target = &run.started.target;
-        let values = if run.is_ended() { lowered(target, [template]) } else { target.clone() };
+    /// The values that no deploy should bring: all of an unfinished run, and the cuts of each run that has ended without
+    /// a pass, unless a later one has validated them. A raise that fails in place may well suit new pods.
+    pub(crate) fn unpassed(&self, record: &Record, template: &ContainerResources) -> Vec<Setting> {
+        let mut values = Vec::new();
+        for run in record.all_runs() {
+            let target = &run.started.target;
+            if run.is_validated() {
+                values.retain(|value| !target.has(value));
+            } else {
+                values.extend(lowered(target, [template]).settings());
+            }
+        }
+
+        match record.active() {
+            Some(run) if run.is_validated() => values.retain(|value| !run.started.target.has(value)),
+            Some(run) => values.extend(run.started.target.settings()),
+            None => {}
+        }
 
         let standing = self.values();
-        values.settings().filter(|value| !standing.has(value) && !template.gives(value)).collect()
+        values.retain(|value| !standing.has(value) && !template.gives(value));
+        values
     }
 
     /// The verdict on `values` as a whole: a value that has failed together with others may pass without them.

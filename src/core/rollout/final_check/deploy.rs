@@ -1,7 +1,7 @@
 //! Whether the deploy command of `adopt` has succeeded for a workload.
 
 use super::Live;
-use crate::core::model::resources::{ContainerResources, restrict_to_keys};
+use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::Record;
@@ -13,7 +13,7 @@ pub(crate) struct Expectation<'a> {
     /// No restart was announced, so other values are a failure.
     pub keeps_pods: bool,
     /// See `Standing::unpassed`.
-    pub unpassed: &'a ContainerResources,
+    pub unpassed: &'a [Setting],
     /// What the checkout renders. A sync may bring that after the command has ended.
     pub in_git: &'a ContainerResources,
     pub is_named: bool,
@@ -38,8 +38,8 @@ impl Expectation<'_> {
     pub(crate) fn judge(&self, live: Live<'_>, record: &Record, has_time: bool) -> AfterDeploy {
         let Self { before, values, allow_unhealthy, .. } = *self;
         let template = &live.workload.template;
-        let brought = self.unpassed.settings().filter(|value| template.gives(value) || self.in_git.gives(value));
-        let brought: ContainerResources = brought.collect();
+        let brought = self.unpassed.iter().filter(|value| template.gives(value) || self.in_git.gives(value));
+        let brought: ContainerResources = brought.cloned().collect();
         if !brought.is_empty() {
             return AfterDeploy::Unpassed(brought);
         }

@@ -227,7 +227,7 @@ fn a_deploy_is_judged_by_the_template_and_the_pods(
         before: &workload(OLD),
         values: &containers(&[("app", NEW)]),
         keeps_pods: setting != "not held",
-        unpassed: &containers(&[("app", "requests.cpu=5m")]),
+        unpassed: &containers(&[("app", "requests.cpu=5m")]).settings().collect::<Vec<_>>(),
         in_git: &containers(&[("app", if setting == "unpassed in git" { "requests.cpu=5m" } else { NEW })]),
         is_named: setting == "named",
         allow_unhealthy: setting == "allow unhealthy",
