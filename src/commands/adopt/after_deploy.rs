@@ -17,7 +17,7 @@ use crate::core::model::resources::{ContainerResources, Setting, format_values};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::rollout::final_check::Live;
-use crate::core::rollout::final_check::deploy::{AfterDeploy, Expectation};
+use crate::core::rollout::final_check::deploy::{AfterDeploy, Concern, Expectation};
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
 use crate::engine::final_check::read_live;
@@ -38,6 +38,7 @@ pub(super) struct Expected<'a> {
     keeps_pods: bool,
     /// No hold has waited for its manifest, which must bring the values.
     awaits_manifest: bool,
+    is_bystander: bool,
     unpassed: Vec<Setting>,
     in_git: ContainerResources,
 }
@@ -75,6 +76,7 @@ impl<'a> Expected<'a> {
             values,
             keeps_pods: true,
             awaits_manifest: false,
+            is_bystander: false,
             unpassed: Vec::new(),
             in_git: ContainerResources::new(),
         }
@@ -83,6 +85,21 @@ impl<'a> Expected<'a> {
     /// The deploy fails if the template gets one of `unpassed`, or if a later sync would bring one from `in_git`.
     pub(super) fn without(self, unpassed: Vec<Setting>, in_git: ContainerResources) -> Self {
         Self { unpassed, in_git, ..self }
+    }
+
+    /// See [`Concern::Bystander`].
+    pub(super) fn bystander(self, unpassed: Vec<Setting>) -> Self {
+        Self { is_bystander: true, unpassed, ..self }
+    }
+
+    const fn concern(&self, args: &AdoptArgs) -> Concern {
+        if self.is_bystander {
+            Concern::Bystander
+        } else if args.workload.is_empty() {
+            Concern::Selected
+        } else {
+            Concern::Named
+        }
     }
 
     /// It is judged at whatever values the deploy brings, which may be a fix.
@@ -125,14 +142,13 @@ impl<'a> Expected<'a> {
         let time_to_start = record.run.as_ref().map_or(Duration::ZERO, |run| run.started.policy.resize_timeout);
         let deadline = Instant::now() + time_to_start.min(args.hold_timeout);
 
-        let is_named = !args.workload.is_empty();
         let expectation = Expectation {
             before,
             values,
             keeps_pods: self.keeps_pods,
             unpassed: &self.unpassed,
             in_git: &self.in_git,
-            is_named,
+            concern: self.concern(args),
             allow_unhealthy: args.allow_unhealthy,
         };
 

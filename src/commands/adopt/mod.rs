@@ -158,13 +158,15 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let Selection { workloads: selected, waiting, not_held, has_earlier_hold } = select(args, &sessions).await?;
+    let Selection { workloads: selected, waiting, not_held, bystanders, has_earlier_hold } =
+        select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
     let mut checked =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
             .await?;
     let restarted = not_held.iter().map(|one| one.label.clone()).chain(checked.restarted.clone()).collect();
     checked.expected.extend(not_held);
+    checked.expected.extend(bystanders);
 
     let flags = shared_flags(&sessions);
     // The command runs even if no workload has to be held.

@@ -23,7 +23,7 @@ use crate::cli::ui::streams::warn;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::engine::adopt::preflight::Selected;
+use crate::engine::adopt::preflight::{AtStake, Selected};
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
 use crate::workflows::branch::{BranchReader, merge};
@@ -36,6 +36,8 @@ pub(super) struct Selection<'a> {
     pub waiting: Vec<String>,
     /// See [`merge::Merge::not_held`].
     pub not_held: Vec<Expected<'a>>,
+    /// See [`merge::Merge::bystanders`].
+    pub bystanders: Vec<Expected<'a>>,
     /// The hold of an earlier command may keep the merge from reaching a workload's pods.
     pub has_earlier_hold: bool,
 }
@@ -134,8 +136,27 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
                 .not_held
                 .push(Expected::new(session, &label(args, session, reference), &workload, values).not_held());
         }
+        selection.bystanders.extend(announce_bystanders(args, session, merge.bystanders));
     }
     Ok(selection)
+}
+
+/// Names those whose pods have values to lose, and returns what the deploy should leave of all.
+fn announce_bystanders<'a>(args: &AdoptArgs, session: &'a Session, all: Vec<AtStake>) -> Vec<Expected<'a>> {
+    let mut expected = Vec::new();
+    let mut resized = Vec::new();
+    for AtStake { workload, values, unpassed } in all {
+        let label = label(args, session, &workload.reference);
+        expected.push(Expected::new(session, &label, &workload, &values).bystander(unpassed));
+        if !values.is_empty() {
+            resized.push(label);
+        }
+    }
+
+    if !resized.is_empty() {
+        warn_left_out(args, session, "resized outside this branch", &resized.join(", "));
+    }
+    expected
 }
 
 async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {

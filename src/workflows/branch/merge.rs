@@ -3,17 +3,20 @@
 use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
+use super::survey::warn_unchecked;
 use super::{Survey, records_in};
 use crate::cli::args::git::GitArgs;
-use crate::cli::session::Session;
+use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
-use crate::core::record::journal::Run;
+use crate::core::record::journal::{Record, Run};
 use crate::core::review::{Action, Gate, Passage};
+use crate::engine::adopt::preflight::AtStake;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
 use crate::workflows::live_source::workloads_in;
+use crate::workflows::validated_values::WorkloadState;
 
 /// A merge that may go ahead.
 pub(crate) struct Merge {
@@ -24,6 +27,8 @@ pub(crate) struct Merge {
     pub waiting: Vec<String>,
     /// Without those of `to_hold`, whose preflight reports the hold.
     pub still_held: Vec<StillHeld>,
+    /// The branch changes none of their values, but the command may deploy what was merged earlier.
+    pub bystanders: Vec<AtStake>,
 }
 
 /// A workload whose hold an earlier command has not ended.
@@ -62,19 +67,44 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     let not_held = not_held.map(|(workload, review)| (workload.clone(), review.target.clone())).collect();
     let to_hold = held.map(|(workload, _)| workload.clone()).collect::<Vec<_>>();
 
-    let mut still_held = Box::pin(find_still_held(session, &survey)).await;
+    let mut records = records_in(session).await;
+    let mut still_held = find_still_held(&records, &survey);
     still_held.retain(|one| !to_hold.contains(&one.workload));
-    Ok(Merge { to_hold, not_held, waiting, still_held })
+
+    for (workload, _) in survey.reviews().filter(|(_, review)| !review.changes.is_empty()) {
+        records.remove(workload);
+    }
+    records.retain(|_, record| !record.active().is_some_and(Run::may_hold_workload));
+    let bystanders = Box::pin(find_at_stake(session, records)).await?;
+    Ok(Merge { to_hold, not_held, waiting, still_held, bystanders })
 }
 
-async fn find_still_held(session: &Session, survey: &Survey) -> Vec<StillHeld> {
+/// Those that have unpassed values, or values that only their pods have.
+async fn find_at_stake(session: &Session, records: BTreeMap<WorkloadRef, Record>) -> CommandResult<Vec<AtStake>> {
+    session.start_namespace_informers(records.keys());
+    let states = records.into_iter().map(|(reference, record)| async move {
+        let state = WorkloadState::read(session, &reference, record, false).await;
+        Ok(state.inspect_err(|error| warn_unchecked(&reference, error)).ok())
+    });
+
+    let mut found = Vec::new();
+    for state in read_concurrently(states).await?.into_iter().flatten() {
+        let WorkloadState { workload: Some(live), record, standing, .. } = state else { continue };
+        let unpassed = standing.unpassed(&record, &live.template);
+        let missing = standing.missing_from(&live.template);
+        found.extend(AtStake::of(live, missing, unpassed).map(|one| *one));
+    }
+    Ok(found)
+}
+
+fn find_still_held(records: &BTreeMap<WorkloadRef, Record>, survey: &Survey) -> Vec<StillHeld> {
     let is_ahead = survey.deployed.iter().any(|deployed| matches!(deployed.checkout, Checkout::Ahead { .. }));
 
     let mut still_held = Vec::new();
-    for (workload, record) in records_in(session).await {
+    for (workload, record) in records {
         if record.active().is_some_and(Run::may_hold_workload) {
-            let is_changed = survey.reviews().any(|(changed, _)| *changed == workload);
-            still_held.push(StillHeld { workload, concerns_merge: is_changed || !is_ahead });
+            let is_changed = survey.reviews().any(|(changed, _)| changed == workload);
+            still_held.push(StillHeld { workload: workload.clone(), concerns_merge: is_changed || !is_ahead });
         }
     }
     still_held

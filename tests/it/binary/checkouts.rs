@@ -154,3 +154,12 @@ async fn an_earlier_adoption_does_not_hide_a_merged_cut_that_was_rolled_back() {
     let output = team.kapr("adopt deployment/web -n shop --yes -- true", 8);
     assert!(output.contains("whose run has not passed"), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hotfix_that_the_deploy_could_overwrite_is_named() {
+    let team = merged_before_the_deploy(PACE, 0).await;
+    team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=200m --yes {PACE}"), 0);
+
+    let output = words(&team.kapr("adopt -n shop --from git --yes -- true", 0));
+    assert!(output.contains("replaces the pods (resized outside this branch): deployment/web"), "{output}");
+}

@@ -16,8 +16,18 @@ pub(crate) struct Expectation<'a> {
     pub unpassed: &'a [Setting],
     /// What the checkout renders. A sync may bring that after the command has ended.
     pub in_git: &'a ContainerResources,
-    pub is_named: bool,
+    pub concern: Concern,
     pub allow_unhealthy: bool,
+}
+
+/// How a workload has come into the command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Concern {
+    Named,
+    /// By a label, a file or the branch.
+    Selected,
+    /// It only shares the namespace, so it is judged only if the deploy changes its values.
+    Bystander,
 }
 
 #[derive(Debug)]
@@ -49,6 +59,10 @@ impl Expectation<'_> {
         }
 
         let is_changed = *template != before.template;
+        if !is_changed && self.concern == Concern::Bystander {
+            return AfterDeploy::Succeeded;
+        }
+
         let has_other_values = is_changed && !template.gives_all(values);
         let deployed = if has_other_values { restrict_to_keys(template, values) } else { values.clone() };
         if has_other_values && self.keeps_pods {
@@ -58,7 +72,7 @@ impl Expectation<'_> {
         let Some(problem) = live.after_deploy(record, &deployed, allow_unhealthy) else {
             return AfterDeploy::Succeeded;
         };
-        if !is_changed && !self.is_named {
+        if !is_changed && self.concern != Concern::Named {
             AfterDeploy::OldTrouble(problem)
         } else if has_time && live.may_recover(before, record, &deployed, allow_unhealthy) {
             AfterDeploy::Wait(problem)

@@ -216,6 +216,8 @@ fn a_raise_that_is_too_small_hides_no_kill_of_another_container(#[case] killed: 
 #[case::no_pod_in_time(NEW, None, "out of time", "Failed")]
 #[case::accepted_outage(NEW, None, "allow unhealthy", "Succeeded")]
 #[case::untouched(OLD, Some(OLD), "", "OldTrouble")]
+#[case::untouched_bystander(OLD, Some(OLD), "bystander", "Succeeded")]
+#[case::overwritten_bystander("requests.cpu=1", Some(NEW), "bystander", "OtherValues")]
 #[case::untouched_but_named(OLD, Some(OLD), "named", "Failed")]
 fn a_deploy_is_judged_by_the_template_and_the_pods(
     #[case] template: &str,
@@ -229,7 +231,11 @@ fn a_deploy_is_judged_by_the_template_and_the_pods(
         keeps_pods: setting != "not held",
         unpassed: &containers(&[("app", "requests.cpu=5m")]).settings().collect::<Vec<_>>(),
         in_git: &containers(&[("app", if setting == "unpassed in git" { "requests.cpu=5m" } else { NEW })]),
-        is_named: setting == "named",
+        concern: match setting {
+            "named" => deploy::Concern::Named,
+            "bystander" => deploy::Concern::Bystander,
+            _ => deploy::Concern::Selected,
+        },
         allow_unhealthy: setting == "allow unhealthy",
     };
     let after = WorkloadView { replicas: 1, ..workload(template) };
