@@ -77,7 +77,8 @@ impl BranchFacts<'_> {
             let values: ContainerResources = unproven.settings().filter(is_rejected).collect();
             if !values.is_empty() && rejection.kind != RejectionKind::Inconclusive {
                 let revision = rejection.run.revision.full().to_owned();
-                rejections.push(RejectedValues { revision, reason: rejection.to_string(), values });
+                let is_merged = !self.branch.has_own_commits && self.branch.deployed.gives_all(&values);
+                rejections.push(RejectedValues { revision, reason: rejection.to_string(), values, is_merged });
             }
         }
         rejections

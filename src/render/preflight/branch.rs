@@ -22,10 +22,12 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
                 let revision = rejection.revision.chars().take(SHORT_LENGTH).collect::<String>();
                 hint!["to try them again: ", command("allow", workload).operand(revision)]
             });
-            [hint!["to take them out of the branch: ", from_git("commit", &workload.namespace)]]
-                .into_iter()
-                .chain(allow)
-                .collect()
+            let take_out = if rejections.iter().all(|rejection| rejection.is_merged) {
+                hint!["to revert them in git: ", command("commit", workload)]
+            } else {
+                hint!["to take them out of the branch: ", from_git("commit", &workload.namespace)]
+            };
+            [take_out].into_iter().chain(allow).collect()
         }
         Objection::ReplacedUpstream { upstream, .. } => {
             let remote_and_branch = upstream.splitn(2, '/').map(shell_quote).collect::<Vec<_>>().join(" ");

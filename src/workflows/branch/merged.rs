@@ -67,6 +67,9 @@ impl Survey {
         let reading = self.unless_passed(reference, Box::pin(reader.read(reference, true)).await)?;
         let Some(Reading::Read(mut source)) = reading else { return Ok(None) };
         source.values.count_as_changed(&undeployed, &live.template);
+        if source.values.has_changes() {
+            source.values.add_drift(&live.template);
+        }
         Ok((may_be_undo || source.values.has_changes()).then_some(Reading::Read(source)))
     }
 }

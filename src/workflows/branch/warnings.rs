@@ -83,7 +83,7 @@ impl Survey {
                 && deployed.checkout.has_newer_upstream()
             {
                 warnings.push(format!("{} has commits that HEAD lacks; pull before the merge", upstream.name()));
-            } else if deployed.base == head {
+            } else if deployed.base == head && self.reviews().next().is_none() {
                 warnings.push(format!("HEAD is already part of {}: is this the right branch?", deployed.branch.name()));
             }
         }

@@ -163,3 +163,23 @@ async fn a_hotfix_that_the_deploy_could_overwrite_is_named() {
     let output = words(&team.kapr("adopt -n shop --from git --yes -- true", 0));
     assert!(output.contains("replaces the pods (resized outside this branch): deployment/web"), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_merged_value_is_announced_beside_the_validated_ones() {
+    let team = merged_before_the_deploy(PACE, 0).await;
+    edit(&team, "memory: 128Mi", "memory: 110Mi");
+
+    let plan = words(&team.kapr("plan -n shop --from git", 0));
+    assert!(plan.contains("requests.memory of container app") && !plan.contains("the right branch"), "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hint_for_a_merged_cut_that_was_rolled_back_reverts_it() {
+    let team = merged_before_the_deploy(PACE, 0).await;
+    team.kapr("rollback deployment/web -n shop --yes", 0);
+    let refusal = team.kapr("adopt -n shop --from git --yes -- true", 7);
+    assert!(refusal.contains("kapr commit deployment/web -n shop"), "{refusal}");
+
+    team.kapr("commit deployment/web -n shop --yes", 0);
+    assert!(team.has("web", "100m"));
+}

@@ -91,6 +91,8 @@ pub struct RejectedValues {
     pub revision: String,
     pub reason: String,
     pub values: ContainerResources,
+    /// The deployed branch has them, and HEAD has no commit to take them out of.
+    pub is_merged: bool,
 }
 
 impl Objection {

@@ -106,6 +106,15 @@ impl BranchValues {
         }
     }
 
+    /// Announces the values in which HEAD differs from the live template, and that count as no change. They get no
+    /// canary, because the deploy may override them, as `helm --set` does.
+    pub(crate) fn add_drift(&mut self, template: &ContainerResources) {
+        let drift = self.head.settings().filter(|value| self.base.has(value) && !template.gives(value));
+        for Setting { slot, .. } in drift {
+            self.other_changes.push(format!("{} of container {}", slot.key, slot.container).as_str().into());
+        }
+    }
+
     /// The slots that differ between the merge base and HEAD.
     pub(crate) fn changed_slots(&self) -> BTreeSet<Slot> {
         let slots = self.base.settings().chain(self.head.settings()).map(|setting| setting.slot);
