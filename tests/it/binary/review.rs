@@ -84,7 +84,10 @@ async fn proposed_values_need_a_branch_and_only_read_access() {
     let prompt = team.kapr("commit -f ../shop.yaml", 2);
     assert!(prompt.contains("+        resources: {requests: {cpu: 50m,"), "{prompt}");
     let next = team.kapr("commit -f ../shop.yaml --yes", 0);
-    assert!(next.contains("rollout -f ../shop.yaml --verify") && next.contains("adopt -f ../shop.yaml -- "), "{next}");
+    assert!(
+        next.contains("rollout -n shop --from git --verify") && next.contains("adopt -f ../shop.yaml -- "),
+        "{next}"
+    );
     let message = team.tree.git(&["log", "-1", "--format=%B"]);
     insta::assert_snapshot!(message.split("Kapr-UID").next().unwrap(), @r"
     Set resources of deployment/web in shop

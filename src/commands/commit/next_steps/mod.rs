@@ -1,9 +1,9 @@
 //! The next steps that `commit` prints: commands that deploy the commits without replacing pods. The push, merge or
 //! apply that changes a pod template must run while `adopt` holds the workload.
 //!
-//! On a review branch of workloads that Argo CD or Flux syncs, `commit` suggests `rollout --from git` and
-//! `adopt --from git`. That needs a merge base with the deployed branch, and no `--file`. Otherwise it repeats `-f`, or
-//! gives the values with `--set` if they came from standard input or a URL.
+//! On a review branch, `commit` suggests `rollout --from git`, because only the branch has a reviewer's edits. That
+//! needs a merge base with the deployed branch, and no `--file`. Otherwise it repeats `-f`, or gives the values with
+//! `--set` if they came from standard input or a URL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -145,11 +145,8 @@ impl Checkout {
         let mut bases = BTreeSet::new();
         for item in items {
             let DeployMethod::Sync(revisions) = &item.placement.deploy else {
-                // Without a file, only the branch has a reviewer's edits.
-                if self.files.is_some() || item.evidence.review.is_none() {
-                    return None;
-                }
-                bases.insert(self.default_branch.as_deref()?);
+                let is_for_review = item.evidence.review.is_some();
+                bases.insert(self.default_branch.as_deref().filter(|_| is_for_review)?);
                 continue;
             };
             for revision in revisions {
