@@ -66,8 +66,8 @@ pub struct AdoptArgs {
     pub selector: Option<String>,
     /// The workloads of these recommendations: a file, directory, URL or -
     ///
-    /// May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current checkout has
-    /// values that are not validated.
+    /// May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current checkout
+    /// proposes values that are not validated, on a branch or through `commit -f`.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath, conflicts_with = "selector")]
     pub filename: Vec<String>,
     /// Process the directory given with -f recursively
