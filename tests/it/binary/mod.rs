@@ -45,6 +45,7 @@ mod report;
 #[cfg(unix)]
 mod review;
 mod runtime_heaps;
+#[cfg(unix)]
 mod scale;
 mod secrets;
 mod signals;
