@@ -52,7 +52,8 @@ impl Standing {
             if run.is_validated() {
                 values.retain(|value| !target.has(value));
             } else {
-                values.extend(lowered(target, [template]).settings());
+                let cuts = lowered(target, run.values_before().chain([&run.started.template]));
+                values.extend(lowered(&cuts, [template]).settings());
             }
         }
 
@@ -96,5 +97,24 @@ impl Standing {
             standing.has(setting) || (template.gives(setting) && !is_rolled_back)
         };
         values.settings().filter(|setting| !is_proven(setting)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::super::timeline::story::Story;
+
+    /// The request starts at 1000m.
+    #[rstest]
+    #[case::two_aborted_cuts("abort 300, abort 400", &[300, 400])]
+    #[case::before_a_hotfix("run 300, rollback, run 2000", &[300])]
+    #[case::validated_later("abort 300, run 300, run 500", &[])]
+    #[case::a_raise_that_a_release_has_overtaken("abort 1200, release 1500", &[])]
+    fn only_the_cuts_of_ended_runs_are_unpassed(#[case] events: &str, #[case] want: &[u64]) {
+        let story = Story::of(events);
+        let unpassed = story.standing().unpassed(&story.record, &story.workload.template);
+        assert_eq!(unpassed.iter().map(|value| value.amount).collect::<Vec<_>>(), want);
     }
 }
