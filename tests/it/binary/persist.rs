@@ -27,6 +27,7 @@ async fn the_policy_keeps_the_values_when_a_new_image_is_deployed_with_the_old_o
     assert!(status.stdout.contains("Persisted"), "{status:?}");
     let exported = run(&["export", "deploy/web", "--format=json6902"]);
     assert!(exported.stdout.starts_with("# deployment/web: revision "), "{exported:?}");
+    assert!(exported.stdout.contains(", validated at "), "{exported:?}");
     assert!(exported.stdout.contains("Z in run 1, started by "), "{exported:?}");
     assert!(
         exported.stdout.contains("path: /spec/template/spec/containers/0/resources/requests/cpu\n  value: 150m\n"),
