@@ -20,6 +20,7 @@ use crate::core::preflight::DryRunResult;
 use crate::core::record::journal::{Append, CompactedHistory, Record};
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::cause::Cause;
+use crate::core::record::run::cause::StalledState;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::startup::StartupFailure;
 use crate::core::rollout::event::Event;
@@ -83,7 +84,9 @@ fn poison_cause(cause: &mut Cause, payload: &str) {
         | Cause::Refused { pod, message }
         | Cause::NamespaceLimit { pod, message }
         | Cause::Diverged { pod, message } => (*pod, *message) = (payload.into(), payload.into()),
-        Cause::ResizeTimeout { pod, state, .. } => (*pod, *state) = (payload.into(), payload.into()),
+        Cause::ResizeTimeout { pod, state, .. } => {
+            (*pod, *state) = (payload.into(), StalledState::Other(payload.into()));
+        }
         Cause::NotSent { pod, .. } | Cause::NotReady { pod, .. } => *pod = payload.into(),
         Cause::Unhealthy { pod, container, message, .. }
         | Cause::StartupFailed(StartupFailure { pod, container, message, .. }) => {

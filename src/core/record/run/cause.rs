@@ -49,7 +49,7 @@ pub enum Cause {
     /// Not at target in time.
     ResizeTimeout {
         pod: Box<str>,
-        state: String,
+        state: StalledState,
         #[serde(with = "duration_text")]
         waited: Duration,
     },
@@ -116,6 +116,31 @@ pub enum Cause {
     Requested { by: String },
 }
 
+/// The state in which a pod has not reached its target. Records have its name.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum StalledState {
+    /// The kubelet has not seen the resize.
+    #[serde(rename = "Pending")]
+    Unacknowledged,
+    #[serde(untagged)]
+    Other(String),
+}
+
+impl From<PodState> for StalledState {
+    fn from(state: PodState) -> Self {
+        if state == PodState::Pending { Self::Unacknowledged } else { Self::Other(format!("{state:?}")) }
+    }
+}
+
+impl fmt::Display for StalledState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unacknowledged => f.write_str("Pending"),
+            Self::Other(name) => f.write_str(name),
+        }
+    }
+}
+
 impl Cause {
     /// A failure of pod status that may have another cause than the values. `doubt` says why.
     pub(crate) fn inconclusive_health(failure: &Self, doubt: &str) -> Self {
@@ -131,24 +156,28 @@ impl Cause {
 
     /// Whether the revision is added to the deny-list: only if the values themselves caused the failure.
     pub fn denies_revision(&self) -> bool {
-        if let Self::ResizeFailed { message, .. } = self {
-            return !lacks_statistics(message);
-        }
-        // A kubelet that never saw the values says nothing about them.
-        if let Self::ResizeTimeout { state, .. } = self {
-            return *state != format!("{:?}", PodState::Pending);
-        }
-        !matches!(
-            self,
+        match self {
+            Self::ResizeFailed { message, .. } => !lacks_statistics(message),
+            // A kubelet that never saw the values says nothing about them.
+            Self::ResizeTimeout { state, .. } => *state != StalledState::Unacknowledged,
+            Self::Infeasible { .. }
+            | Self::DeferredTooLong { .. }
+            | Self::NotReplaced { .. }
+            | Self::Refused { .. }
+            | Self::Diverged { .. }
+            | Self::NotReady { .. }
+            | Self::Unhealthy { .. }
+            | Self::Analysis { .. }
+            | Self::StartupFailed(_) => true,
             Self::Inconclusive { .. }
-                | Self::StartupInconclusive { .. }
-                | Self::NamespaceLimit { .. }
-                | Self::NotSent { .. }
-                | Self::NoPodsLeft { .. }
-                | Self::Preempted { .. }
-                | Self::WorkloadGone { .. }
-                | Self::Requested { .. }
-        )
+            | Self::StartupInconclusive { .. }
+            | Self::NamespaceLimit { .. }
+            | Self::NotSent { .. }
+            | Self::NoPodsLeft { .. }
+            | Self::Preempted { .. }
+            | Self::WorkloadGone { .. }
+            | Self::Requested { .. } => false,
+        }
     }
 
     /// Whether the cause is insufficient node capacity.
@@ -246,5 +275,29 @@ impl fmt::Display for Cause {
             Self::WorkloadGone { message } => write!(f, "{message}"),
             Self::Requested { by } => write!(f, "rollback requested by {by}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::json;
+
+    use super::*;
+
+    #[rstest]
+    #[case(PodState::Pending, "Pending", false)]
+    #[case(PodState::InProgress, "InProgress", true)]
+    fn a_timeout_denies_only_values_that_the_kubelet_has_seen(
+        #[case] state: PodState,
+        #[case] name: &str,
+        #[case] denies: bool,
+    ) {
+        let stored = json!({"reason": "ResizeTimeout", "pod": "web-0", "state": name, "waited": "2m"});
+        let cause = Cause::ResizeTimeout { pod: "web-0".into(), state: state.into(), waited: Duration::from_mins(2) };
+
+        assert_eq!(json!(cause), stored);
+        assert_eq!(serde_json::from_value::<Cause>(stored).unwrap(), cause);
+        assert_eq!(cause.denies_revision(), denies);
     }
 }

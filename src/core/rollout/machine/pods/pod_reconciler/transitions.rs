@@ -215,7 +215,7 @@ impl PodReconciler<'_> {
             | ResizeState::Gone(_) => {
                 let pod_state = if *state == ResizeState::Pending { PodState::Pending } else { PodState::InProgress };
                 let waited = self.now.since(attempt_started);
-                PodTransition::failed(pod_state, Cause::ResizeTimeout { pod, state: format!("{pod_state:?}"), waited })
+                PodTransition::failed(pod_state, Cause::ResizeTimeout { pod, state: pod_state.into(), waited })
             }
         }
     }
