@@ -402,6 +402,26 @@ async fn the_suggested_command_evicts_the_pods_that_cannot_surge(#[case] obstacl
     assert_eq!(shop.counts.lock().unwrap().fewest_ready, -1);
 }
 
+#[rstest]
+#[case::admission(object("v1", "LimitRange", &json!({"limits": [{"type": "Container", "min": {"cpu": "200m"}}]})), "minimum cpu")]
+#[case::quota_below_the_usage(object("v1", "ResourceQuota", &json!({"hard": {"requests.cpu": "50m"}})), "exceeded quota")]
+#[tokio::test(start_paused = true)]
+async fn a_pod_stays_if_its_eviction_would_not_let_a_replacement_be_created(
+    #[case] obstacle: Value,
+    #[case] reason: &str,
+    #[values(1, 2)] replicas: usize,
+) {
+    let mut web = deployment(replicas);
+    web["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
+    let shop = Shop::new(Version::V1_38, &[web]).await;
+    shop.sandbox.apply(obstacle).await.unwrap();
+
+    let output = shop.run("evict deployment/web --surge=preferred --yes", 8).await;
+    assert!(output.contains(reason) && !output.contains("kubectl kapr evict"), "{output}");
+    assert_eq!(shop.assert_invariants(1).await, replicas);
+    assert!(!shop.run(EVICT, 7).await.contains("--surge=preferred"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_route_is_checked_again_before_each_pod() {
     let shop = Shop::new(Version::V1_38, &[deployment(2)]).await;

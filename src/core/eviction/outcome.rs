@@ -126,6 +126,9 @@ pub struct PodResult {
     /// The pod's own responders. The API has no state for a failure: only the message tells it from a success.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub responders: Vec<ResponderView>,
+    /// `--surge=preferred` has left it, because no replacement can be created.
+    #[serde(skip)]
+    pub is_irreplaceable: bool,
 }
 
 /// The overall outcome and exit code.
@@ -142,6 +145,7 @@ pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) ->
         (_, Some(EvictStopReason::Interrupted { signal })) => Exit::from_signal(*signal),
         (_, Some(EvictStopReason::TimedOut)) => Exit::TimedOut,
         (Outcome::PartlyEvicted, _) => Exit::PartiallyDone,
+        (Outcome::NotEvicted, _) if pods.iter().any(|pod| pod.is_irreplaceable) => Exit::PartiallyDone,
         (Outcome::NotEvicted, _) => Exit::Refused,
     };
     (outcome, exit)

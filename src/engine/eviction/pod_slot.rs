@@ -149,6 +149,7 @@ impl PodSlot {
         let responders = self.last_event.iter().flat_map(|last| &last.responders);
         let responders = responders.filter(|responder| &*responder.name != EVICTOR).cloned().collect();
         PodResult {
+            is_irreplaceable: false,
             namespace: None,
             name,
             uid,

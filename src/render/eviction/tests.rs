@@ -98,6 +98,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
         stopped: Some(EvictStopReason::Interrupted { signal: 2 }),
         pods: pods
             .map(|(name, outcome)| PodResult {
+                is_irreplaceable: false,
                 namespace: None,
                 name: name.into(),
                 uid: PodUid::new(name),
@@ -218,6 +219,7 @@ fn an_unresponsive_responder_is_reported() {
         warnings: Vec::new(),
         stopped: Some(EvictStopReason::TimedOut),
         pods: vec![PodResult {
+            is_irreplaceable: false,
             namespace: None,
             name: "db-0".into(),
             uid: PodUid::new("db-0"),

@@ -1,10 +1,12 @@
-//! Whether to go on waiting for a replacement that the ReplicaSet has not created.
+//! Whether to go on waiting for a replacement that the ReplicaSet has not created, and whether an eviction would help.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use crate::core::base::time::{after, elapsed};
+use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -50,5 +52,77 @@ impl CreationWatch {
             self.awaits_quota_until = Some(after(now, elapsed(since, now) + QUOTA_GRACE));
         }
         self.awaits_quota_until.is_none_or(|until| until <= now)
+    }
+}
+
+/// Whether the replacement can be created once a pod with these values is gone. That holds only for a quota of which the
+/// pod frees enough.
+pub(super) fn is_cured_by_eviction(failure: &str, pod: &ContainerResources) -> bool {
+    let shortages = quota_shortages(failure).unwrap_or_default();
+    !shortages.is_empty() && shortages.iter().all(|shortage| shortage.ends_without(pod))
+}
+
+/// One resource of an exceeded quota.
+struct Shortage {
+    /// `None` for what a resize cannot change, such as the number of pods.
+    key: Option<ResourceKey>,
+    requested: u64,
+    used: u64,
+    limited: u64,
+}
+
+impl Shortage {
+    fn ends_without(&self, pod: &ContainerResources) -> bool {
+        // A pod that was resized in place may free less than its replacement needs.
+        let freed = self.key.map_or(self.requested, |key| pod.values().filter_map(|values| values.get(key)).sum());
+        self.used.saturating_sub(freed).saturating_add(self.requested) <= self.limited
+    }
+}
+
+/// Parses `exceeded quota: team, requested: pods=1,cpu=1, used: pods=4,cpu=2, limited: pods=4,cpu=2`.
+fn quota_shortages(failure: &str) -> Option<Vec<Shortage>> {
+    let (_, amounts) = failure.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
+    let (requested, amounts) = amounts.split_once(", used: ")?;
+    let (used, limited) = amounts.split_once(", limited: ")?;
+
+    let names = requested.split(',').map(|entry| entry.split('=').next().unwrap_or_default());
+    let shortages = names.map(|name| {
+        let is_named = |key: &ResourceKey| key.path() == name || key.path().strip_prefix("requests.") == Some(name);
+        Some(Shortage {
+            key: ResourceKey::ALL.into_iter().find(is_named),
+            requested: quota_amount(requested, name)?,
+            used: quota_amount(used, name)?,
+            limited: quota_amount(limited, name)?,
+        })
+    });
+    shortages.collect()
+}
+
+fn quota_amount(list: &str, name: &str) -> Option<u64> {
+    let quantity = list.split(',').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))?.trim();
+    if name.ends_with("cpu") {
+        Millicores::parse(quantity).ok().map(Millicores::get)
+    } else {
+        Bytes::parse(quantity).ok().map(Bytes::get)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::containers;
+
+    #[rstest]
+    #[case::full("requested: requests.cpu=100m, used: requests.cpu=1, limited: requests.cpu=1", true)]
+    #[case::pods_and_memory("requested: memory=1Gi,pods=1, used: memory=2Gi,pods=2, limited: memory=2Gi,pods=2", true)]
+    #[case::pod_was_lowered("requested: cpu=300m, used: cpu=900m, limited: cpu=1", false)]
+    #[case::quota_was_lowered("requested: pods=1, used: pods=3, limited: pods=2", false)]
+    #[case::no_amounts("", false)]
+    fn an_eviction_must_free_enough_quota(#[case] amounts: &str, #[case] is_cured: bool) {
+        let failure = format!("pods \"web-1\" is forbidden: exceeded quota: team, {amounts}");
+        let pod = containers(&[("app", "requests.cpu=100m,requests.memory=1Gi")]);
+        assert_eq!(is_cured_by_eviction(&failure, &pod), is_cured);
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use self::creation::{CreationWatch, ExtraPods};
+use self::creation::{CreationWatch, ExtraPods, is_cured_by_eviction};
 use self::detachment::{DeploymentId, Detachment, mark_as_surplus};
 use self::route::{Route, SurgePolicy, stay_message};
 use super::availability::Availability;
@@ -139,6 +139,8 @@ enum MovePlan {
     Stay,
     /// It stays because no node has taken its replacement.
     NoNode,
+    /// It stays because no replacement could be created after its eviction either.
+    Irreplaceable,
 }
 
 /// The progress of a move that was given up.
@@ -226,6 +228,10 @@ impl PodMove {
         self.plan == MovePlan::NoNode
     }
 
+    pub(crate) fn is_irreplaceable(&self) -> bool {
+        self.plan == MovePlan::Irreplaceable
+    }
+
     /// Gives up, unless it returns another route. An eviction would not help a replacement that fails to start.
     pub(crate) fn on_deadline(
         &mut self,
@@ -271,12 +277,26 @@ impl PodMove {
         };
     }
 
-    /// The reason to end the surge, unless the failure may pass.
-    pub(crate) fn on_creation_failure(&mut self, failure: &str, others: ExtraPods, now: Timestamp) -> Option<String> {
+    /// Gives up if the failure is final. Returns the reason to do without a surge if an eviction would end the failure.
+    pub(crate) fn on_creation_failure(
+        &mut self,
+        failure: &str,
+        others: ExtraPods,
+        pod: &TargetPod,
+        eviction: &mut PodEviction,
+        now: Timestamp,
+    ) -> Option<String> {
         let Phase::Started(since) = self.phase else { return None };
-        self.creation
-            .is_final(failure, others, since, now)
-            .then(|| format!("its replacement cannot be created: {failure}"))
+        if eviction.desired != DesiredEviction::Queued || !self.creation.is_final(failure, others, since, now) {
+            return None;
+        }
+        if is_cured_by_eviction(failure, &pod.resources) {
+            return Some(format!("its replacement cannot be created: {failure}"));
+        }
+
+        self.plan = MovePlan::Irreplaceable;
+        eviction.withdraw(&format!("its replacement cannot be created, even after an eviction: {failure}"), now);
+        None
     }
 
     /// The last write has succeeded, or its precondition has failed. Either way, the pod has a newer version.

@@ -13,7 +13,8 @@
 //!   `matchLabelKeys: [pod-template-hash]` to the constraint. With `--node`, a spread by hostname is no obstacle;
 //! - a required anti-affinity by another key than the hostname keeps it apart from other pods;
 //! - admission rejects the write that detaches it, which `--dry-run=server` shows;
-//! - its ReplicaSet cannot create the replacement, as under a full quota. That shows only after it is detached;
+//! - its ReplicaSet cannot create the replacement, as under a full quota. That shows only after it is detached.
+//!   Even with `preferred`, the pod then stays unless its eviction frees the missing quota;
 //! - a run is in progress on its workload.
 //!
 //! kapr checks again just before it detaches a pod. If that check fails for a workload's last ready pod, the pod stays

@@ -130,6 +130,11 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         slot.reset_backoff();
         // The prompt has promised a surge, so a failed read is no reason for downtime.
         let route = read.unwrap_or_else(|error| Route::Stay(format!("it cannot be checked: {error}")));
+        self.reroute(uid, route, now);
+    }
+
+    /// For a pod that is still in its ReplicaSet.
+    fn reroute(&mut self, uid: &PodUid, route: Route, now: Timestamp) {
         let is_last_ready =
             self.availability.is_ready(uid) && self.replicas_of(uid).is_some_and(|replicas| replicas.ready <= 1);
         self.follow(uid, &route.after_prompt(is_last_ready), now);
@@ -150,10 +155,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
     }
 
-    fn end_surge(&mut self, uid: &PodUid, reason: String, now: Timestamp) {
-        self.follow(uid, &self.surge_policy().without_surge(reason), now);
-    }
-
     fn surge_policy(&self) -> SurgePolicy {
         self.spec.surge.as_ref().map_or(SurgePolicy::Required, |surge| surge.router.policy)
     }
@@ -171,9 +172,14 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let others = self.pods.iter().filter(|(other, _)| *other != uid);
         let others = others.filter_map(|(_, slot)| Some(slot.pod_move.as_ref()?.extra_pod(&slot.eviction))).max();
 
-        let Some(pod_move) = self.pods.get_mut(uid).and_then(|slot| slot.pod_move.as_mut()) else { return };
-        if let Some(reason) = pod_move.on_creation_failure(failure, others.unwrap_or(ExtraPods::Never), now) {
-            self.end_surge(uid, reason, now);
+        let Some(PodSlot { pod_move: Some(pod_move), eviction, dirty, .. }) = self.pods.get_mut(uid) else { return };
+        let Some(pod) = self.cache.observe(&eviction.target, now).pod else { return };
+        *dirty = true;
+
+        if let Some(reason) =
+            pod_move.on_creation_failure(failure, others.unwrap_or(ExtraPods::Never), pod, eviction, now)
+        {
+            self.follow(uid, &self.surge_policy().without_surge(reason), now);
         }
     }
 
@@ -187,7 +193,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                     return;
                 }
                 if !pod_move.was_detached() {
-                    return self.end_surge(uid, rejected_detachment(message), now);
+                    return self.reroute(uid, self.surge_policy().without_surge(rejected_detachment(message)), now);
                 }
                 pod_move.abandon(message);
                 eviction.withdraw(message, now);
@@ -251,6 +257,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// The pod's result, with where its move has left it.
     pub(super) fn pod_result(&self, slot: &PodSlot) -> PodResult {
         let mut result = slot.result(&self.runner.namespace, self.spec.mode);
+        result.is_irreplaceable = self.surge_policy() == SurgePolicy::Preferred
+            && slot.pod_move.as_ref().is_some_and(PodMove::is_irreplaceable);
+
         let pod = self.cache.observe(&slot.eviction.target, self.runner.clock.now()).pod;
         if let PodEvictionOutcome::NotEvicted { message } | PodEvictionOutcome::Refused { message } =
             &mut result.outcome
