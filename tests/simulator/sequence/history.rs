@@ -7,6 +7,8 @@ use super::execution::{Observed, Target};
 use super::steps::{Trouble, Verb};
 use crate::invariants::contains;
 
+const KEYS: [&str; 4] = ["/requests/cpu", "/requests/memory", "/limits/cpu", "/limits/memory"];
+
 /// The last run of a workload. Values are those of the container `app`.
 #[derive(Clone, Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts that the oracle has seen")]
@@ -25,8 +27,24 @@ pub struct LastRun {
     pub awaits_rollback: bool,
     /// Its startup check failed, and the template has not had the values since.
     pub failed_to_start: bool,
-    /// The values of the earlier runs that were rolled back, or may have been unseen.
-    pub rolled_back: Vec<Value>,
+    /// The earlier runs that were rolled back, or may have been.
+    pub rolled_back: Vec<RolledBack>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RolledBack {
+    values: Value,
+    /// The rollback was seen, and only the run can have brought the values.
+    is_certain: bool,
+}
+
+/// Whether the template has a value of a run that was rolled back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UndoState {
+    Finished,
+    Unfinished,
+    /// A process was killed or cut off, or the template had the value before the run.
+    Unknown,
 }
 
 impl LastRun {
@@ -34,20 +52,34 @@ impl LastRun {
         is_validated(&self.outcome)
     }
 
-    fn into_rolled_back(mut self) -> Vec<Value> {
-        if matches!(self.outcome.as_str(), "RolledBack" | "RollbackIncomplete" | "") {
-            self.rolled_back.push(self.values);
+    fn into_rolled_back(mut self) -> Vec<RolledBack> {
+        let was_seen = matches!(self.outcome.as_str(), "RolledBack" | "RollbackIncomplete");
+        if was_seen || self.outcome.is_empty() {
+            self.rolled_back.push(RolledBack { values: self.values, is_certain: was_seen && !self.had_values_before });
+        } else {
+            // A later run has decided on these keys.
+            for earlier in &mut self.rolled_back {
+                earlier.is_certain &=
+                    KEYS.iter().all(|key| earlier.values.pointer(key).and(self.values.pointer(key)).is_none());
+            }
         }
         self.rolled_back
     }
 
-    /// Whether the template still has a value of an earlier, rolled-back run, in a key that this run does not set.
-    pub fn leaves_undo_unfinished(&self, now: &Snapshot) -> bool {
-        let keys = ["/requests/cpu", "/requests/memory", "/limits/cpu", "/limits/memory"];
-        keys.into_iter().filter(|key| self.values.pointer(key).is_none()).any(|key| {
-            let in_template = now.template.pointer(key);
-            in_template.is_some() && self.rolled_back.iter().any(|values| values.pointer(key) == in_template)
-        })
+    /// Looks at the keys that this run does not set.
+    pub fn earlier_undo(&self, now: &Snapshot) -> UndoState {
+        let other_keys = KEYS.into_iter().filter(|key| self.values.pointer(key).is_none()).collect::<Vec<_>>();
+        let is_in_template = |run: &&RolledBack| {
+            other_keys
+                .iter()
+                .any(|key| now.template.pointer(key).is_some_and(|kept| run.values.pointer(key) == Some(kept)))
+        };
+
+        match self.rolled_back.iter().filter(is_in_template).map(|run| run.is_certain).max() {
+            None => UndoState::Finished,
+            Some(true) => UndoState::Unfinished,
+            Some(false) => UndoState::Unknown,
+        }
     }
 
     /// Takes note of a command.

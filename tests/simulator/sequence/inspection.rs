@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::cluster::{Pod, Snapshot};
-use super::history::{LastRun, is_validated};
+use super::history::{LastRun, UndoState, is_validated};
 use super::steps::SIDECAR;
 use crate::command_line::{items, text};
 use crate::invariants::contains;
@@ -64,8 +64,10 @@ impl Inspection<'_> {
         if pods.iter().all(is_lost) || pods.iter().any(|pod| pod.is_crash_looping && pod.has(&target["app"])) {
             return Some(false);
         }
-        if run.leaves_undo_unfinished(self.now) {
-            return None;
+        match run.earlier_undo(self.now) {
+            UndoState::Unfinished => return Some(false),
+            UndoState::Unknown => return None,
+            UndoState::Finished => {}
         }
         let is_well = |pod: &Pod| pod.is_ready && pod.has(&target["app"]) && !pod.has_restarted;
         let is_overwritten = self.report["state"] == "Persisted" && !contains(&self.now.template, &run.values);

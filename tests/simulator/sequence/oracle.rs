@@ -172,8 +172,7 @@ impl Oracle<'_> {
             self.pods_are_ready_with(now, &run.values)
         })?;
         let replaced = self.before.pods.iter().filter(|pod| self.settled.pod(&pod.uid).is_none()).count();
-        // A manifest that also changes something else is rolled out normally, with a warning.
-        let is_excused = self.is_disturbed() || self.observed.says(&["normal rollout"]);
+        let is_excused = self.is_disturbed();
         require(replaced <= usize::from(startup == Some(Startup::Replace)) || is_excused, || {
             format!("{replaced} pods were replaced")
         })
