@@ -64,6 +64,8 @@ impl Story {
             "run" | "review" | "branch" | "adopt" | "fail" | "fail-branch" | "abort" => self.run(verb, cpu(number)),
             "memory" => self.run("adopt", Setting { slot: slot(ResourceKey::RequestsMemory), amount: number }),
             "release" => self.release(cpu(number)),
+            "edit-memory" => self.release(Setting { slot: slot(ResourceKey::RequestsMemory), amount: number }),
+            "limit" => self.release(Setting { slot: slot(ResourceKey::LimitsCpu), amount: number }),
             "merge" => self.release(cpu(self.amount_at(self.now))),
             "restart" => self.release(cpu(self.in_template())),
             "resize" => self.resize(cpu(number)),
@@ -114,7 +116,9 @@ impl Story {
     }
 
     fn resize(&mut self, setting: Setting) {
-        if setting.slot.key.is_cpu() && self.log.last().is_none_or(|(_, amount)| *amount != setting.amount) {
+        if setting.slot.key == ResourceKey::RequestsCpu
+            && self.log.last().is_none_or(|(_, amount)| *amount != setting.amount)
+        {
             self.log.push((self.now, setting.amount));
         }
         self.on_pod.set(setting);
@@ -180,6 +184,9 @@ impl Story {
         if let Ok(selected) =
             self.undo().select(RollbackScope::Name, &self.record, &self.workload, &[self.pod()], self.now)
         {
+            // The rollback of a change that the last run has not made is a run of its own.
+            let last = self.record.all_runs().pop();
+            self.earlier_runs.extend(last.filter(|last| last.started.run != selected.run.started.run));
             self.write(selected.intent.first_entries(&self.record, "ann@desk").unwrap());
         } else {
             // The story records no adoption, so it restores the template itself.
