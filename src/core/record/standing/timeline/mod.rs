@@ -34,6 +34,7 @@ mod period;
 mod rejections;
 mod releases;
 pub(crate) mod retained;
+mod reverted_increase;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,16 +43,14 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use self::changes::Change;
-#[cfg(test)]
-pub(crate) use self::changes::ChangedValue;
-pub(crate) use self::changes::{Changes, UndoProgress};
+pub(crate) use self::changes::{ChangedValue, Changes, UndoProgress};
 pub use self::cuts::{Cut, ReplacedEdits};
 pub use self::early_deploy::EarlyDeploy;
 pub(crate) use self::holds::{FAILED_CUT_HOLD, Hold, HoldCause};
 pub use self::period::Author;
 pub(crate) use self::period::Period;
 pub(crate) use self::rejections::{Rejection, RejectionKind};
-pub(crate) use self::releases::{has_recent_cut, without_old_releases};
+pub(crate) use self::releases::{MAX_AGE, has_recent_cut, without_old_releases};
 pub(crate) use self::value::ValueTimeline;
 use super::{Facts, lowered};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
@@ -92,6 +91,18 @@ impl LastRun {
             Some(number) => revision.number > number,
             None => revision.since.is_none_or(|since| since > self.started),
         }
+    }
+
+    /// The revision that was the newest when the run started. A revert to it has moved it among the `newer` ones.
+    fn found_revision<'a>(
+        self,
+        older: &'a [TemplateRevision],
+        newer: &'a [TemplateRevision],
+    ) -> Option<&'a TemplateRevision> {
+        let has_moved =
+            self.template_revision.is_some() && older.last().map(|last| last.number) != self.template_revision;
+        let reused = newer.iter().filter(|revision| revision.first_released.is_some_and(|at| at <= self.started));
+        reused.max_by_key(|revision| revision.first_released).filter(|_| has_moved).or(older.last())
     }
 }
 
@@ -215,13 +226,16 @@ impl ValueTimelines {
     ) {
         let first_new = revisions.iter().rposition(|revision| !last_run.precedes(revision)).map_or(0, |old| old + 1);
         let (older, newer) = revisions.split_at(first_new);
+        let found = last_run.found_revision(older, newer);
+        let releases = releases::with_first_releases(newer, Some(last_run.started));
+
         let mut reverts = Vec::new();
         for timeline in &mut self.values {
             // An adoption edits a ReplicaSet in place, so the revision that the run has found may have changed.
-            if let Some(values) = older.last().and_then(|revision| revision.template.get(&timeline.slot.container)) {
+            if let Some(values) = found.and_then(|revision| revision.template.get(&timeline.slot.container)) {
                 timeline.see_edited_revision(timeline.amount_of(values));
             }
-            let sightings = timeline.sightings(newer, template, seen);
+            let sightings = timeline.sightings(&releases, template, seen);
             reverts.extend(timeline.see_templates(&sightings, last_run.number));
         }
         for revert in reverts {

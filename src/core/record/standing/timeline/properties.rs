@@ -49,7 +49,9 @@ fn without_compaction(story: &Story) -> Standing {
 proptest! {
     #[test]
     fn the_timeline_has_each_amount_from_its_time(events in any_events()) {
-        let story = story_of(&events);
+        // The timeline omits an increase that a release takes back within a day.
+        let spaced = events.into_iter().flat_map(|event| [("days", 1), event]);
+        let story = story_of(&spaced.collect::<Vec<_>>());
         let timelines = without_compaction(&story).timelines;
         let periods = &timelines.get(&slot(ResourceKey::RequestsCpu)).unwrap().periods;
         let mut log = periods.iter().map(|period| (period.since.unwrap_or_default(), period.amount.unwrap())).collect::<Vec<_>>();

@@ -10,7 +10,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Slot};
 use crate::core::model::template_revision::TemplateRevision;
 
 /// An older cut by a release is not judged: nearly every workload has had one at some time.
-pub(super) const MAX_AGE: Duration = Duration::from_hours(28 * 24);
+pub(crate) const MAX_AGE: Duration = Duration::from_hours(28 * 24);
 
 impl ValueTimelines {
     /// Begins a timeline for each value that has none, and that a release has changed.
@@ -21,7 +21,7 @@ impl ValueTimelines {
         seen: Option<Timestamp>,
     ) {
         let Some(newest) = revisions.last() else { return };
-        let releases = with_first_releases(revisions);
+        let releases = with_first_releases(revisions, None);
 
         for container in newest.template.keys() {
             for key in ResourceKey::ALL {
@@ -39,10 +39,11 @@ impl ValueTimelines {
     }
 }
 
-/// A revert moves the old revision behind the reverted one, which would hide the cut between them.
-fn with_first_releases(revisions: &[TemplateRevision]) -> Vec<TemplateRevision> {
+/// A revert moves the old revision behind the reverted one, which would hide the change between them. Adds only the first
+/// releases that are later than `after`.
+pub(super) fn with_first_releases(revisions: &[TemplateRevision], after: Option<Timestamp>) -> Vec<TemplateRevision> {
     let mut releases = revisions.to_vec();
-    for revision in revisions.iter().filter(|revision| revision.first_released.is_some()) {
+    for revision in revisions.iter().filter(|revision| revision.first_released > after) {
         let position = releases.iter().position(|other| other.since >= revision.first_released).unwrap_or(0);
         releases.insert(position, TemplateRevision { since: revision.first_released, ..revision.clone() });
     }

@@ -313,13 +313,20 @@ impl ValueTimeline {
         let adoption = sightings.iter().position(|one| !is_replaced(one));
         let adoption = adoption.filter(|index| sightings[*index].amount == self.template);
         let since_adoption = &sightings[adoption.unwrap_or(0)..];
-        let reverts = since_adoption.iter().filter_map(|sighting| self.see_template(*sighting)).collect();
+        let mut reverts = since_adoption.iter().filter_map(|sighting| self.see_template(*sighting)).collect::<Vec<_>>();
+        reverts.retain(|revert| self.is_reverted(&revert.run));
         if !sightings.is_empty()
             && let Some(current) = self.periods.last_mut()
         {
             current.in_template |= current.amount == self.template;
         }
         reverts
+    }
+
+    /// A revert that has raised the value may itself have been taken back.
+    fn is_reverted(&self, run: &PeriodRun) -> bool {
+        let mut own = self.periods.iter().filter(|period| period.run_number() == Some(run.id.number));
+        own.any(|period| period.ending == Some(Ending::Reverted))
     }
 
     fn see_template(&mut self, sighting: Sighting) -> Option<Revert> {
@@ -334,6 +341,12 @@ impl ValueTimeline {
             if amount == self.amount() || !is_later {
                 return None;
             }
+        }
+        if let Some(first) = self.increase_reverted_by(sighting) {
+            self.forget_periods(first);
+            self.template = amount;
+            self.for_new_pods = amount;
+            return None;
         }
         self.released.push(ReleasedValue { slot: self.slot.clone(), old: self.template, new: sighting });
 
