@@ -13,7 +13,7 @@ use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::core::record::standing::{Restored, Standing, lowered};
-use crate::core::review::choice::{Chosen, CommitFacts, FirstEdit, InGit, Write};
+use crate::core::review::choice::{Chosen, CommitFacts, FirstEdit, InGit, Situation};
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::Placement;
@@ -31,6 +31,13 @@ pub(super) enum Choice {
 }
 
 impl Choice {
+    fn with_item(self, change: impl FnOnce(CommitItem) -> CommitItem) -> Self {
+        match self {
+            Self::Placed(item) => Self::Placed(Box::new(change(*item))),
+            Self::Refused(..) | Self::Nothing(_) => self,
+        }
+    }
+
     pub(super) fn writes_nothing(&self) -> bool {
         match self {
             Self::Placed(item) => item.placement.changes.is_empty(),
@@ -79,21 +86,20 @@ impl Chooser<'_> {
             is_named: !self.args.workloads.is_empty(),
             may_be_undo,
         };
-        let (write, Chosen { standing, restored, left_out, is_undo }) = facts.decide(standing, &first_edit);
+        let (situation, Chosen { standing, restored, left_out, is_undo }) = facts.decide(standing, &first_edit);
         present.warn(left_out);
 
         let evidence = evidence(present, &standing, restored.as_ref());
-        Ok(match (write, first) {
-            (Write::Nothing(reason), _) => Choice::Nothing(reason.or(lapse)),
-            (Write::Other(chosen), _) => self.place_as(is_undo, present, chosen, evidence).await?,
-            (Write::AllValues, Choice::Placed(item)) => Choice::Placed(Box::new(CommitItem { evidence, ..*item })),
-            (Write::AlreadyUndone, Choice::Placed(item)) => {
+        Ok(match situation {
+            Situation::NothingNeeded(reason) => Choice::Nothing(reason.or(lapse)),
+            Situation::Refused | Situation::UndoAwaitsDeploy => first,
+            Situation::LacksAll => first.with_item(|item| CommitItem { evidence, ..item }),
+            Situation::LacksOthers(values) => self.place_as(is_undo, present, values, evidence).await?,
+            Situation::AlreadyUndone => first.with_item(|item| {
                 let mut placement = Placement::default();
                 placement.deploy.clone_from(&item.placement.deploy);
-                let is_adopted = standing.restored.is_none();
-                Choice::Placed(Box::new(CommitItem { evidence, is_adopted, placement, ..*item }))
-            }
-            (_, first) => first,
+                CommitItem { evidence, is_adopted: standing.restored.is_none(), placement, ..item }
+            }),
         })
     }
 

@@ -47,18 +47,28 @@ pub(crate) struct InGit<'a> {
     pub is_deployed: bool,
 }
 
+/// What git lacks, and so what `commit` does.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) enum Write {
-    /// With the reason why the last values are left out.
-    Nothing(Option<String>),
-    /// The first edit, or its refusal, as it is.
-    AsPlanned,
-    /// The first edit, for the runs of [`Chosen`].
-    AllValues,
-    /// Git needs no edit, but the undo may have further steps.
+pub(crate) enum Situation {
+    /// There is nothing to write. With the reason why the last values are left out.
+    NothingNeeded(Option<String>),
+    /// The first edit was refused, and git may need it.
+    Refused,
+    /// Git has the restored values, and the template does not yet.
+    UndoAwaitsDeploy,
+    /// Git has none of the rolled-back values, but the undo may have further steps.
     AlreadyUndone,
-    /// These values, which need another edit.
-    Other(ContainerResources),
+    /// The first edit is right, for the runs of [`Chosen`].
+    LacksAll,
+    /// These values need another edit.
+    LacksOthers(ContainerResources),
+}
+
+/// How much of the first edit git needs.
+enum Need {
+    Nothing,
+    All,
+    Part,
 }
 
 /// The values that git is to get, given what it has.
@@ -73,35 +83,63 @@ pub(crate) struct Chosen {
 
 impl CommitFacts<'_> {
     /// `standing` has only the values that a template can get.
-    pub(crate) fn decide(&self, standing: Standing, first: &FirstEdit<'_>) -> (Write, Chosen) {
-        let is_restoring = standing.restored.is_some();
-        let mut chosen = match first {
-            FirstEdit::Found(git) => self.compare_with_git(standing, git),
-            FirstEdit::Refused { .. } => Chosen {
-                restored: standing.restored.clone(),
-                is_undo: standing.is_undoing,
-                standing,
-                left_out: Vec::new(),
-            },
-        };
+    pub(crate) fn decide(&self, standing: Standing, first: &FirstEdit<'_>) -> (Situation, Chosen) {
+        match first {
+            FirstEdit::Found(git) => {
+                let mut chosen = self.compare_with_git(standing, git);
+                (self.classify_found(git, &mut chosen), chosen)
+            }
+            FirstEdit::Refused { is_about_the_edit } => {
+                let restored = standing.restored.clone();
+                let chosen = Chosen { restored, is_undo: standing.is_undoing, standing, left_out: Vec::new() };
+                (self.classify_refused(*is_about_the_edit, &chosen), chosen)
+            }
+        }
+    }
 
-        let values = restrict_to_keys(&chosen.standing.values_with(chosen.restored.as_ref()), self.values);
-        let is_awaited = is_restoring || self.is_named;
-        let is_undone = values.is_empty() && chosen.is_undo && is_awaited;
-        let is_needless = values.is_empty() && !(self.may_be_undo && is_awaited);
-        let reason = if values.is_empty() && !is_undone { chosen.left_out.pop() } else { None };
+    fn classify_found(&self, git: &InGit<'_>, chosen: &mut Chosen) -> Situation {
+        if git.has_all && chosen.standing.restored.is_some() {
+            return Situation::UndoAwaitsDeploy;
+        }
 
-        let write = match first {
-            FirstEdit::Refused { is_about_the_edit: false } if is_needless => Write::Nothing(reason),
-            FirstEdit::Refused { .. } if values.is_empty() || values == *self.values => Write::AsPlanned,
-            // Git has the restored values, and the template may not yet.
-            FirstEdit::Found(git) if is_restoring && git.has_all => Write::AsPlanned,
-            FirstEdit::Found(_) if is_undone => Write::AlreadyUndone,
-            FirstEdit::Found(_) if values.is_empty() => Write::Nothing(reason),
-            FirstEdit::Found(_) if values == *self.values && chosen.is_undo == self.may_be_undo => Write::AllValues,
-            FirstEdit::Found(_) | FirstEdit::Refused { .. } => Write::Other(values),
-        };
-        (write, chosen)
+        let values = self.needed_values(chosen);
+        match self.need(&values) {
+            Need::Nothing if chosen.is_undo && self.expects_answer(chosen) => Situation::AlreadyUndone,
+            Need::Nothing => Situation::NothingNeeded(chosen.left_out.pop()),
+            // An undo is planned with other permissions.
+            Need::All if chosen.is_undo == self.may_be_undo => Situation::LacksAll,
+            Need::All | Need::Part => Situation::LacksOthers(values),
+        }
+    }
+
+    fn classify_refused(&self, is_about_the_edit: bool, chosen: &Chosen) -> Situation {
+        let values = self.needed_values(chosen);
+        match self.need(&values) {
+            // Only the source could show that git is free of the rolled-back values.
+            Need::Nothing if self.may_be_undo && self.expects_answer(chosen) => Situation::Refused,
+            Need::Nothing if !is_about_the_edit => Situation::NothingNeeded(None),
+            Need::Nothing | Need::All => Situation::Refused,
+            Need::Part => Situation::LacksOthers(values),
+        }
+    }
+
+    fn needed_values(&self, chosen: &Chosen) -> ContainerResources {
+        restrict_to_keys(&chosen.standing.values_with(chosen.restored.as_ref()), self.values)
+    }
+
+    fn need(&self, values: &ContainerResources) -> Need {
+        if values.is_empty() {
+            Need::Nothing
+        } else if values == self.values {
+            Need::All
+        } else {
+            Need::Part
+        }
+    }
+
+    /// Whether the user waits for the undo of this workload, and has not only selected its namespace.
+    const fn expects_answer(&self, chosen: &Chosen) -> bool {
+        self.is_named || chosen.standing.restored.is_some()
     }
 
     fn compare_with_git(&self, mut standing: Standing, git: &InGit<'_>) -> Chosen {
@@ -186,19 +224,19 @@ mod tests {
 
     /// The CPU request starts at 1000m. Without an amount in git, no source is found.
     #[rstest]
-    #[case::validated("run 400", Some(1000), "", "AllValues", "")]
-    #[case::no_source("run 400", None, "", "AsPlanned", "")]
-    #[case::reverted_in_git("run 400", Some(1000), "committed", "Nothing", "git has replaced them")]
-    #[case::reverted_but_named("run 400", Some(1000), "committed, named", "AllValues", "")]
-    #[case::one_of_two_reverted("run 400, memory 500", Some(1000), "committed", "Other", "git has replaced them")]
-    #[case::unmerged_cut("branch 400", Some(1000), "deployed", "Nothing", "the cut of a pull request")]
-    #[case::cut_on_another_branch("branch 400", Some(1000), "", "AllValues", "")]
-    #[case::failed_and_never_committed("fail 400", Some(1000), "", "Nothing", "")]
-    #[case::failed_without_a_source("fail 400", None, "", "Nothing", "")]
-    #[case::undo("run 400, merge, rollback", Some(400), "", "AllValues", "")]
-    #[case::undo_is_committed("run 400, merge, rollback", Some(1000), "", "AsPlanned", "")]
-    #[case::undo_was_reverted("run 400, merge, rollback", Some(400), "undone", "Nothing", "from before run 1")]
-    #[case::hotfix("run 400, merge, rollback", Some(700), "", "Nothing", "deploy it as any release")]
+    #[case::validated("run 400", Some(1000), "", "LacksAll", "")]
+    #[case::no_source("run 400", None, "", "Refused", "")]
+    #[case::reverted_in_git("run 400", Some(1000), "committed", "NothingNeeded", "git has replaced them")]
+    #[case::reverted_but_named("run 400", Some(1000), "committed, named", "LacksAll", "")]
+    #[case::one_of_two_reverted("run 400, memory 500", Some(1000), "committed", "LacksOthers", "git has replaced them")]
+    #[case::unmerged_cut("branch 400", Some(1000), "deployed", "NothingNeeded", "the cut of a pull request")]
+    #[case::cut_on_another_branch("branch 400", Some(1000), "", "LacksAll", "")]
+    #[case::failed_and_never_committed("fail 400", Some(1000), "", "NothingNeeded", "")]
+    #[case::failed_without_a_source("fail 400", None, "", "NothingNeeded", "")]
+    #[case::undo("run 400, merge, rollback", Some(400), "", "LacksAll", "")]
+    #[case::undo_is_committed("run 400, merge, rollback", Some(1000), "", "UndoAwaitsDeploy", "")]
+    #[case::undo_was_reverted("run 400, merge, rollback", Some(400), "undone", "NothingNeeded", "from before run 1")]
+    #[case::hotfix("run 400, merge, rollback", Some(700), "", "NothingNeeded", "deploy it as any release")]
     fn the_record_and_git_decide_what_is_written(
         #[case] events: &str,
         #[case] in_git: Option<u64>,
@@ -234,8 +272,8 @@ mod tests {
             may_be_undo: standing.is_undoing,
         };
 
-        let (write, chosen) = facts.decide(standing.clone(), &first);
-        let decision = format!("{write:?} {:?}", chosen.left_out);
+        let (situation, chosen) = facts.decide(standing.clone(), &first);
+        let decision = format!("{situation:?} {:?}", chosen.left_out);
         assert!(decision.starts_with(want) && decision.contains(reason), "{decision}");
     }
 }

@@ -143,11 +143,18 @@ impl Ending<'_> {
             return None;
         }
 
-        // Adopted values may have been merged too. Only this form also works on the deployed branch.
-        if self.rollout.adopting.is_restored {
+        // Values that the template has had were probably merged. Only this form also works on the deployed branch.
+        if self.rollout.adopting.is_restored || (is_withdrawn && self.was_deployed()) {
             return Some(self.command("commit"));
         }
         Some(from_git("commit", &self.rollout.workload.namespace))
+    }
+
+    /// Whether a revision has the run's values, as after `helm rollback`.
+    fn was_deployed(&self) -> bool {
+        let started = &self.rollout.run.started;
+        let mut changed = started.target.settings().filter(|value| !started.template.gives(value));
+        changed.any(|value| self.workload.revisions.iter().flatten().any(|revision| revision.template.gives(&value)))
     }
 
     fn after_rollback(&self, cause: &Cause) -> Vec<Suggestion> {
