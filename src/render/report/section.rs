@@ -255,7 +255,7 @@ fn metadata(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'st
             "Checks",
             checks::quoted_lines(run_report.checks, &run_report.check_scope, |text| format.quote(text)).join(", "),
         ),
-        ("By", format.quote(&run.by)),
+        (if run_report.history_entry.undone_author().is_some() { "Undone by" } else { "By" }, format.quote(&run.by)),
     ];
     for takeover in &run.takeovers {
         metadata.push(("Taken over", format!("{}, {}", format.quote(&takeover.by), format_minute(takeover.at))));

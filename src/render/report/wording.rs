@@ -46,6 +46,7 @@ pub(crate) const fn status_badge(status: ReportStatus) -> (&'static str, &'stati
     match status {
         ReportStatus::Done => ("✔", "Done", "good"),
         ReportStatus::RolledBack => ("↩", "Rolled back", "attention"),
+        ReportStatus::Undone => ("↩", "Undone", "attention"),
         ReportStatus::RollbackIncomplete => ("✖", "Needs attention", "bad"),
         ReportStatus::Stopped => ("‖", "Stopped", "attention"),
         ReportStatus::InProgress => ("…", "In progress", "attention"),
@@ -61,6 +62,10 @@ fn requests_text(change: &RequestsChange) -> Option<String> {
     let parts = changed.map(|(name, figure)| format!("{} of {name} instead of {}", figure.after, figure.before));
     let parts = parts.collect::<Vec<_>>();
     (!parts.is_empty()).then(|| parts.join(", and "))
+}
+
+fn finds(run_report: &RunReport, problem: fn(&FinalCheck) -> bool) -> bool {
+    run_report.final_check.as_ref().is_some_and(problem)
 }
 
 impl Format {
@@ -86,26 +91,26 @@ impl Format {
         }
     }
 
-    /// A run's outcome in one or two sentences, without kapr-specific terms.
-    pub(crate) fn outcome(self, run_report: &RunReport) -> String {
+    /// What earlier runs still reserve, with a leading space.
+    fn still_reserved(self, run_report: &RunReport) -> String {
+        run_report.effect.change().map(|change| format!(" {}", self.reserved(run_report, change))).unwrap_or_default()
+    }
+
+    fn success(self, run_report: &RunReport) -> String {
         let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
-        let passed_steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
-        let reserved = |change| self.reserved(run_report, change);
-        let is_rollback_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
-        let progress = format!("{passed_steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
-        let passed = format!("The new values of {name} passed every step");
-        let finds = |problem: fn(&FinalCheck) -> bool| run_report.final_check.as_ref().is_some_and(problem);
-        let restored = if finds(FinalCheck::keeps_values) { "Some pods have its values now." } else { ALL_RESTORED };
-        // Earlier runs may still be in effect.
-        let standing = run_report.effect.change().map(|change| format!(" {}", reserved(change))).unwrap_or_default();
-        let restored = restored.to_owned() + &standing;
-        match (run_report.status, &run_report.effect) {
-            (ReportStatus::Done, _) if finds(FinalCheck::has_unhealthy_pods) => format!("{passed}, but {UNHEALTHY}."),
-            (ReportStatus::Done, _) if run_report.needs_attention() => {
+        let passed = if run.started.task.is_adoption() {
+            format!("The template of {name} got the values of earlier runs")
+        } else {
+            format!("The new values of {name} passed every step")
+        };
+
+        match &run_report.effect {
+            _ if finds(run_report, FinalCheck::has_unhealthy_pods) => format!("{passed}, but {UNHEALTHY}."),
+            _ if run_report.needs_attention() => {
                 let verb = if run_report.has_regressed() { "has" } else { "may have" };
-                format!("{passed}, but a lowered value {verb} regressed since.{standing}")
+                format!("{passed}, but a lowered value {verb} regressed since.{}", self.still_reserved(run_report))
             }
-            (ReportStatus::Done, RunEffect::Changed(change)) => {
+            RunEffect::Changed(change) if run.started.task.is_rollout() => {
                 // A step that added no pod tested nothing.
                 let steps =
                     run.steps.iter().map(|step| step.pods).filter(|pods| *pods > 0).collect::<BTreeSet<_>>().len();
@@ -114,17 +119,41 @@ impl Format {
                 } else {
                     "The change was checked on the running pods, and passed.".to_owned()
                 };
-                format!("{} {tried}", reserved(change))
+                format!("{} {tried}", self.reserved(run_report, change))
             }
-            (ReportStatus::Done, RunEffect::Lost) => format!("{passed}, but {VALUES_LOST}."),
-            (ReportStatus::Done, _) => format!("{passed}."),
+            RunEffect::Lost => format!("{passed}, but {VALUES_LOST}."),
+            _ => format!("{passed}."),
+        }
+    }
+
+    /// A run's outcome in one or two sentences, without kapr-specific terms.
+    pub(crate) fn outcome(self, run_report: &RunReport) -> String {
+        let (name, entry) = (self.name(run_report), &run_report.history_entry);
+        let run = &entry.summary;
+        let passed_steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
+        let reserved = |change| self.reserved(run_report, change);
+        let is_rollback_requested = matches!(entry.cause(), Some(Cause::Requested { .. }));
+        let progress = format!("{passed_steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
+        let author = entry.undone_author().or(entry.finishes_undo_of);
+        let by = author.map(|author| format!(" by {author}")).unwrap_or_default();
+
+        let standing = self.still_reserved(run_report);
+        let keeps_values = finds(run_report, FinalCheck::keeps_values);
+        let restored =
+            if keeps_values { "Some pods have its values now." } else { ALL_RESTORED }.to_owned() + &standing;
+
+        match (run_report.status, &run_report.effect) {
+            (ReportStatus::Done, _) => self.success(run_report),
+            (ReportStatus::Undone, _) if finds(run_report, FinalCheck::has_unhealthy_pods) => {
+                format!("The change of {name}{by} was undone, but {UNHEALTHY}.")
+            }
+            (ReportStatus::Undone, _) => {
+                format!("The change of {name}{by} was undone. Its template got the old values back.{standing}")
+            }
             (ReportStatus::RolledBack, _) if is_rollback_requested => {
-                let validated = if run_report.history_entry.is_rolled_back_after_validation() {
-                    "had passed every step, and "
-                } else {
-                    ""
-                };
-                format!("The change of {name} {validated}was rolled back on request. {restored}")
+                let validated =
+                    if entry.is_rolled_back_after_validation() { "had passed every step, and " } else { "" };
+                format!("The change of {name}{by} {validated}was rolled back on request. {restored}")
             }
             (ReportStatus::RolledBack, _) => {
                 format!("The change of {name} did not pass and was rolled back. {restored}")
@@ -202,6 +231,7 @@ impl Format {
             count(ReportStatus::Stopped, "is stopped", "are stopped"),
             count(ReportStatus::InProgress, "is in progress", "are in progress"),
             count(ReportStatus::RolledBack, "was rolled back", "were rolled back"),
+            count(ReportStatus::Undone, "was undone", "were undone"),
             (!report.unread.is_empty()).then(|| format!("{} could not be read", report.unread.len())),
         ];
         let others = others.into_iter().flatten().collect::<Vec<_>>();

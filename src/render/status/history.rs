@@ -81,8 +81,8 @@ fn render_rows<'a>(
             entry.pods().to_string(),
             if wide { text::time(*at) } else { format!("{} ago", text::age_at(*at, now)) },
             text::age(entry.duration(now)),
-            by.clone(),
-            started.reason.clone().unwrap_or_default(),
+            entry.undone_author().map_or_else(|| by.clone(), |author| author.to_string()),
+            reason(entry).unwrap_or_default(),
             started.origin.clone(),
             entry.cause().map(ToString::to_string).unwrap_or_default(),
         ]);
@@ -91,6 +91,12 @@ fn render_rows<'a>(
         table.fit(line_width, &TRUNCATION_ORDER);
     }
     table.to_string()
+}
+
+fn reason(entry: &HistoryEntry) -> Option<String> {
+    let of_rollback = entry.undone_author().map(|_| format!("undone by {}", entry.summary.by));
+    let of_adoption = entry.finishes_undo_of.map(|author| format!("undoes {author}"));
+    of_rollback.or(of_adoption).or_else(|| entry.summary.started.reason.clone())
 }
 
 /// The details of one run.
@@ -118,11 +124,14 @@ pub(crate) fn detail(
     }
     page.field("denied", &denied_label(record.denial(&started.revision), started.run));
     page.gap();
-    page.field("by", &text::sanitize(by));
+    if let Some(author) = entry.undone_author() {
+        page.field("changed by", &author.to_string());
+    }
+    page.field(if entry.undone_author().is_some() { "undone by" } else { "by" }, &text::sanitize(by));
     let takeovers =
         takeovers.iter().map(|takeover| format!("{}, {}", text::sanitize(&takeover.by), text::time(takeover.at)));
     page.fields("taken over", &takeovers.collect::<Vec<_>>());
-    page.field("reason", &started.reason.as_deref().map_or("none given".into(), text::sanitize));
+    page.field("reason", &reason(entry).as_deref().map_or("none given".into(), text::sanitize));
     page.field("origin", &text::sanitize(&started.origin));
     page.field("started", &text::time(*at));
     let duration = text::age(entry.duration(now));
@@ -215,6 +224,7 @@ fn run_json(entry: &HistoryEntry, record: &Record) -> Value {
         "startedAt": at,
         "endedAt": entry.ended,
         "by": by,
+        "undoes": entry.undone_author().or(entry.finishes_undo_of).map(|author| json!({"run": author.run()})),
         "takeovers": takeovers,
         "reason": started.reason,
         "origin": started.origin,

@@ -179,18 +179,27 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
             None => if wide { state } else { wording::short_state(state) }.to_owned(),
         },
         step.map_or_else(dash, ToString::to_string),
-        match &status.final_check {
-            Some(FinalCheck::Read { pods, with_values, .. }) => format!("{with_values}/{pods}"),
-            Some(FinalCheck::WorkloadGone) => dash(),
-            // `?` marks counts that come from the record.
-            Some(FinalCheck::Unknown { .. }) | None => {
-                format!("{}/{}?", changed_count(run).min(run.started.eligible), run.started.eligible)
-            }
-        },
+        pods_cell(status.final_check.as_ref(), run),
         holder,
         text::age_at(state_since(run, &status.holder), now),
         status.next(run).first().copied().unwrap_or("-").to_owned(),
     ]
+}
+
+/// The pods that have what they should, of all: the run's values, or after its rollback the old ones.
+fn pods_cell(check: Option<&FinalCheck>, run: &Run) -> String {
+    let is_rolled_back = run.outcome().is_some_and(|outcome| outcome.cause().is_some());
+    let (with_values, pods, doubt) = match check {
+        Some(FinalCheck::Read { pods, with_values, .. }) => (*with_values, *pods, ""),
+        Some(FinalCheck::WorkloadGone) => return "-".to_owned(),
+        // `?` marks counts that come from the record.
+        Some(FinalCheck::Unknown { .. }) | None => {
+            (changed_count(run).min(run.started.eligible), run.started.eligible, "?")
+        }
+    };
+
+    let count = if is_rolled_back { pods.saturating_sub(with_values) } else { with_values };
+    format!("{count}/{pods}{doubt}")
 }
 
 /// One word for what the cluster shows now, if that differs from the record.

@@ -89,6 +89,10 @@ impl RunEffect {
         if let Some(standing) = run.and_then(|_| Self::before_rollback(history_entry, earlier, live, timelines)) {
             return standing;
         }
+        // It has only restored what the pods had before.
+        if history_entry.is_finished_undo() {
+            return (Self::Unchanged, None);
+        }
         let first_run = Cell::new(None::<u32>);
         let effect = Self::from_baselines(history_entry, run, live, |mut values| {
             let first = return_to_origins(&mut values, timelines, &history_entry.summary);
@@ -106,7 +110,8 @@ impl RunEffect {
         timelines: &ValueTimelines,
     ) -> Option<(Self, Option<u32>)> {
         let is_undone = |entry: &HistoryEntry| {
-            entry.ended.is_some() && matches!(entry.summary.outcome, RunOutcome::RolledBack { .. })
+            let is_rolled_back = matches!(entry.summary.outcome, RunOutcome::RolledBack { .. });
+            entry.ended.is_some() && (is_rolled_back || entry.is_finished_undo())
         };
         let index = earlier.iter().rposition(|entry| !is_undone(entry)).filter(|_| is_undone(last))?;
         let standing = earlier.get(index).filter(|entry| entry.summary.outcome.is_validated())?;

@@ -80,6 +80,8 @@ pub(crate) enum ReportStatus {
     Stopped,
     InProgress,
     RolledBack,
+    /// The run has taken the values from before a rollback into the template.
+    Undone,
     /// Cannot be resumed; pods keep their current values.
     Aborted,
     Superseded,
@@ -213,7 +215,7 @@ impl RunReport {
         });
         gaps.extend(pod_gaps(&pods, status, final_check.as_ref()));
         gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
-        let validated = detailed.filter(|_| status == ReportStatus::Done);
+        let validated = detailed.filter(|_| status.has_succeeded());
         let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
         let is_unhealthy = final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods);
         let undo = rollback_option(status, later, inputs, final_check.as_ref(), now);
@@ -251,11 +253,17 @@ impl RunReport {
 }
 
 impl ReportStatus {
+    /// Whether the pods should have the run's values.
+    const fn has_succeeded(self) -> bool {
+        matches!(self, Self::Done | Self::Undone)
+    }
+
     fn of(history_entry: &HistoryEntry, holder: &LeaseHolder) -> Self {
         if history_entry.ended.is_none() {
             return if holder.may_be_alive() { Self::InProgress } else { Self::Stopped };
         }
         match &history_entry.summary.outcome {
+            RunOutcome::Persisted if history_entry.is_finished_undo() => Self::Undone,
             RunOutcome::ValidatedWithoutPersistence
             | RunOutcome::ValidatedAwaitingPersistence
             | RunOutcome::Persisted => Self::Done,
@@ -304,6 +312,9 @@ fn measurements_by_evaluator(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements>
 fn analysis_gaps(history_entry: &HistoryEntry, series: &[EvaluatorMeasurements]) -> Vec<ObservationGap> {
     let run = &history_entry.summary;
     let mut gaps = Vec::new();
+    if !run.started.task.is_rollout() {
+        return gaps;
+    }
     if run.started.policy.analysis.evaluators.is_empty() {
         gaps.push(ObservationGap::NothingMeasured);
     } else {
@@ -319,7 +330,7 @@ fn pod_gaps(pods: &ReportPods, status: ReportStatus, check: Option<&FinalCheck>)
     let excluded = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
     let excluded = (!excluded.is_empty()).then_some(ObservationGap::Excluded(excluded));
     let live_gap = check.and_then(|check| match check {
-        FinalCheck::Read { pods, with_values, .. } => (status == ReportStatus::Done && with_values < pods)
+        FinalCheck::Read { pods, with_values, .. } => (status.has_succeeded() && with_values < pods)
             .then(|| ObservationGap::WithoutValues { pods: pods - with_values, of: *pods }),
         FinalCheck::WorkloadGone => Some(ObservationGap::WorkloadGone),
         FinalCheck::Unknown { reason } => Some(ObservationGap::PodsNotRead(reason.clone())),
@@ -413,7 +424,7 @@ fn rollback_option(
         RollbackOption::InTemplate
     } else if *inputs.live == LiveWorkload::Gone {
         RollbackOption::WorkloadGone
-    } else if status == ReportStatus::RolledBack {
+    } else if matches!(status, ReportStatus::RolledBack | ReportStatus::Undone) {
         RollbackOption::Nothing
     } else if let Some(later) = later {
         RollbackOption::LaterRun(later)
