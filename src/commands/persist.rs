@@ -105,7 +105,7 @@ pub struct PruneArgs {
 pub(crate) async fn run(args: &PersistArgs, session: &Session) -> CommandResult<CommandOutcome> {
     match &args.verb {
         PersistVerb::Status(args) => status(args, session).await.map(CommandOutcome::Reported),
-        PersistVerb::Policy(args) => print_policies(args, session).await,
+        PersistVerb::Policy(args) => Box::pin(print_policies(args, session)).await,
         PersistVerb::Clear(args) => clear(args, session).await,
         PersistVerb::Prune(args) => prune(args, session).await,
     }
