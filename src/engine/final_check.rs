@@ -10,6 +10,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::Record;
 use crate::core::rollout::final_check::FinalCheck;
+use crate::core::rollout::undo::Undo;
 use crate::store::RecordOwner;
 
 /// How long the end of a run retries failed reads.
@@ -44,6 +45,19 @@ pub(crate) async fn read_cached(
     Ok(Some((workload, pods)))
 }
 
+/// What the workload shows after a run.
+pub(super) struct AfterRun {
+    pub check: FinalCheck,
+    /// Only after a requested rollback.
+    pub undo: Option<Undo>,
+}
+
+impl From<FinalCheck> for AfterRun {
+    fn from(check: FinalCheck) -> Self {
+        Self { check, undo: None }
+    }
+}
+
 /// The final check of a run that has just ended. `was_held` is set if this process found its workload held.
 pub(super) async fn after_run(
     cluster: &KubeCluster,
@@ -51,7 +65,7 @@ pub(super) async fn after_run(
     owner: &RecordOwner,
     record: &Record,
     was_held: bool,
-) -> FinalCheck {
+) -> AfterRun {
     let retry_until = Instant::now() + RETRY_PERIOD;
     let read = async {
         loop {
@@ -61,13 +75,15 @@ pub(super) async fn after_run(
             }
         }
     };
-    match timeout(READ_TIMEOUT, read).await {
-        Err(_) => FinalCheck::Unknown { reason: "the API server did not answer".to_owned() },
-        Ok(Err(error)) => FinalCheck::Unknown { reason: error.to_string() },
-        Ok(Ok(None)) => FinalCheck::WorkloadGone,
-        Ok(Ok(Some((workload, pods)))) => {
-            let check = FinalCheck::of(record, &workload, pods.iter(), clock.now());
-            if was_held { check.expecting_release(&workload) } else { check }
-        }
-    }
+    let (workload, pods) = match timeout(READ_TIMEOUT, read).await {
+        Err(_) => return FinalCheck::Unknown { reason: "the API server did not answer".to_owned() }.into(),
+        Ok(Err(error)) => return FinalCheck::Unknown { reason: error.to_string() }.into(),
+        Ok(Ok(None)) => return FinalCheck::WorkloadGone.into(),
+        Ok(Ok(Some(live))) => live,
+    };
+
+    let now = clock.now();
+    let check = FinalCheck::of(record, &workload, pods.iter(), now);
+    let check = if was_held { check.expecting_release(&workload) } else { check };
+    AfterRun { check, undo: Undo::after_rollback(record, &workload, &pods, now) }
 }

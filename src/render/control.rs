@@ -5,12 +5,13 @@ use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
 use crate::core::model::resources::format_values;
 use crate::core::record::standing::timeline::Author;
-use crate::core::rollout::undo::Undo;
+use crate::core::rollout::undo::{Obstacle, TemplateFate, Undo};
 use crate::render::command_label::command_label;
+use crate::render::decreases;
 use std::collections::BTreeSet;
 
 use crate::core::model::suggestion::{Hint, command, hint};
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Run, RunTask};
 use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
 use crate::core::rollout::fleet::approval::Incomplete;
@@ -79,23 +80,44 @@ pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
             warnings.push(format!("no resize can remove {}: revert that in git", format_values(&added)));
         }
     }
-    if let Some(rollout) = undo.of_other_cut.as_ref().filter(|_| run.is_ended()) {
-        warnings.push(format!("no pod has the run's values, and another cut stays; to undo that: {rollout}"));
+    if undo.is_traceless && run.is_ended() && !undo.decreases().is_empty() {
+        warnings.push("no pod has the run's values, and another decrease stays".to_owned());
     }
+    warnings.extend(reverted_cuts_note(undo));
     warnings
 }
 
-/// What a user can do if `rollback` has nothing to do.
+fn reverted_cuts_note(undo: &Undo) -> Option<String> {
+    (!undo.reverted_cuts.is_empty()).then(|| {
+        format!(
+            "a release set {}, and was reverted. If git still has that, as after `helm rollback`, `git revert` its commit",
+            format_values(&undo.reverted_cuts)
+        )
+    })
+}
+
+/// What a user can do if `rollback` changes nothing.
 pub(crate) fn undo_hints(undo: &Undo) -> Vec<Hint> {
     let steps = undo.commands().into_iter().map(|step| hint![command_label(&step), ": ", step]);
-    let other_cut = undo.of_other_cut.clone().map(|rollout| hint!["to undo an earlier cut: ", rollout]);
-    undo.edit().map(Hint::from).into_iter().chain(steps).chain(other_cut).collect()
+
+    let mut others = undo.decreases_beside(&undo.restored_values());
+    if let Some(Obstacle::Irreversible { added, .. }) = &undo.obstacle {
+        // The error names it.
+        others.retain(|decrease| decrease.restore.is_some() || decrease.added != *added);
+    }
+
+    let edits = undo.edit().into_iter().chain(reverted_cuts_note(undo));
+    edits.map(Hint::from).chain(steps).chain(others.iter().map(decreases::hint)).collect()
 }
 
 /// What confirming the action does to the pods.
-pub(crate) fn prompt(action: ControlAction, run: &Run, view: &WorkloadView, context: Option<&str>) -> Prompt {
-    let workload = &view.reference;
-    let template = run.adoption.as_ref().filter(|_| action == ControlAction::RollBack).map(|_| template_note(view));
+pub(crate) fn prompt(
+    action: ControlAction,
+    run: &Run,
+    workload: &WorkloadRef,
+    template: Option<TemplateFate>,
+    context: Option<&str>,
+) -> Prompt {
     let (resized, total) = (resized_pods(run), plural(run.started.eligible, "pod"));
     let pods = match action {
         ControlAction::Abort => format!("{resized} of {total} keep their current values, and no other pod is resized"),
@@ -120,7 +142,7 @@ pub(crate) fn prompt(action: ControlAction, run: &Run, view: &WorkloadView, cont
     Prompt::new(title)
         .fields("change", resource_changes(action, run))
         .field("pods", pods)
-        .fields("template", template)
+        .fields("template", template.map(template_note))
         .fields("approve", approval)
 }
 
@@ -134,10 +156,33 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
 }
 
 /// What the rollback of an adopted run does to the pod template.
-fn template_note(workload: &WorkloadView) -> String {
-    match workload.managed_by {
-        Some(tool) => format!("stays as it is, because it comes from {}", tool.source()),
-        None => "restored too; applying a manifest with the new values would replace the pods".to_owned(),
+fn template_note(fate: TemplateFate) -> String {
+    match fate {
+        TemplateFate::Restored => {
+            "restored too; applying a manifest with the new values would replace the pods".to_owned()
+        }
+        TemplateFate::Managed(tool) => format!("stays as it is, because it comes from {}", tool.source()),
+        TemplateFate::Updating => "stays as it is, because a rolling update is not finished".to_owned(),
+        TemplateFate::Paused => "stays as it is, because the workload is paused".to_owned(),
+    }
+}
+
+/// A fleet shows no hints, so the message has the next step.
+fn obstacle_message(obstacle: &Obstacle, workload: &WorkloadRef) -> String {
+    match obstacle {
+        Obstacle::Irreversible { by, added } => format!(
+            "the last change of {workload} cannot be undone in place: {by} has added {}, and no resize can remove a \
+             request or limit. Remove it from the manifest in git, and deploy that",
+            format_values(added)
+        ),
+        Obstacle::LaterChange { increase_by, changed, lower } => {
+            let changed = changed.iter().map(|slot| format!("{} of {}", slot.key, slot.container)).collect::<Vec<_>>();
+            format!(
+                "the last change of {workload} was made outside kapr: {}. To undo it, put the old amount back in git, \
+                 and deploy that. To lower what {increase_by} had raised before: {lower}",
+                changed.join(", ")
+            )
+        }
     }
 }
 
@@ -178,6 +223,7 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
             format!("a release has changed {workload} since its last run, and a cut stays; to undo that: {undo}"),
             Vec::new(),
         ),
+        ControlError::Blocked(obstacle) => (obstacle_message(obstacle, workload), Vec::new()),
         ControlError::NotRestorable { old } => (
             format!(
                 "the limits of {workload} do not allow {}; `git revert` the change and deploy it",
@@ -226,7 +272,7 @@ mod tests {
 
     /// The prompt without its title.
     fn effect(action: ControlAction, run: &Run) -> String {
-        prompt(action, run, &workload(), None).to_string().split_once("; ").unwrap().1.to_owned()
+        prompt(action, run, &workload().reference, None, None).to_string().split_once("; ").unwrap().1.to_owned()
     }
 
     #[rstest]

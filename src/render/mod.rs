@@ -9,6 +9,7 @@ mod command_label;
 pub(crate) mod commit_message;
 pub mod connection_flags;
 pub(crate) mod control;
+pub(crate) mod decreases;
 pub(crate) mod eviction;
 pub(crate) mod fleet;
 pub(crate) mod followup;

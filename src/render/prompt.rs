@@ -3,6 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use super::connection_flags::ConnectionFlags;
+use super::decreases::Field;
 use super::term::text::{pad, sanitize, wrap_hanging};
 
 /// The width of the label column, including the indent and the gap.
@@ -32,6 +33,12 @@ impl Prompt {
     pub(crate) fn fields(mut self, label: &'static str, values: impl IntoIterator<Item = String>) -> Self {
         let labels = std::iter::once(label).chain(std::iter::repeat(""));
         self.fields.extend(labels.zip(values));
+        self
+    }
+
+    #[must_use]
+    pub(crate) fn labeled(mut self, fields: impl IntoIterator<Item = Field>) -> Self {
+        self.fields.extend(fields.into_iter().map(|field| (field.label, field.text)));
         self
     }
 

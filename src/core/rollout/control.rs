@@ -10,6 +10,7 @@ use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::{EarlyDeploy, ReplacedEdits, ValueTimelines};
+use crate::core::rollout::undo::Obstacle;
 
 /// An action on a recorded run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,6 +58,8 @@ pub enum ControlError {
     Overtaken {
         undo: Box<Suggestion>,
     },
+    /// The last change is in effect, and no rollback may undo it.
+    Blocked(Box<Obstacle>),
     /// A container cannot have these earlier amounts beside its other values.
     NotRestorable {
         old: ContainerResources,
@@ -310,6 +313,16 @@ pub(crate) fn lowered_by_rollback(run: &Run) -> ContainerResources {
     let cuts =
         baselines.iter().map(|baseline| lowered(&restrict_to_keys(baseline, target), [target])).collect::<Vec<_>>();
     cuts.iter().rev().flat_map(ContainerResources::settings).collect()
+}
+
+/// The highest amounts that a rollback of the run restores.
+pub(crate) fn restored_by_rollback(run: &Run) -> ContainerResources {
+    let baselines = run.distinct_baselines();
+    let baselines = baselines.iter().chain(run.started.task.before());
+    let mut values = baselines.flat_map(ContainerResources::settings).collect::<Vec<_>>();
+
+    values.sort_by_key(|value| value.amount);
+    restrict_to_keys(&values.into_iter().collect(), &run.started.target)
 }
 
 /// The number of pods that the run has patched and no other client has changed since.

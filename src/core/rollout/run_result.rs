@@ -16,6 +16,7 @@ use crate::core::record::run::outcome::Conclusion;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::outcome::Outcome;
+use crate::core::rollout::undo::Decrease;
 
 /// The last event of a run, and the last line of `-o json`.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -85,6 +86,9 @@ pub struct RunResult {
     /// The step of an undo that no command takes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remaining_edit: Option<String>,
+    /// After a requested rollback, the decreases that are still in effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_decreases: Vec<Decrease>,
     /// The pods that were unwell before the raise, and still are.
     #[serde(skip)]
     pub still_unwell: Vec<NamedPod>,

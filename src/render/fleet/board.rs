@@ -180,7 +180,7 @@ impl LiveView for Board {
                 self.started = Some(started.clone());
             }
             FleetEvent::Run { member, event } => self.rows[*member].apply(at, event),
-            FleetEvent::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
+            FleetEvent::Ended { member, outcome } => self.rows[*member].ended = Some((at, (**outcome).clone())),
             FleetEvent::BudgetExceeded => self.notice = Some(BUDGET_EXCEEDED.to_owned()),
             FleetEvent::Notice(message) => self.notice = Some(text::sanitize(message).into_owned()),
             FleetEvent::Total(_) => {}

@@ -22,6 +22,7 @@ use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::render::Reporter;
 use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
+use crate::render::decreases;
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::checks::{self, fleet_warnings, grouped_by_text};
 use crate::render::rollout::state_style;
@@ -87,7 +88,23 @@ impl Summary {
         for line in lines {
             let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
         }
-        text + &self.totals_line(totals) + "\n" + &next_commands(totals, &self.flags)
+        text + &self.totals_line(totals) + "\n" + &self.other_decreases(totals) + &next_commands(totals, &self.flags)
+    }
+
+    fn other_decreases(&self, totals: &FleetTotals) -> String {
+        let mut text = String::new();
+        for FleetItem { member, outcome } in &totals.items {
+            let flags = self.flags.for_member(member.context.as_deref());
+            let prefix = format!("{}: ", member_name(member, false));
+            for field in decreases::fields(&outcome.other_decreases, &prefix, &flags) {
+                let _ = writeln!(
+                    text,
+                    "{}",
+                    text::wrap_hanging(&format!("{:<7}  {}", field.label, field.text), self.terminal_width)
+                );
+            }
+        }
+        text
     }
 
     /// Each distinct reason once, with its workloads.

@@ -62,7 +62,7 @@ fn fleet_events(count: usize) -> Vec<(i64, FleetEvent)> {
     events.extend((0..5).map(|member| (2, step(member, 1))));
     events.extend(
         [(31, 0, done()), (41, 1, failed()), (61, 2, done())]
-            .map(|(at, member, outcome)| (at, FleetEvent::Ended { member, outcome })),
+            .map(|(at, member, outcome)| (at, FleetEvent::Ended { member, outcome: Box::new(outcome) })),
     );
     events
 }
@@ -134,7 +134,10 @@ fn five_hundred_workloads_fit_a_screen() {
     }
     let outcome = failed();
     for member in 10..60 {
-        board.apply(Timestamp::from_second(70).unwrap(), &FleetEvent::Ended { member, outcome: outcome.clone() });
+        board.apply(
+            Timestamp::from_second(70).unwrap(),
+            &FleetEvent::Ended { member, outcome: Box::new(outcome.clone()) },
+        );
     }
     let lines = board.lines(79, 23, Timestamp::from_second(71).unwrap(), false);
     assert_eq!(lines.len(), 23);

@@ -24,6 +24,7 @@ use crate::render::Reporter;
 use crate::render::analysis::measurement;
 use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
+use crate::render::decreases;
 use crate::render::term::sink::Sink;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
@@ -105,6 +106,8 @@ impl Summary {
 
         lines.push(self.workload_line(result));
         lines.push(field("run", self.run_summary(at, result)));
+        let decreases = decreases::fields(&result.other_decreases, "", &self.flags);
+        lines.extend(decreases.into_iter().map(|line| field(line.label, line.text)));
         // Only its measurements would add to this result.
         let has_details = result.checks.metrics != CheckResult::NotChecked && !result.outcome.is_success();
         lines.extend(self.command_lines(result.next.iter().filter(|next| next.verb != Verb::History || has_details)));

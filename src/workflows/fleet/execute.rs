@@ -70,7 +70,7 @@ pub(super) async fn execute(
     for (member, outcome) in outcomes.iter().enumerate() {
         if let Some(outcome) = outcome {
             scheduler.ended(member, outcome.outcome.clone());
-            screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
+            screen.report_now(&FleetEvent::Ended { member, outcome: Box::new(outcome.clone()) });
         }
     }
     if !is_dry_run {
@@ -155,7 +155,7 @@ async fn schedule(
         outcome
             .name_other_changes(&others.map(|other| workloads[other].member.workload.to_string()).collect::<Vec<_>>());
         scheduler.ended(member, outcome.outcome.clone());
-        screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
+        screen.report_now(&FleetEvent::Ended { member, outcome: Box::new(outcome.clone()) });
         (outcomes[member], last_ended) = (Some(outcome), Some(member));
         if scheduler.is_budget_exceeded() && !is_budget_reported {
             is_budget_reported = true;

@@ -26,6 +26,7 @@ use crate::core::rollout::fleet::{
 };
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
+use crate::render::decreases;
 use crate::render::fleet::{self, PlanTable};
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::Progress;
@@ -302,8 +303,12 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     let more =
         (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
     let changes = pending.iter().filter(|member| !options.has_plan && !member.changes.is_empty());
+    let other_decreases = workloads.iter().flat_map(|Surveyed { member, target, .. }| {
+        decreases::fields(&member.other_decreases, &format!("{}: ", member.workload), &target.session.connection_flags)
+    });
     Prompt::new(title)
         .fields("change", changes.map(|member| format!("{}: {}", member.workload, member.changes.join("; "))))
+        .labeled(other_decreases)
         .field("parallel", fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget)
         .fields("skipped", skipped)
         .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))

@@ -209,7 +209,7 @@ async fn survey_control(
     let is_unvalidated = record.run.as_ref().and_then(Run::outcome).is_some_and(|outcome| !outcome.is_validated());
     member.doubt = is_unvalidated.then_some("its last run was not validated");
     // Preflight prints the warnings when the workload starts.
-    let SelectedRun { run, warnings, .. } =
+    let SelectedRun { run, warnings, other_decreases, .. } =
         match request.select_run(session, selected, (&workload, &record), &|_| {}).await? {
             Ok(selected) => selected,
             Err(reason) => return Ok(SurveyResult::NothingToDo(Box::new(nothing_to_do(&reason)))),
@@ -221,6 +221,7 @@ async fn survey_control(
     }
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
     member.is_adopting = request.action != ControlAction::RollBack && run.is_adopting();
+    member.other_decreases = other_decreases;
     member.is_single = run.started.eligible == 1;
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);

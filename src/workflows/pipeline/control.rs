@@ -8,20 +8,23 @@ use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
 use crate::core::model::resources::contains_values;
+use crate::core::model::suggestion::hint;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::ConsentFlags;
 use crate::core::record::journal::{Record, Run};
 use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::EarlyDeploy;
-use crate::core::rollout::control::{ControlAction, ControlError, ControlIntent, check_preemption, is_persisted};
+use crate::core::rollout::control::{
+    ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, restored_by_rollback,
+};
 use crate::core::rollout::intent::{Declined, RunIntent};
-use crate::core::rollout::undo::{RollbackScope, SelectedRollback, Undo};
+use crate::core::rollout::undo::{Decrease, RollbackScope, SelectedRollback, TemplateFate, Undo};
 use crate::engine::RunRequest;
 use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
-use crate::render::control;
+use crate::render::{control, decreases};
 use crate::source::LoadedRecommendation;
 use crate::workflows::fitting::{Fitting, fit_to_workload};
 
@@ -71,6 +74,9 @@ pub(crate) struct SelectedRun {
     intent: ControlIntent,
     metrics: Option<Box<dyn Metrics>>,
     pub warnings: Vec<String>,
+    /// What a rollback leaves in effect.
+    pub other_decreases: Vec<Decrease>,
+    template_fate: Option<TemplateFate>,
 }
 
 impl<'a> ControlRequest<'a> {
@@ -112,7 +118,14 @@ impl<'a> ControlRequest<'a> {
         if self.action == ControlAction::Resume {
             warnings.extend(session.preflight().check_resumed_persistence(workload, record).await?);
         }
-        Ok(Ok(SelectedRun { run: run.clone(), intent, metrics, warnings }))
+        Ok(Ok(SelectedRun {
+            run: run.clone(),
+            intent,
+            metrics,
+            warnings,
+            other_decreases: Vec::new(),
+            template_fate: None,
+        }))
     }
 
     async fn select_rollback(
@@ -144,25 +157,35 @@ impl<'a> ControlRequest<'a> {
         };
         let SelectedRollback { run, intent } = match undo.select(scope, record, workload, &pods, now) {
             Ok(selected) => selected,
-            Err(error) if error.is_noop() => {
-                // A fleet shows no hints.
-                if self.args.is_fleet() {
-                    for hint in control::undo_hints(&undo) {
-                        session.suggest(hint);
-                    }
-                }
-                return Ok(Err(control::undo_hints(&undo)
-                    .into_iter()
-                    .fold(self.refusal(workload, error), CommandError::hint)));
-            }
-            Err(error) => return Err(self.refusal(workload, error)),
+            Err(error) if error.is_noop() => return Ok(Err(self.refusal_with_hints(session, workload, error, &undo))),
+            Err(error) => return Err(self.refusal_with_hints(session, workload, error, &undo)),
         };
 
         let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
         check_preemption(&capacity, &run, self.allow_preemption).map_err(|error| self.refusal(workload, error))?;
         let mut warnings = control::rollback_warnings(&run, &undo);
         warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
-        Ok(Ok(SelectedRun { run, intent, metrics: None, warnings }))
+
+        let other_decreases = undo.decreases_beside(&restored_by_rollback(&run));
+        let template_fate = undo.template_fate.filter(|_| run.adoption.is_some());
+        Ok(Ok(SelectedRun { run, intent, metrics: None, warnings, other_decreases, template_fate }))
+    }
+
+    fn refusal_with_hints(
+        self,
+        session: &Session,
+        workload: &WorkloadView,
+        error: ControlError,
+        undo: &Undo,
+    ) -> CommandError {
+        let hints = control::undo_hints(undo);
+        // A fleet shows no hints.
+        if self.args.is_fleet() || self.branch.is_some() {
+            for hint in &hints {
+                session.suggest(hint![format!("{}: ", workload.reference), hint.clone()]);
+            }
+        }
+        hints.into_iter().fold(self.refusal(workload, error), CommandError::hint)
     }
 
     fn refusal(self, workload: &WorkloadView, error: ControlError) -> CommandError {
@@ -179,11 +202,13 @@ impl<'a> ControlRequest<'a> {
         require_permissions(session, reference).await?;
         let workload = session.workload(reference).await?;
         let selected = self.select_run(session, target, (&workload, &session.record(&workload).await?), warn).await?;
-        let SelectedRun { run, intent, metrics, warnings } = match selected {
+        let SelectedRun { run, intent, metrics, warnings, other_decreases, template_fate } = match selected {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),
         };
-        let prompt = control::prompt(self.action, &run, &workload, session.connection.context.as_deref());
+        let prompt =
+            control::prompt(self.action, &run, reference, template_fate, session.connection.context.as_deref())
+                .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
         let request = RunRequest { workload, read_at: None, cached_record: None, intent, revision };
         Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))

@@ -15,6 +15,7 @@ use crate::core::record::journal::OomKill;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::core::rollout::run_result::{PodResult, RunResult};
+use crate::core::rollout::undo::Undo;
 
 impl RunResult {
     /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.
@@ -33,6 +34,14 @@ impl RunResult {
             }
         }
         self.final_check = Some(check);
+    }
+
+    /// Adds what a requested rollback has left, as the final check has read it.
+    pub(crate) fn apply_undo(&mut self, undo: &Undo) {
+        self.other_decreases = undo.decreases_beside(&undo.restored_values());
+        if self.outcome == Outcome::Done(Goal::Undone) && !undo.unremovable_values().is_empty() {
+            self.outcome = Outcome::Partial(Goal::Undone);
+        }
     }
 
     fn apply_problem(&mut self, problem: &Problem, with_values: usize, allow_unhealthy: bool) {

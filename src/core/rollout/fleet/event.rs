@@ -25,6 +25,7 @@ use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::outcome::Outcome;
 use crate::core::rollout::run_result::RunResult;
+use crate::core::rollout::undo::Decrease;
 
 /// A planned workload of the fleet.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -91,6 +92,9 @@ pub(crate) struct FleetMember {
     /// Its recorded run holds it, or is about to.
     #[serde(skip)]
     pub is_adopting: bool,
+    /// What its rollback would leave in effect.
+    #[serde(skip)]
+    pub other_decreases: Vec<Decrease>,
 }
 
 impl FleetMember {
@@ -120,6 +124,7 @@ impl FleetMember {
             has_unfinished_or_validated_run: false,
             uses_approval: false,
             is_adopting: false,
+            other_decreases: Vec::new(),
         }
     }
 
@@ -185,6 +190,7 @@ impl FleetMember {
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,
             is_adopting: false,
+            other_decreases: Vec::new(),
             warning: preflight.too_large_warning(spec).or(shortage).or_else(|| preflight.next_pod.warning()),
             startup_warning: preflight.safety.startup_warning.clone(),
         }
@@ -307,7 +313,7 @@ pub(crate) enum FleetEvent {
     /// A workload finished.
     Ended {
         member: usize,
-        outcome: WorkloadOutcome,
+        outcome: Box<WorkloadOutcome>,
     },
     /// The failure budget is exceeded, so no further workload starts.
     BudgetExceeded,
@@ -328,6 +334,8 @@ pub(crate) struct WorkloadOutcome {
     pub follow_up_flags: Option<String>,
     /// The step of an undo that no command takes.
     pub remaining_edit: Option<String>,
+    /// What a rollback has left in effect.
+    pub other_decreases: Vec<Decrease>,
     /// The custom resource that controls the workload, as `Kind name`.
     pub owner: Option<String>,
     /// The number of the run, if one ended.
@@ -366,6 +374,7 @@ impl WorkloadOutcome {
             next: None,
             follow_up_flags: None,
             remaining_edit: None,
+            other_decreases: Vec::new(),
             owner: None,
             run: None,
             checks: None,
@@ -422,6 +431,7 @@ impl WorkloadOutcome {
             next: result.next.first().cloned(),
             follow_up_flags: result.next.iter().find(|next| next.is_follow_up()).map(|check| check.flags.clone()),
             remaining_edit: result.remaining_edit.clone(),
+            other_decreases: result.other_decreases.clone(),
             owner: result.owner.clone(),
             run: Some(result.run),
             checks,

@@ -98,6 +98,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         check_scope,
         owner,
         remaining_edit: edit,
+        other_decreases: Vec::new(),
         still_unwell: if validated { rollout.uncured_pods() } else { Vec::new() },
         standing_values,
         next,

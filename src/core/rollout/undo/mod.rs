@@ -19,22 +19,29 @@
 //! - `rollback -f FILE` leaves a workload alone if its last run is in the template and has other values than the file.
 //!   That is last month's run, not this file's.
 
+mod decreases;
+mod obstacle;
 mod start;
 mod steps;
 
 use jiff::Timestamp;
 
+pub use self::decreases::Decrease;
+use self::decreases::LoweredValue;
+pub use self::obstacle::Obstacle;
+pub(crate) use self::obstacle::TemplateFate;
 pub(crate) use self::start::{RollbackScope, SelectedRollback};
 pub(crate) use self::steps::{UndoStep, is_stuck};
 use super::final_check::rollback::{ChangedValues, has_value};
 use crate::core::model::pod::PodView;
 use crate::core::model::resize::reports_values;
 use crate::core::model::resources::restrict_to_keys;
-use crate::core::model::resources::{ContainerResources, Setting, format_set_flags};
+use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::record::journal::{PodDisposition, Run};
+use crate::core::record::journal::{PodDisposition, Record, Run};
+use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::{Change, Changes, Cut, ReplacedEdits, UndoProgress};
 use crate::core::record::standing::within_limits;
@@ -48,8 +55,17 @@ pub struct Undo {
     pub(crate) rollback: Rollback,
     /// What is left of an undo that has begun, in order.
     pub(crate) steps: Vec<UndoStep>,
-    /// The rollout that undoes a cut which the last change hides, because that one has left no trace.
-    pub(crate) of_other_cut: Option<Suggestion>,
+    /// Why `rollback WORKLOAD` refuses.
+    pub(crate) obstacle: Option<Obstacle>,
+    pub(crate) template_fate: Option<TemplateFate>,
+    /// Neither a pod nor the template has the last change.
+    pub(crate) is_traceless: bool,
+    /// The cuts by releases since the last run that a later release has reverted. Git may still have them.
+    pub(crate) reverted_cuts: ContainerResources,
+    /// The values of the decreases that are in effect.
+    lowered: Vec<LoweredValue>,
+    /// The values of one pod, or else of the template.
+    current: ContainerResources,
     /// A release has replaced the values of the last run by a cut of its own.
     is_overtaken: bool,
     branch_edits: Option<ReplacedEdits>,
@@ -85,19 +101,37 @@ impl Undo {
         let pods = pods.filter(|pod| workload.has_replica(pod)).collect();
         let situation = Situation { last_run, standing, workload, pods };
         let change = situation.last_change(now);
-        let rollback = situation.rollback(change);
-
+        let obstacle = change.and_then(|change| situation.obstacle(change));
         let is_traceless = change.is_none_or(|change| situation.is_traceless(change));
-        let other_cut = if is_traceless { situation.before_last_cut(now) } else { ContainerResources::new() };
+
         Self {
             workload: workload.reference.clone(),
             change: change.cloned(),
-            rollback,
+            rollback: if obstacle.is_some() { Rollback::Nothing } else { situation.rollback(change) },
             steps: situation.steps(),
-            of_other_cut: rollout_of(&workload.reference, &other_cut),
+            obstacle,
+            template_fate: situation.template_fate(),
+            is_traceless,
+            reverted_cuts: situation.reverted_cuts(now),
+            lowered: situation.lowered_values(is_traceless, now),
+            current: situation.current_values(),
             is_overtaken: situation.is_overtaken(),
             branch_edits: last_run.and_then(|run| standing.timelines.edits_replaced_by(&run.started)),
         }
+    }
+
+    /// `None` unless the last run has ended with a rollback that a user has requested.
+    pub(crate) fn after_rollback(
+        record: &Record,
+        workload: &WorkloadView,
+        pods: &[PodView],
+        now: Timestamp,
+    ) -> Option<Self> {
+        let run = record.run.as_ref()?;
+        let is_requested = matches!(run.outcome()?.cause()?, Cause::Requested { .. });
+        is_requested.then(|| {
+            Self::of(Some(run), &Standing::of(record, Some(workload), pods.iter()), workload, pods.iter(), now)
+        })
     }
 
     pub(crate) fn can_roll_back(&self) -> bool {
@@ -109,9 +143,20 @@ impl Undo {
         self.change.as_ref().is_some_and(|change| change.progress == UndoProgress::TakenBack)
     }
 
+    /// The values of such a change.
+    pub(crate) fn withdrawn_values(&self) -> ContainerResources {
+        self.change.as_ref().filter(|_| self.may_be_in_git()).map(Change::new_values).unwrap_or_default()
+    }
+
     /// The amounts to which the last change has been rolled back.
     pub(crate) fn restored_values(&self) -> ContainerResources {
         self.change.as_ref().filter(|change| change.is_undone()).map(Change::old_values).unwrap_or_default()
+    }
+
+    /// What the last change has added beside the values that its rollback restores.
+    pub(crate) fn unremovable_values(&self) -> ContainerResources {
+        let added = self.change.as_ref().map(Change::added_values).unwrap_or_default();
+        added.settings().filter(|value| self.current.has(value)).collect()
     }
 
     /// The command that takes these cuts back: `rollback` if that does so and lowers nothing, or else a rollout of `values`.
@@ -166,7 +211,12 @@ impl<'a> Situation<'a> {
         let unfinished = self.changes().by_run.as_ref().filter(|change| {
             change.progress == UndoProgress::TakenBack && self.standing.restored.is_some() && self.has(change)
         });
-        let released = self.last_released_cut().filter(|change| change.is_recent(now) && !self.is_running());
+        // An added limit does not keep the pods of an earlier rollback from being restored.
+        let counts_added = self.unrestored_pods().is_empty();
+        let mut releases = self.changes().by_releases.iter();
+        let released =
+            releases.rfind(|change| self.has(change) || (counts_added && !self.added_in_template(change).is_empty()));
+        let released = released.filter(|change| change.is_recent(now) && !self.is_running());
         unfinished.or(released).or(self.changes().by_run.as_ref())
     }
 
@@ -231,17 +281,16 @@ impl<'a> Situation<'a> {
         is_cut_further && !self.changes().by_run.as_ref().is_some_and(|change| self.has(change))
     }
 
-    /// What the values had before the newest cut that is still on a pod.
-    fn before_last_cut(&self, now: Timestamp) -> ContainerResources {
-        if let Some(release) = self.last_released_cut() {
-            return release.old_values();
-        }
+    fn reverted_cuts(&self, now: Timestamp) -> ContainerResources {
+        let recent = self.changes().by_releases.iter().filter(|change| change.is_recent(now));
+        let values = recent.flat_map(|change| &change.values);
+        let reverted = values.filter(|value| value.restored().is_some_and(|old| self.workload.template.gives(&old)));
+        reverted.map(|value| value.new.clone()).collect()
+    }
 
-        let mut cuts = self.standing.cuts(now);
-        cuts.retain(|cut| self.pods.iter().any(|pod| has_value(pod, &cut.setting())));
-        let newest = cuts.iter().map(|cut| cut.started).max();
-        let last = cuts.into_iter().filter(|cut| Some(cut.started) == newest);
-        last.filter_map(|cut| Some(Setting { slot: cut.slot, amount: cut.old? })).collect()
+    fn current_values(&self) -> ContainerResources {
+        let Some(pod) = self.pods.first() else { return self.workload.template.clone() };
+        pod.containers.iter().map(|(name, container)| (name.to_string(), container.desired)).collect()
     }
 }
 

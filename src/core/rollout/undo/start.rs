@@ -37,10 +37,16 @@ impl Undo {
         pods: &[PodView],
         now: Timestamp,
     ) -> Result<SelectedRollback, ControlError> {
+        if let Some(obstacle) = self.obstacle.as_ref().filter(|_| scope == RollbackScope::Name) {
+            return Err(ControlError::Blocked(Box::new(obstacle.clone())));
+        }
+
         let selected = match (scope, self.rollback, &self.change) {
             (RollbackScope::Name, Rollback::NewRun, Some(change)) => start_run(change, record, workload, now)?,
             (RollbackScope::Name | RollbackScope::File, ..) if self.is_overtaken => {
-                let undo = self.of_other_cut.clone().unwrap_or_else(|| command("rollback", &self.workload));
+                let restore = self.decreases().into_iter().find_map(|decrease| decrease.restore);
+                let undo =
+                    restore.filter(|_| !self.can_roll_back()).unwrap_or_else(|| command("rollback", &self.workload));
                 return Err(ControlError::Overtaken { undo: Box::new(undo) });
             }
             (RollbackScope::Name, Rollback::Nothing, _) => return Err(self.why_nothing(record)),

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{Situation, Undo};
-use crate::core::model::pod::{PodView, has_older_template};
+use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, Verb, keeping};
@@ -12,6 +12,7 @@ use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Run, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::timeline::Author;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum UndoStep {
@@ -70,8 +71,8 @@ impl Situation<'_> {
             steps.extend(self.template_steps(&restored.values));
         }
         // No step takes an added value out of the template.
-        let added = self.changes().by_run.as_ref().map(super::Change::added_values).unwrap_or_default();
-        if !added.settings().any(|value| self.workload.template.has(&value)) {
+        let of_run = self.changes().by_run.as_ref().filter(|change| change.by != Author::Release);
+        if of_run.is_none_or(|change| self.added_in_template(change).is_empty()) {
             steps.extend(self.eviction(&stuck));
         }
         steps
@@ -104,10 +105,7 @@ impl Situation<'_> {
             return vec![self.step("commit"), self.step("adopt")];
         }
 
-        // `adopt` refuses to write such a template itself.
-        let is_updating = self.pods.iter().any(|pod| has_older_template(pod, self.workload.template_hash.as_deref()));
-        let is_paused = self.workload.is_paused && reference.kind.has_replica_sets();
-        if (is_updating || is_paused) && reference.kind.is_built_in() {
+        if self.unwritable_template().is_some() && reference.kind.is_built_in() {
             let commands = keeping::set_resources(reference, values).into_iter();
             let steps = commands.map(|command| UndoStep::Run { subcommand: "status", command });
             return steps.chain([self.step_for(Purpose::IfCommitted, "commit")]).collect();

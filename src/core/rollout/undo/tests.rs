@@ -35,6 +35,11 @@ impl Undo {
 #[case::accepted_release("release 400, run 400", Rollback::NewRun, 1000)]
 #[case::release_over_an_abandoned_branch("branch 400, release 600", Rollback::NewRun, 1000)]
 #[case::release_of_a_rolled_back_value("run 400, rollback, release 400, release 200", Rollback::NewRun, 400)]
+#[case::reverted_edit("run 400, merge, edit-memory 2000, edit-memory 1000", Rollback::LastRun, 1000)]
+#[case::two_reverted_edits("release 400, release 600, release 800, release 400", Rollback::NewRun, 1000)]
+#[case::reverted_edit_of_the_cut("run 400, merge, release 600, release 400", Rollback::LastRun, 1000)]
+#[case::edit_that_has_lasted("adopt 400, release 600, days 2, release 400", Rollback::NewRun, 600)]
+#[case::cut_before_an_increase("run 400, merge, edit-memory 2000", Rollback::LastRun, 1000)]
 fn a_rollback_undoes_the_last_change_once(#[case] events: &str, #[case] how: Rollback, #[case] restored: u64) {
     let mut story = Story::of(events);
     assert_eq!(story.undo().rollback, how);
@@ -62,7 +67,43 @@ fn without_a_change_to_roll_back_an_older_cut_is_named(#[case] events: &str, #[c
     let undo = Story::of(events).undo();
     assert_eq!(undo.rollback, Rollback::Nothing);
     assert_eq!(
-        undo.of_other_cut.map(|rollout| rollout.flags),
-        amount.map(|amount| format!(" --set app=requests.cpu={amount}"))
+        restoring_flags(&undo),
+        Vec::from_iter(amount.map(|amount| format!(" --set app=requests.cpu={amount}")))
     );
+}
+
+fn restoring_flags(undo: &Undo) -> Vec<String> {
+    let restored = undo.change.as_ref().map(Change::old_values).unwrap_or_default();
+    let commands = undo.decreases_beside(&restored).into_iter().filter_map(|decrease| decrease.restore);
+    commands.map(|command| command.flags).collect()
+}
+
+#[rstest]
+#[case::only_the_last("adopt 400", &[])]
+#[case::same_value("adopt 600, adopt 400, release 200", &["requests.cpu=600m", "requests.cpu=1"])]
+#[case::other_value("adopt 400, edit-memory 500", &["requests.cpu=1"])]
+#[case::older_than_four_weeks("adopt 400, days 29, edit-memory 500", &[])]
+#[case::raised_again("adopt 400, release 1000, edit-memory 500", &[])]
+#[case::lost_with_its_pods("run 400, restart, edit-memory 500", &[])]
+#[case::reverted_edit("edit-memory 2000, edit-memory 1000, adopt 400", &[])]
+#[case::reverted_edit_around_a_run("edit-memory 2000, adopt 400, edit-memory 1000", &[])]
+#[case::below_a_later_limit("adopt 400, limit 500", &["requests.cpu=1,limits.cpu=1"])]
+fn the_other_decreases_are_listed_with_their_commands(#[case] events: &str, #[case] values: &[&str]) {
+    let expected = values.iter().map(|values| format!(" --set app={values}")).collect::<Vec<_>>();
+    assert_eq!(restoring_flags(&Story::of(events).undo()), expected);
+}
+
+#[rstest]
+#[case::added_limit("adopt 400, limit 2000", true)]
+#[case::added_limit_after_an_increase("memory 2000, limit 2000", true)]
+#[case::removed_again("adopt 400, limit 2000, limit 0", false)]
+#[case::hotfix_after_an_increase("memory 2000, release 1500", true)]
+#[case::old_cut_after_an_increase("memory 2000, release 400, days 29", true)]
+#[case::resize_after_an_increase("memory 2000, resize 1500", true)]
+#[case::reverted_edit_after_an_increase("memory 2000, release 1500, release 1000", false)]
+#[case::increase_alone("memory 2000, restart", false)]
+fn a_rollback_passes_over_no_change_that_it_cannot_undo(#[case] events: &str, #[case] is_refused: bool) {
+    let undo = Story::of(events).undo();
+    assert_eq!(undo.obstacle.is_some(), is_refused);
+    assert!(!(is_refused && undo.can_roll_back()));
 }

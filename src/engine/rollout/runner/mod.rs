@@ -138,10 +138,13 @@ impl<S: Store + Sync> Runner<'_, S> {
     ) {
         let check = final_check::after_run(self.cluster, self.clock, &journal.owner, &journal.record, was_held);
         let check = self.shutdown.within(WRITE_GRACE, check).await;
-        let check =
-            check.unwrap_or_else(|_| FinalCheck::Unknown { reason: "the command had to stop first".to_owned() });
+        let final_check::AfterRun { check, undo } =
+            check.unwrap_or_else(|_| FinalCheck::Unknown { reason: "the command had to stop first".to_owned() }.into());
         let started = journal.record.run.as_ref().map(|run| &run.started);
         result.apply_final_check(check, started.is_some_and(|started| started.policy.allow_unhealthy));
+        if let Some(undo) = &undo {
+            result.apply_undo(undo);
+        }
         if let Some(message) = started.and_then(|started| intent.apply_to(result, started)) {
             report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
         }

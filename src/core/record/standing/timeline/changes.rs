@@ -11,11 +11,11 @@
 //!
 //! The record stores none of this, so a change is forgotten with its run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::period::{Author, SetBy};
+use super::period::{Author, Period, SetBy};
 use super::releases::MAX_AGE;
 use super::value::Sighting;
 use super::{ValueTimeline, ValueTimelines};
@@ -30,6 +30,14 @@ pub(crate) struct Changes {
     pub by_run: Option<Change>,
     /// The cuts since then, oldest first.
     pub by_releases: Vec<Change>,
+    /// Every value that releases have changed since then, also upward.
+    released: BTreeMap<Slot, NetChange>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct NetChange {
+    old: Option<u64>,
+    new: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -152,9 +160,19 @@ impl Changes {
         };
 
         values.extend(self.earlier_edits(run, &values));
+        values.extend(self.added_beside(run));
         let progress = UndoProgress::of(run);
         self.by_run = Some(Change { by, since: Some(run.at), values, run: Some(run.started.run), progress });
         self.by_releases.clear();
+        self.released.clear();
+    }
+
+    /// What a release has added beside the values that this run undoes.
+    fn added_beside(&self, run: &RunSummary) -> Vec<ChangedValue> {
+        let is_undo = matches!(run.started.task, RunTask::Undo { of_run: None, .. });
+        let mut changes = self.by_run.iter().chain(&self.by_releases);
+        let undone = changes.rfind(|change| is_undo && change.new_values() == run.started.target);
+        undone.iter().flat_map(|change| &change.values).filter(|value| value.old.is_none()).cloned().collect()
     }
 
     /// What an earlier run of the same pull request has changed, beside this run's `own` values.
@@ -190,6 +208,10 @@ impl Changes {
                 .retain(|own| !values.iter().any(|later| later.slot == own.new.slot && later.new.amount != own.old));
         }
 
+        for ReleasedValue { slot, old, new } in values {
+            self.released.entry(slot.clone()).or_insert(NetChange { old: *old, new: None }).new = new.amount;
+        }
+
         let cuts = values.iter().filter_map(ReleasedValue::cut).collect::<Vec<_>>();
         if !cuts.is_empty() {
             self.by_releases.push(Change {
@@ -212,6 +234,18 @@ impl ReleasedValue {
 }
 
 impl ValueTimelines {
+    /// The values that a release or another client has changed since the last change by a run, other than its own.
+    pub(crate) fn changed_since_run(&self) -> BTreeSet<Slot> {
+        let released =
+            self.changes.released.iter().filter(|(_, change)| change.old != change.new).map(|(slot, _)| slot);
+        let is_resized = |period: &Period| period.set_by == SetBy::Resize && period.since.is_none();
+        let resized = self.iter().filter(|timeline| timeline.current().is_some_and(is_resized));
+
+        let own = self.changes.by_run.iter().flat_map(|change| &change.values).map(|value| &value.new.slot);
+        let own = own.collect::<BTreeSet<_>>();
+        released.chain(resized.map(|timeline| &timeline.slot)).filter(|slot| !own.contains(slot)).cloned().collect()
+    }
+
     /// For the run that was just added.
     pub(super) fn note_run(&mut self, run: &RunSummary) {
         let values = run.started.target.settings().filter_map(|new| self.get(&new.slot)?.change_by(run, new));
