@@ -8,10 +8,14 @@
 use super::choice::{Choice, Chooser, evidence};
 use super::review::Proposed;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
+use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::record::standing::timeline::Rejection;
 use crate::core::record::standing::{ProposalVerdict, Standing};
 use crate::core::review::deploy::Proposal;
 use crate::core::review::{Action, Gate, Review};
+use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
 use crate::repository::TakeOut;
@@ -60,7 +64,11 @@ impl Chooser<'_> {
             None => None,
         };
         let Some((live, rejected)) = rejected else {
-            return if is_only_task { Ok(Choice::Nothing(None)) } else { Box::pin(self.choose(present)).await };
+            if !is_only_task {
+                return Box::pin(self.choose(present)).await;
+            }
+            Box::pin(self.reject_merged_values(present)).await?;
+            return Ok(Choice::Nothing(None));
         };
         let mut standing = present.standing.clone();
         if is_only_task {
@@ -93,6 +101,24 @@ impl Chooser<'_> {
             return Err(CommandError::refused(message).hint("`git revert` the commit that changes its owner"));
         }
         Ok(choice)
+    }
+
+    /// Once rolled-back values are merged, no branch changes them. Finding nothing to take out is then no success.
+    async fn reject_merged_values(&self, present: &WorkloadState) -> CommandResult<()> {
+        let undone = present.undo.as_ref().map(Undo::withdrawn_values).unwrap_or_default();
+        if undone.is_empty() || !present.standing.timelines.rejections().iter().any(Rejection::is_withdrawal) {
+            return Ok(());
+        }
+        let Reading::Read(source) = Box::pin(self.reader.read(&present.reference, true)).await? else { return Ok(()) };
+
+        let has_own_changes = matches!(source.deployed.checkout, Checkout::Ahead { .. } | Checkout::Diverged);
+        let merged: ContainerResources = undone.settings().filter(|value| source.values.head.gives(value)).collect();
+        if has_own_changes || merged.is_empty() {
+            return Ok(());
+        }
+        let message = format!("the rolled-back values ({}) are already merged", format_values(&merged));
+        let undo = command("commit", &present.reference);
+        Err(CommandError::refused(message).hint(hint!["to restore the old ones on the deployed branch: ", undo]))
     }
 
     /// Says why the values are taken out. Returns a planner that also removes the lines with which a branch has set them.
