@@ -75,6 +75,8 @@ mod surge;
 #[cfg(test)]
 mod trial_room;
 #[cfg(test)]
+mod undo;
+#[cfg(test)]
 mod verdict;
 
 #[cfg(test)]

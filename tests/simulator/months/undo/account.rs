@@ -12,10 +12,22 @@ pub enum Origin {
     Release,
 }
 
+/// What `rollback` must do about the last change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Duty {
+    #[default]
+    Undo,
+    /// The last change is a run's increase. Its rollback lowers values, so these oracles do not apply.
+    Lower,
+    /// No resize can undo the last change, so nothing may change.
+    Refuse,
+}
+
 #[derive(Default)]
 pub struct Account {
-    /// Of the last change. `None` before the first.
+    /// Of the last cut. `None` before the first.
     pub origin: Option<Origin>,
+    pub duty: Duty,
     /// The values of the last change that no release has set since, and their amounts before it. There are several if
     /// pods then had a cut that the template lacked, and the undo may return to any of them.
     pub earlier: BTreeMap<Key, BTreeSet<u32>>,
@@ -51,6 +63,7 @@ fn places<'a>(before: &'a Snapshot, after: &'a Snapshot) -> Vec<Place<'a>> {
 impl Account {
     pub fn begin_change(&mut self, origin: Origin, cut: &Amounts, before: &Snapshot) {
         self.origin = Some(origin);
+        self.duty = Duty::Undo;
         self.earlier.clear();
         self.extend_change(cut, before);
     }
@@ -86,6 +99,9 @@ impl Account {
 
     pub fn note_hotfix(&mut self, key: Key) {
         self.earlier.remove(&key);
+        if self.duty == Duty::Lower {
+            self.duty = Duty::Refuse;
+        }
     }
 
     pub fn is_restored(&self, amounts: &Amounts) -> bool {

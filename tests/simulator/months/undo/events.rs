@@ -29,6 +29,17 @@ pub enum Event {
     /// A release of a new image.
     Release,
     ReplacePod,
+    /// Someone raises one value with kubectl, and a sync takes that back.
+    RevertedEdit {
+        key: Key,
+        amount: u32,
+    },
+    /// The template returns to the amounts from before the last run, and git keeps the cut.
+    HelmRollback,
+    /// `rollout --set` doubles the memory limit.
+    Raise,
+    /// A release adds a CPU limit.
+    AddLimit,
     /// Another team's pod takes all that is free on the workload's node.
     FillNode,
 }
@@ -88,10 +99,27 @@ impl Generator {
             self.life(&cut);
         }
 
-        if self.one_in(3) {
-            self.events.push(Event::FillNode);
-        }
+        let fills_node = self.one_in(3);
+        self.incident();
+        self.events.extend(fills_node.then_some(Event::FillNode));
         self.events
+    }
+
+    /// What the team has tried before it runs `rollback`.
+    fn incident(&mut self) {
+        let key = self.rng.pick(&Key::OF_APP);
+        let amount = key.initial() + self.rng.pick(&[0, 10]);
+        let hotfix = Event::Hotfix { key: Key::CpuRequest, amount: Some(Key::CpuRequest.initial() + 10) };
+
+        let events = match self.rng.below(12) {
+            0..=2 => vec![Event::RevertedEdit { key, amount }],
+            3 | 4 => vec![Event::HelmRollback],
+            5 => vec![Event::AddLimit],
+            6 if self.one_in(2) => vec![Event::Raise, Event::Keep(Delivery::Held), Event::AddLimit],
+            6 => vec![Event::Raise, Event::Keep(Delivery::Held), hotfix],
+            _ => Vec::new(),
+        };
+        self.events.extend(events);
     }
 
     fn cut(&mut self) -> Amounts {

@@ -9,7 +9,7 @@ mod user;
 
 use std::sync::Arc;
 
-use self::account::Account;
+use self::account::{Account, Duty};
 use self::past::OpenCut;
 use self::snapshot::Snapshot;
 use super::review::forge::Forge;
@@ -30,6 +30,9 @@ pub const UNDO_COVERAGE: &[&str] = &[
     "undo: a rollout is repeated",
     "undo: a hotfix raises a part of a cut",
     "undo: git has the cut of a workload that cannot be held",
+    "undo: an edit is reverted",
+    "undo: only git has the cut",
+    "undo: the last change cannot be undone",
     "undo: rollback exits with 4",
     "undo: commit exits with 0",
     "undo: adopt exits with 0",
@@ -59,10 +62,14 @@ pub(super) async fn simulate(simulation: Simulation, months: &Months, workload: 
         }
     }
 
-    // Shrinking may have removed every change.
-    if let Some(origin) = team.account.origin {
-        team.cover(&format!("the last change: {origin:?}"));
-        Box::pin(team.undo_and_judge()).await;
+    match (team.account.duty, team.account.origin) {
+        (Duty::Refuse, _) => Box::pin(team.check_refusal()).await,
+        (Duty::Undo, Some(origin)) => {
+            team.cover(&format!("the last change: {origin:?}"));
+            Box::pin(team.undo_and_judge()).await;
+        }
+        // Only shrinking leads here.
+        (Duty::Undo, None) | (Duty::Lower, _) => {}
     }
     team.simulation.verdict
 }
@@ -86,6 +93,18 @@ impl Team {
         }
         if !self.has_violations() {
             self.check_status(Invariant::UndoRepeats).await;
+        }
+    }
+
+    async fn check_refusal(&mut self) {
+        self.cover("the last change cannot be undone");
+        let before = self.snapshot();
+        let ran = self.kapr(&format!("rollback {}", reference(self.workload))).await;
+        self.settle("the rollback").await;
+
+        if self.snapshot() != before || ran.exit_code != Some(7) {
+            let message = format!("it passes over the last change, and exits with {:?}", ran.exit_code);
+            self.violate(Invariant::UndoCarriesNothing, &message);
         }
     }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Team;
-use super::account::Origin;
+use super::account::{Duty, Origin};
 use super::events::{Delivery, Event};
 use super::snapshot::{Amounts, Key, write_amounts};
 use crate::command_line::items;
@@ -22,6 +22,10 @@ pub enum OpenCut {
 
 fn requested(pods: &[&Value], key: Key) -> u32 {
     pods.iter().flat_map(|pod| items(&pod["spec"]["containers"])).map(|container| key.read(container)).sum()
+}
+
+fn add_cpu_limit(manifest: &mut Value) {
+    manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["cpu"] = "2".into();
 }
 
 impl Team {
@@ -66,6 +70,18 @@ impl Team {
             Event::Hotfix { key, amount } => self.hotfix(*key, *amount).await,
             Event::Release => self.release_image().await,
             Event::ReplacePod => self.replace_pod().await,
+            Event::RevertedEdit { key, amount } => self.edit_and_revert(*key, *amount).await,
+            Event::HelmRollback => self.revert_template().await,
+            Event::Raise => {
+                self.account.duty = Duty::Lower;
+                self.abandon_open_cut();
+                self.open = Some(OpenCut::Direct(Amounts::from([(Key::MemoryLimit, 2 * Key::MemoryLimit.initial())])));
+                self.roll_out().await;
+            }
+            Event::AddLimit => {
+                self.account.duty = Duty::Refuse;
+                self.release(add_cpu_limit).await;
+            }
             Event::FillNode => self.fill_node().await,
         }
 
@@ -162,6 +178,31 @@ impl Team {
             self.cover("a hotfix raises a part of a cut");
         }
         self.release(|manifest| write_amounts(manifest, &Amounts::from([(key, amount)]))).await;
+    }
+
+    async fn edit_and_revert(&mut self, key: Key, amount: u32) {
+        if amount <= self.snapshot().template[&key] {
+            return;
+        }
+
+        self.cover("an edit is reverted");
+        self.abandon_open_cut();
+        let edit = Amounts::from([(key, amount)]);
+        self.simulation.world.patch(self.workload, |manifest| write_amounts(manifest, &edit)).await;
+        self.settle("the edit").await;
+        self.simulation.world.sync().await;
+    }
+
+    /// kapr knows the earlier amounts of git only from a run.
+    async fn revert_template(&mut self) {
+        let is_deployed = !self.account.is_restored(&self.snapshot().template);
+        if !is_deployed || self.account.origin == Some(Origin::Release) {
+            return;
+        }
+
+        self.cover("only git has the cut");
+        let earlier = self.account.earlier.iter().map(|(key, amounts)| (*key, *amounts.last().unwrap())).collect();
+        self.simulation.world.patch(self.workload, |manifest| write_amounts(manifest, &earlier)).await;
     }
 
     async fn replace_pod(&self) {
