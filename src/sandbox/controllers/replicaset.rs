@@ -77,8 +77,17 @@ pub(super) fn build(
 }
 
 pub(super) fn scale(state: &mut SandboxState, set: &Value, replicas: usize) {
+    // The time of this write is all that dates a return to an earlier template.
+    let write = json!({
+        "manager": "kube-controller-manager", "operation": "Update", "apiVersion": "apps/v1",
+        "time": state.clock.timestamp(), "fieldsType": "FieldsV1", "fieldsV1": {},
+    });
     state.update(&REPLICA_SETS, &key_of(set), |set| {
         if set["spec"]["replicas"] != replicas {
+            let mut writes = set["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
+            writes.retain(|entry| entry["manager"] != write["manager"]);
+            writes.push(write);
+            set["metadata"]["managedFields"] = writes.into();
             set["spec"]["replicas"] = replicas.into();
             set["metadata"]["generation"] = (generation_of(set) + 1).into();
         }
