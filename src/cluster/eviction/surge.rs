@@ -12,10 +12,15 @@ use serde_json::{Value, json};
 use crate::cluster::ClusterError;
 use crate::cluster::json_api::{core_requests, get_workload, list_items, send_json_opt};
 use crate::cluster::resources::pdbs::PdbList;
+use crate::cluster::resources::quotas::quotas;
+use crate::cluster::wire::convert::template_resources;
+use crate::cluster::wire::partial_pod::Spec;
 use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::surge::creation::CreationFailure;
 use crate::core::eviction::surge::route::{PlacementRule, RuleKind, SurgeFacts};
 use crate::core::model::pod::POD_TEMPLATE_HASH;
 use crate::core::model::workload::WorkloadRef;
+use serde::Deserialize as _;
 
 pub(crate) struct SurgeReader {
     client: Client,
@@ -180,7 +185,7 @@ fn has_item(list: &Value, item: &str) -> bool {
 }
 
 /// The API server's reason, if the ReplicaSet is known to fail at creating pods.
-pub(crate) async fn creation_failure(client: &Client, namespace: &str, replica_set: &str) -> Option<String> {
+pub(crate) async fn creation_failure(client: &Client, namespace: &str, replica_set: &str) -> Option<CreationFailure> {
     let request = Request::new(format!("/apis/apps/v1/namespaces/{namespace}/replicasets"))
         .get(replica_set, &GetParams::default());
     let set = send_json_opt(client, request).await.ok()??;
@@ -188,7 +193,12 @@ pub(crate) async fn creation_failure(client: &Client, namespace: &str, replica_s
         .as_array()?
         .iter()
         .find(|one| one["reason"] == "FailedCreate" && one["status"] == "True")?;
-    failure["message"].as_str().map(str::to_owned)
+    let spec = Spec::deserialize(&set["spec"]["template"]["spec"]).ok()?;
+    Some(CreationFailure {
+        message: failure["message"].as_str()?.to_owned(),
+        template: template_resources(&spec),
+        quotas: quotas(client, namespace).await.unwrap_or_default(),
+    })
 }
 
 /// A `NetworkPolicy` selects the pods that it protects, and their peers.

@@ -12,6 +12,7 @@ use crate::cluster::eviction::LifecycleWriteResult;
 use crate::cluster::eviction::surge::{SurgeReader, creation_failure};
 use crate::cluster::{ClusterError, KubeLifecycle, WriteMode};
 use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::surge::creation::CreationFailure;
 use crate::core::eviction::surge::detachment::{DeploymentId, Detachment};
 use crate::core::eviction::surge::route::{Route, SurgeFacts, SurgePolicy};
 use crate::core::eviction::write::Write;
@@ -87,7 +88,7 @@ impl Router {
         if let LifecycleWriteResult::Refused { message, .. } = answer { Some(message) } else { None }
     }
 
-    pub(super) async fn creation_failure(&self, replica_set: &str) -> Option<String> {
+    pub(super) async fn creation_failure(&self, replica_set: &str) -> Option<CreationFailure> {
         creation_failure(&self.connection.read, &self.namespace, replica_set).await
     }
 }

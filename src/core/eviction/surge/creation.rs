@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use crate::core::base::time::{after, elapsed};
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::preflight::capacity::QuotaUsage;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -55,11 +56,36 @@ impl CreationWatch {
     }
 }
 
-/// Whether the replacement can be created once a pod with these values is gone. That holds only for a quota of which the
-/// pod frees enough.
-pub(super) fn is_cured_by_eviction(failure: &str, pod: &ContainerResources) -> bool {
-    let shortages = quota_shortages(failure).unwrap_or_default();
-    !shortages.is_empty() && shortages.iter().all(|shortage| shortage.ends_without(pod))
+/// Why a ReplicaSet does not create a pod.
+#[derive(Clone, Debug)]
+pub(crate) struct CreationFailure {
+    /// That of the API server. Of several exceeded quotas, it names any one.
+    pub message: String,
+    /// The values of a replacement.
+    pub template: ContainerResources,
+    /// Empty if they cannot be read.
+    pub quotas: Vec<QuotaUsage>,
+}
+
+impl CreationFailure {
+    /// Whether the replacement can be created once a pod with these values is gone. That holds only for quotas of which
+    /// the pod frees enough.
+    pub(super) fn is_cured_by_eviction(&self, pod: &ContainerResources) -> bool {
+        let Some(named) = quota_shortages(&self.message) else { return false };
+        let of_quotas = self.quotas.iter().flat_map(|quota| {
+            quota.hard.present().map(|(key, limited)| Shortage {
+                key: Some(key),
+                requested: total(&self.template, key),
+                used: quota.used.get(key).unwrap_or(0),
+                limited,
+            })
+        });
+        named.into_iter().chain(of_quotas).all(|shortage| shortage.ends_without(pod))
+    }
+}
+
+fn total(pod: &ContainerResources, key: ResourceKey) -> u64 {
+    pod.values().filter_map(|values| values.get(key)).sum()
 }
 
 /// One resource of an exceeded quota.
@@ -74,7 +100,7 @@ struct Shortage {
 impl Shortage {
     fn ends_without(&self, pod: &ContainerResources) -> bool {
         // A pod that was resized in place may free less than its replacement needs.
-        let freed = self.key.map_or(self.requested, |key| pod.values().filter_map(|values| values.get(key)).sum());
+        let freed = self.key.map_or(self.requested, |key| total(pod, key));
         self.used.saturating_sub(freed).saturating_add(self.requested) <= self.limited
     }
 }
@@ -123,6 +149,18 @@ mod tests {
     fn an_eviction_must_free_enough_quota(#[case] amounts: &str, #[case] is_cured: bool) {
         let failure = format!("pods \"web-1\" is forbidden: exceeded quota: team, {amounts}");
         let pod = containers(&[("app", "requests.cpu=100m,requests.memory=1Gi")]);
-        assert_eq!(is_cured_by_eviction(&failure, &pod), is_cured);
+        let failure = CreationFailure { message: failure, template: pod.clone(), quotas: Vec::new() };
+        assert_eq!(failure.is_cured_by_eviction(&pod), is_cured);
+    }
+
+    #[rstest]
+    fn a_quota_that_the_message_does_not_name_counts_too(#[values(50, 100)] hard: u64) {
+        let cpu = |amount: u64| containers(&[("app", &format!("requests.cpu={amount}m"))]);
+        let failure = CreationFailure {
+            message: "exceeded quota: count, requested: pods=1, used: pods=1, limited: pods=1".to_owned(),
+            template: cpu(100),
+            quotas: vec![QuotaUsage { name: "cpu".into(), hard: cpu(hard)["app"], used: cpu(100)["app"] }],
+        };
+        assert_eq!(failure.is_cured_by_eviction(&cpu(100)), hard == 100);
     }
 }

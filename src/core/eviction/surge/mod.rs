@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use self::creation::{CreationWatch, ExtraPods, is_cured_by_eviction};
+use self::creation::{CreationFailure, CreationWatch, ExtraPods};
 use self::detachment::{DeploymentId, Detachment, mark_as_surplus};
 use self::route::{Route, SurgePolicy, stay_message};
 use super::availability::Availability;
@@ -280,22 +280,23 @@ impl PodMove {
     /// Gives up if the failure is final. Returns the reason to do without a surge if an eviction would end the failure.
     pub(crate) fn on_creation_failure(
         &mut self,
-        failure: &str,
+        failure: &CreationFailure,
         others: ExtraPods,
         pod: &TargetPod,
         eviction: &mut PodEviction,
         now: Timestamp,
     ) -> Option<String> {
         let Phase::Started(since) = self.phase else { return None };
-        if eviction.desired != DesiredEviction::Queued || !self.creation.is_final(failure, others, since, now) {
+        let message = &failure.message;
+        if eviction.desired != DesiredEviction::Queued || !self.creation.is_final(message, others, since, now) {
             return None;
         }
-        if is_cured_by_eviction(failure, &pod.resources) {
-            return Some(format!("its replacement cannot be created: {failure}"));
+        if failure.is_cured_by_eviction(&pod.resources) {
+            return Some(format!("its replacement cannot be created: {message}"));
         }
 
         self.plan = MovePlan::Irreplaceable;
-        eviction.withdraw(&format!("its replacement cannot be created, even after an eviction: {failure}"), now);
+        eviction.withdraw(&format!("its replacement cannot be created, even after an eviction: {message}"), now);
         None
     }
 

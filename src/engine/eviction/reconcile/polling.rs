@@ -17,6 +17,7 @@ use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::surge::Owners;
+use crate::core::eviction::surge::creation::CreationFailure;
 use crate::core::eviction::surge::route::Route;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
@@ -44,7 +45,7 @@ pub(super) enum ApiResponse {
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
     MoveOwners(PodUid, Result<Box<Owners>, ClusterError>),
     Route(PodUid, Result<Route, EngineError>),
-    CreationFailure(PodUid, Option<String>),
+    CreationFailure(PodUid, Option<CreationFailure>),
     DesiredReplicas(Result<Vec<OwnerReading>, ClusterError>),
 }
 
@@ -83,7 +84,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             ApiResponse::MoveOwners(uid, read) => self.on_move_owners(&uid, read, now),
             ApiResponse::Route(uid, route) => self.on_route(&uid, route, now),
-            ApiResponse::CreationFailure(uid, failure) => self.on_creation_failure(&uid, failure.as_deref(), now),
+            ApiResponse::CreationFailure(uid, failure) => self.on_creation_failure(&uid, failure.as_ref(), now),
             ApiResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
         }
     }

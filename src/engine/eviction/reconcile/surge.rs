@@ -16,6 +16,7 @@ use crate::core::eviction::objects::{OwnerRef, RequestView};
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
+use crate::core::eviction::surge::creation::CreationFailure;
 use crate::core::eviction::surge::creation::ExtraPods;
 use crate::core::eviction::surge::route::{Route, SurgePolicy, rejected_detachment};
 use crate::core::eviction::surge::{MoveStep, Owners, PodMove, Replicas, Requesters};
@@ -167,7 +168,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }));
     }
 
-    pub(super) fn on_creation_failure(&mut self, uid: &PodUid, failure: Option<&str>, now: Timestamp) {
+    pub(super) fn on_creation_failure(&mut self, uid: &PodUid, failure: Option<&CreationFailure>, now: Timestamp) {
         let Some(failure) = failure else { return };
         let others = self.pods.iter().filter(|(other, _)| *other != uid);
         let others = others.filter_map(|(_, slot)| Some(slot.pod_move.as_ref()?.extra_pod(&slot.eviction))).max();
