@@ -112,13 +112,20 @@ impl Chooser<'_> {
         let Reading::Read(source) = Box::pin(self.reader.read(&present.reference, true)).await? else { return Ok(()) };
 
         let has_own_changes = matches!(source.deployed.checkout, Checkout::Ahead { .. } | Checkout::Diverged);
-        let merged: ContainerResources = undone.settings().filter(|value| source.values.head.gives(value)).collect();
-        if has_own_changes || merged.is_empty() {
+        let is_merged = |value: &Setting| source.values.head.gives(value) && source.values.deployed.gives(value);
+        let merged: ContainerResources = undone.settings().filter(is_merged).collect();
+        if merged.is_empty() {
             return Ok(());
         }
         let message = format!("the rolled-back values ({}) are already merged", format_values(&merged));
         let undo = command("commit", &present.reference);
-        Err(CommandError::refused(message).hint(hint!["to restore the old ones on the deployed branch: ", undo]))
+        let remedy = hint!["to restore the old ones on the deployed branch: ", undo];
+        // A branch with commits of its own is about something else, and must stay free to merge.
+        if has_own_changes {
+            present.warn([format!("{message}; {}", self.session.connection_flags.show(remedy))]);
+            return Ok(());
+        }
+        Err(CommandError::refused(message).hint(remedy))
     }
 
     /// Says why the values are taken out. Returns a planner that also removes the lines with which a branch has set them.
