@@ -178,8 +178,8 @@ fn obstacle_message(obstacle: &Obstacle, workload: &WorkloadRef) -> String {
         Obstacle::LaterChange { increase_by, changed, lower } => {
             let changed = changed.iter().map(|slot| format!("{} of {}", slot.key, slot.container)).collect::<Vec<_>>();
             format!(
-                "the last change of {workload} was made outside kapr: {}. To undo it, put the old amount back in git, \
-                 and deploy that. To lower what {increase_by} had raised before: {lower}",
+                "the last change of {workload} was made outside kapr: {}. To undo it, put the old amount back where it \
+                 was changed, in git or on the pods. To lower what {increase_by} had raised before: {lower}",
                 changed.join(", ")
             )
         }

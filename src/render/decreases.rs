@@ -4,6 +4,7 @@ use super::connection_flags::ConnectionFlags;
 use super::term::text::sanitize;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Hint, hint};
+use crate::core::record::standing::timeline::Author;
 use crate::core::rollout::undo::Decrease;
 
 /// A labeled line.
@@ -21,7 +22,11 @@ fn describe(decrease: &Decrease) -> String {
     });
 
     let actions = lowered.into_iter().chain(added).collect::<Vec<_>>().join(", and ");
-    sanitize(&format!("{}{} {actions}", decrease.author(), date.unwrap_or_default())).into_owned()
+    let author = match decrease.run {
+        None if decrease.is_in_place => "a resize outside kapr".to_owned(),
+        run => run.map_or(Author::Release, Author::Run).to_string(),
+    };
+    sanitize(&format!("{author}{} {actions}", date.unwrap_or_default())).into_owned()
 }
 
 fn old_amounts(values: &ContainerResources) -> String {

@@ -121,3 +121,17 @@ async fn the_prompt_promises_no_template_during_a_rolling_update() {
     let prompt = shop.screen("rollback deployment/web", 2).await;
     assert!(prompt.contains("rolling update") && !prompt.contains("restored too"), "{prompt}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_increase_is_not_undone_over_an_added_container() {
+    let shop = Shop::with_web().await;
+    shop.screen("rollout deployment/web --limits memory=1Gi --persist=adopt --yes", 0).await;
+    let mut web = deployment("web", 2, &resources("300m", "1Gi"));
+    let proxy = json!({"name": "proxy", "image": "proxy", "resources": resources("50m", "64Mi")});
+    web["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().push(proxy);
+    shop.sandbox.apply(web).await.unwrap();
+    sleep(Duration::from_mins(2)).await;
+
+    assert!(shop.screen(ROLL_BACK, 7).await.contains("limits.memory of proxy"));
+    shop.assert_pods_have(&resources("300m", "1Gi"));
+}

@@ -13,12 +13,15 @@ use crate::core::model::suggestion::Suggestion;
 use crate::core::record::standing::timeline::{Author, ChangedValue, MAX_AGE};
 use crate::core::rollout::final_check::rollback::has_value;
 
-/// What one run or release has lowered.
+/// What one run, one release or another client has lowered.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Decrease {
-    /// `None` for a release.
+    /// `None` for a release or another client.
     pub run: Option<u32>,
+    /// Another client has resized the pods.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_place: bool,
     /// `None` if nothing dates it.
     pub since: Option<Timestamp>,
     /// The amounts that it has replaced.
@@ -33,17 +36,12 @@ pub struct Decrease {
 /// One value of a [`Decrease`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct LoweredValue {
-    by: Author,
+    /// `None` for a resize by another client.
+    by: Option<Author>,
     since: Option<Timestamp>,
     /// `None` for an added limit.
     old: Option<u64>,
     current: Setting,
-}
-
-impl Decrease {
-    pub(crate) fn author(&self) -> Author {
-        self.run.map_or(Author::Release, Author::Run)
-    }
 }
 
 impl Undo {
@@ -65,7 +63,9 @@ impl Undo {
         }
 
         for decrease in &mut decreases {
-            decrease.restore = rollout_of(&self.workload, &self.with_sufficient_limits(&decrease.before));
+            let restore = rollout_of(&self.workload, &self.with_sufficient_limits(&decrease.before));
+            // Like a rollback, it does not wait for a canary.
+            decrease.restore = restore.map(|rollout| rollout.with_flags(" --steps 100%"));
         }
         decreases.sort_by_key(|decrease| Reverse(decrease.since));
         decreases
@@ -93,12 +93,21 @@ impl Undo {
 
 impl LoweredValue {
     fn is_part_of(&self, decrease: &Decrease) -> bool {
-        decrease.run == self.by.run() && (self.by != Author::Release || decrease.since == self.since)
+        let own = self.empty_decrease();
+        let has_same_author = decrease.run == own.run && decrease.is_in_place == own.is_in_place;
+        has_same_author && (own.run.is_some() || decrease.since == own.since)
     }
 
     fn empty_decrease(&self) -> Decrease {
         let none = ContainerResources::new();
-        Decrease { run: self.by.run(), since: self.since, before: none.clone(), added: none, restore: None }
+        Decrease {
+            run: self.by.and_then(Author::run),
+            is_in_place: self.by.is_none(),
+            since: self.since,
+            before: none.clone(),
+            added: none,
+            restore: None,
+        }
     }
 
     fn is_recent(&self, now: Timestamp) -> bool {
@@ -119,17 +128,36 @@ impl Situation<'_> {
 
     fn all_lowered_values(&self, now: Timestamp) -> Vec<LoweredValue> {
         let cuts = self.standing.cuts(now).into_iter();
-        let cuts =
-            cuts.map(|cut| LoweredValue { by: cut.by, since: Some(cut.started), old: cut.old, current: cut.setting() });
+        let cuts = cuts.map(|cut| LoweredValue {
+            by: Some(cut.by),
+            since: Some(cut.started),
+            old: cut.old,
+            current: cut.setting(),
+        });
         let mut values = cuts.collect::<Vec<_>>();
 
         // The cuts lack the releases that are old, or that no revision dates.
         for release in &self.changes().by_releases {
             for ChangedValue { new, old, .. } in &release.values {
                 if !values.iter().any(|known| known.current.slot == new.slot && known.old == *old) {
-                    values.push(LoweredValue { by: release.by, since: release.since, old: *old, current: new.clone() });
+                    values.push(LoweredValue {
+                        by: Some(release.by),
+                        since: release.since,
+                        old: *old,
+                        current: new.clone(),
+                    });
                 }
             }
+        }
+
+        for (timeline, period) in self.standing.timelines.iter().filter_map(|one| Some((one, one.foreign_cut()?))) {
+            let current = period.amount.map(|amount| Setting { slot: timeline.slot.clone(), amount });
+            values.extend(current.map(|current| LoweredValue {
+                by: None,
+                since: period.since,
+                old: period.before,
+                current,
+            }));
         }
         values
     }

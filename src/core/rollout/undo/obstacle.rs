@@ -48,12 +48,22 @@ impl Situation<'_> {
         }
 
         let is_increase = lowered(&change.new_values(), [&change.old_values()]).is_empty();
-        let changed = self.standing.timelines.changed_since_run();
+        let mut changed = self.standing.timelines.changed_since_run();
+        changed.extend(self.values_of_added_containers());
         if !is_increase || changed.is_empty() || !self.has(change) {
             return None;
         }
         let lower = rollout_of(&self.workload.reference, &change.old_values())?;
         Some(Obstacle::LaterChange { increase_by: change.by, changed, lower })
+    }
+
+    /// No timeline has a container that the last run's revision lacked.
+    fn values_of_added_containers(&self) -> Vec<Slot> {
+        let Some(found) = self.last_run.and_then(|run| run.started.template_revisions.last()) else {
+            return Vec::new();
+        };
+        let slots = self.workload.template.settings().map(|value| value.slot);
+        slots.filter(|slot| !found.template.contains_key(&slot.container)).collect()
     }
 
     pub(super) fn added_in_template(&self, change: &Change) -> ContainerResources {

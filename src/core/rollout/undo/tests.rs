@@ -68,7 +68,7 @@ fn without_a_change_to_roll_back_an_older_cut_is_named(#[case] events: &str, #[c
     assert_eq!(undo.rollback, Rollback::Nothing);
     assert_eq!(
         restoring_flags(&undo),
-        Vec::from_iter(amount.map(|amount| format!(" --set app=requests.cpu={amount}")))
+        Vec::from_iter(amount.map(|amount| format!(" --set app=requests.cpu={amount} --steps 100%")))
     );
 }
 
@@ -89,7 +89,7 @@ fn restoring_flags(undo: &Undo) -> Vec<String> {
 #[case::reverted_edit_around_a_run("edit-memory 2000, adopt 400, edit-memory 1000", &[])]
 #[case::below_a_later_limit("adopt 400, limit 500", &["requests.cpu=1,limits.cpu=1"])]
 fn the_other_decreases_are_listed_with_their_commands(#[case] events: &str, #[case] values: &[&str]) {
-    let expected = values.iter().map(|values| format!(" --set app={values}")).collect::<Vec<_>>();
+    let expected = values.iter().map(|values| format!(" --set app={values} --steps 100%")).collect::<Vec<_>>();
     assert_eq!(restoring_flags(&Story::of(events).undo()), expected);
 }
 

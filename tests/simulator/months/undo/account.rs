@@ -17,8 +17,10 @@ pub enum Origin {
 pub enum Duty {
     #[default]
     Undo,
-    /// The last change is a run's increase. Its rollback lowers values, so these oracles do not apply.
+    /// The last change is a run's increase, whose rollback lowers values. These oracles do not apply.
     Lower,
+    /// A hotfix has replaced all that a release lowered, so the change before it is undone. The account has dropped that.
+    UndoEarlier,
     /// No resize can undo the last change, so nothing may change.
     Refuse,
 }
@@ -101,6 +103,8 @@ impl Account {
         self.earlier.remove(&key);
         if self.duty == Duty::Lower {
             self.duty = Duty::Refuse;
+        } else if self.origin == Some(Origin::Release) && self.earlier.is_empty() {
+            self.duty = Duty::UndoEarlier;
         }
     }
 

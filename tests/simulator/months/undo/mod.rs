@@ -68,8 +68,7 @@ pub(super) async fn simulate(simulation: Simulation, months: &Months, workload: 
             team.cover(&format!("the last change: {origin:?}"));
             Box::pin(team.undo_and_judge()).await;
         }
-        // Only shrinking leads here.
-        (Duty::Undo, None) | (Duty::Lower, _) => {}
+        (Duty::Undo, None) | (Duty::Lower | Duty::UndoEarlier, _) => {}
     }
     team.simulation.verdict
 }

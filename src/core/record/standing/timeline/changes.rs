@@ -234,7 +234,8 @@ impl ReleasedValue {
 }
 
 impl ValueTimelines {
-    /// The values that a release or another client has changed since the last change by a run, other than its own.
+    /// The values that another client has resized since the last change by a run, and the others that a release has
+    /// changed.
     pub(crate) fn changed_since_run(&self) -> BTreeSet<Slot> {
         let released =
             self.changes.released.iter().filter(|(_, change)| change.old != change.new).map(|(slot, _)| slot);
@@ -243,7 +244,7 @@ impl ValueTimelines {
 
         let own = self.changes.by_run.iter().flat_map(|change| &change.values).map(|value| &value.new.slot);
         let own = own.collect::<BTreeSet<_>>();
-        released.chain(resized.map(|timeline| &timeline.slot)).filter(|slot| !own.contains(slot)).cloned().collect()
+        released.filter(|slot| !own.contains(slot)).chain(resized.map(|timeline| &timeline.slot)).cloned().collect()
     }
 
     /// For the run that was just added.

@@ -125,6 +125,11 @@ impl ValueTimeline {
         sightings
     }
 
+    /// The current period, if another client has begun it by resizing the pods to less.
+    pub(crate) fn foreign_cut(&self) -> Option<&Period> {
+        self.current().filter(|period| period.set_by == SetBy::Resize && self.is_cut(period.before, period.amount))
+    }
+
     pub(crate) fn current(&self) -> Option<&Period> {
         self.periods.last()
     }
