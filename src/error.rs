@@ -126,6 +126,18 @@ impl CommandError {
         matches!(self.error.downcast_ref(), Some(PreflightError::Denied { .. } | PreflightError::Branch { .. }))
     }
 
+    /// Whether the user may not read or write something.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        matches!(self.error.downcast_ref(), Some(ClusterError::Forbidden { .. }))
+            || matches!(self.error.downcast_ref(), Some(StoreError::Forbidden { .. }))
+    }
+
+    /// Tells the workload that the message names from one of the same name elsewhere.
+    #[must_use]
+    pub(crate) fn in_namespace(self, namespace: &str) -> Self {
+        Self { error: self.error.context(format!("in namespace {namespace}")), ..self }
+    }
+
     pub(crate) fn needs_new_pods(&self) -> bool {
         self.error.downcast_ref().is_some_and(PreflightError::needs_new_pods)
     }

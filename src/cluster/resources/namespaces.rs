@@ -1,6 +1,7 @@
-//! kapr's annotations of a namespace.
+//! The namespaces, and kapr's annotations of them.
 
 use k8s_openapi::api::core::v1::Namespace;
+use kube::api::ListParams;
 use kube::{Api, Client};
 
 use super::workloads::team_annotations;
@@ -12,4 +13,13 @@ pub(crate) async fn annotations(client: &Client, name: &str) -> Result<TeamAnnot
     let operation = format!("cannot read the annotations of namespace {name}");
     let namespace = namespace.map_err(|error| ClusterError::of(operation, &error))?.unwrap_or_default();
     Ok(team_annotations(Holder::Namespace, &namespace.metadata))
+}
+
+/// `None` if the user may not list them.
+pub(crate) async fn list(client: &Client) -> Result<Option<Vec<String>>, ClusterError> {
+    let listed = Api::<Namespace>::all(client.clone()).list_metadata(&ListParams::default()).await;
+    match listed.map_err(|error| ClusterError::of("cannot list namespaces", &error)) {
+        Err(ClusterError::Forbidden { .. }) => Ok(None),
+        listed => Ok(Some(listed?.items.into_iter().filter_map(|item| item.metadata.name).collect())),
+    }
 }

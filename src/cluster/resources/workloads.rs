@@ -109,29 +109,67 @@ pub(crate) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> Cluste
 /// A `VerticalPodAutoscaler` as JSON. `None` if it does not exist. Uses `list`, the only verb that kapr's role grants.
 pub(crate) async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
     let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
-    let list = vpa_api(client, namespace).list(&by_name).await;
     let operation = format!("cannot read VerticalPodAutoscaler {name}");
-    let list = list.map_err(|error| match error {
+    let vpas = read_vpas(vpa_api(client, Some(namespace)), &by_name, operation).await?;
+    Ok(vpas.into_iter().find(|vpa| vpa.name == name).map(|vpa| vpa.text))
+}
+
+pub(crate) struct Vpa {
+    pub namespace: String,
+    pub name: String,
+    pub target_kind: String,
+    pub target_name: String,
+    /// The object as JSON.
+    pub text: String,
+}
+
+impl Vpa {
+    pub(crate) fn targets(&self, workload: &WorkloadRef) -> bool {
+        self.namespace == workload.namespace
+            && self.target_kind == workload.kind.name()
+            && self.target_name == workload.name
+    }
+}
+
+/// Those of one namespace, or of all.
+pub(crate) async fn list_vpas(client: &Client, namespace: Option<&str>) -> Result<Vec<Vpa>, ClusterError> {
+    let operation = "cannot list VerticalPodAutoscalers".to_owned();
+    read_vpas(vpa_api(client, namespace), &ListParams::default(), operation).await
+}
+
+async fn read_vpas(api: Api<DynamicObject>, params: &ListParams, operation: String) -> Result<Vec<Vpa>, ClusterError> {
+    let list = api.list(params).await.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 404 => {
             ClusterError::Unknown { operation, reason: "the CRD is not installed in this cluster".to_owned() }
         }
         error => ClusterError::of(operation, &error),
     })?;
-    let vpa = list.items.into_iter().find(|vpa| vpa.metadata.name.as_deref() == Some(name));
-    Ok(vpa.map(|mut vpa| {
+
+    let vpas = list.items.into_iter().map(|mut vpa| {
         // List items have no apiVersion or kind.
         vpa.types = Some(TypeMeta {
             api_version: "autoscaling.k8s.io/v1".to_owned(),
             kind: "VerticalPodAutoscaler".to_owned(),
         });
-        json!(vpa).to_string()
-    }))
+        let target = &vpa.data["spec"]["targetRef"];
+        Vpa {
+            text: json!(vpa).to_string(),
+            target_kind: target["kind"].as_str().unwrap_or_default().to_owned(),
+            target_name: target["name"].as_str().unwrap_or_default().to_owned(),
+            namespace: vpa.metadata.namespace.unwrap_or_default(),
+            name: vpa.metadata.name.unwrap_or_default(),
+        }
+    });
+    Ok(vpas.collect())
 }
 
-fn vpa_api(client: &Client, namespace: &str) -> Api<DynamicObject> {
+fn vpa_api(client: &Client, namespace: Option<&str>) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk("autoscaling.k8s.io", "v1", "VerticalPodAutoscaler");
     let resource = ApiResource::from_gvk_with_plural(&kind, "verticalpodautoscalers");
-    Api::namespaced_with(client.clone(), namespace, &resource)
+    match namespace {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => Api::all_with(client.clone(), &resource),
+    }
 }
 
 /// The workloads of one kind that match a label selector, in one namespace or in all.
@@ -385,7 +423,7 @@ pub(crate) fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String
 /// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
 pub(crate) async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
     let hpas = autoscalers(client, reference).await.unwrap_or_default();
-    let vpas = vpa_api(client, &reference.namespace).list(&ListParams::default()).await;
+    let vpas = vpa_api(client, Some(&reference.namespace)).list(&ListParams::default()).await;
     let vpas = vpas.into_iter().flatten().filter_map(|vpa| conflicting_vpa(vpa, reference));
     hpas.into_iter().map(ConflictingController::Hpa).chain(vpas).collect()
 }

@@ -24,6 +24,19 @@ pub struct WorkloadRef {
     pub name: String,
 }
 
+impl WorkloadRef {
+    /// `deployment/web`, or `deployment/web in shop` among workloads of several namespaces.
+    pub(crate) fn label(&self, with_namespace: bool) -> String {
+        if with_namespace { format!("{self} in {}", self.namespace) } else { self.to_string() }
+    }
+}
+
+/// Whether the workloads need their namespaces to stay apart.
+pub(crate) fn spans_namespaces<'a>(workloads: impl IntoIterator<Item = &'a WorkloadRef>) -> bool {
+    let mut namespaces = workloads.into_iter().map(|workload| &workload.namespace);
+    namespaces.next().is_some_and(|first| namespaces.any(|other| other != first))
+}
+
 impl fmt::Display for WorkloadRef {
     /// `deployment/web`, without the namespace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
