@@ -18,5 +18,7 @@ pub(crate) mod proposal;
 pub(crate) mod recommendations;
 pub(crate) mod records;
 pub(crate) mod renderers;
-mod targets;
+pub(crate) mod selection;
+pub(crate) mod targets;
 pub(crate) mod validated_values;
+mod vpas;
