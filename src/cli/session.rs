@@ -287,7 +287,7 @@ impl Session {
     /// Prints the result for a workload that needs no run: a line, or a `Notice` with `-o json`.
     pub(crate) fn print_notice(&self, message: &str) -> CommandResult<()> {
         match self.mode().output {
-            OutputFlag::Text => print_wrapped(&format!("{}\n", sanitize(message))),
+            OutputFlag::Text => print_wrapped(&format!("{}\n", self.connection_flags.add_to(&sanitize(message)))),
             OutputFlag::Json => print(&format!("{}\n", notice(message))),
         }
     }

@@ -19,5 +19,5 @@ pub struct AbortArgs {
 }
 
 pub(crate) async fn run(args: &AbortArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
-    ControlRequest::new(ControlAction::Abort, &args.common).run(kube, output).await
+    ControlRequest::new(ControlAction::Abort, &args.common).resolve_and_execute(kube, output).await
 }

@@ -87,7 +87,7 @@ struct ExportItem {
 
 pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let values_paths = parse_values_paths(&args.values_path)?;
-    let values_are_in_cluster = args.source.is_empty() || args.source.from.is_some();
+    let values_are_in_cluster = args.source.is_empty() || args.source.selection.from.is_some();
     let needs_live_container_order = args.format == Format::Json6902 && args.manifest.is_none();
     let needs_cluster = values_are_in_cluster || needs_live_container_order;
     let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
@@ -187,10 +187,10 @@ async fn from_sources(
 }
 
 async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResult<ExportItem> {
-    if args.source.workload.is_empty() {
+    if args.source.selection.workload.is_empty() {
         return Err(CommandError::usage("name a workload, or a recommendation with -f or --set"));
     }
-    let workload = parse(&args.source.workload, &session.connection.namespace)?;
+    let workload = parse(&args.source.selection.workload, &session.connection.namespace)?;
     let record = read_workload_record(session, &workload).await?.record;
     let present = WorkloadState::read(session, &workload, record, true).await?;
     let (recommendation, run) = present.recommendation()?;

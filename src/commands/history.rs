@@ -1,4 +1,4 @@
-//! `kubectl kapr history`: the runs of a namespace or a workload, or the details of one run.
+//! `kubectl kapr history`: the runs of a cluster, a namespace or a workload, or the details of one run.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -8,15 +8,17 @@ use clap::Args;
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
-use crate::cli::args::workload::OptionalWorkloadArg;
+use crate::cli::args::selection::{SelectionArgs, one_or_all};
 use crate::cli::session::{Session, show};
 use crate::cli::ui::streams::{print, warn, write_stderr};
 use crate::clock::Clock;
+use crate::core::base::exit::Exit;
 use crate::core::status::history::history_entries;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
 use crate::render::status::list::StatusRow;
 use crate::workflows::contexts::show_each;
+use crate::workflows::named_pods::workload_to_show;
 use crate::workflows::pipeline::Clusters;
 use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, read_workload_record};
 
@@ -26,9 +28,10 @@ use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, rea
 /// With --run, shows the old and new values, the step timings and the evidence
 /// for a failure. Without a workload, lists all runs in the namespace, newest first. Changes no pod.
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("workload", one_or_all))]
 pub struct HistoryArgs {
     #[command(flatten)]
-    pub workload: OptionalWorkloadArg,
+    pub selection: SelectionArgs,
     /// Show the details of this run
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
@@ -38,11 +41,11 @@ pub struct HistoryArgs {
 
 pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "history")?;
-    let Some(reference) = args.workload.resolve_to_show(session).await? else {
+    let Some(reference) = workload_to_show(&args.selection, session).await? else {
         if args.run.is_some() {
             return Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"));
         }
-        return list_all_runs(session).await;
+        return list_all_runs(session, args.selection.all_namespaces).await;
     };
     let WorkloadRecord { record, holder } = read_workload_record(session, &reference).await?;
     let now = session.clock.now();
@@ -73,18 +76,21 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
     show(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), text)
 }
 
-/// Lists every run in the namespace. An unreadable record only causes a warning.
-async fn list_all_runs(session: &Session) -> CommandResult {
-    let all_namespaces = false;
+/// Lists every run in the selected namespaces. An unreadable record only causes a warning.
+async fn list_all_runs(session: &Session, all_namespaces: bool) -> CommandResult {
+    let listed = list_records(session, all_namespaces).await?;
+    let is_partial = listed.unread.report(session);
     let (now, mut records, mut runs) = (session.clock.now(), BTreeMap::new(), Vec::new());
-    for StatusRow { workload, record, holder, .. } in list_records(session, all_namespaces).await? {
+    for StatusRow { workload, record, holder, .. } in listed.items {
         match record {
             Ok(record) => {
                 let entries = history_entries(&record, &holder, now);
                 runs.extend(entries.into_iter().map(|entry| (workload.clone(), entry)));
                 records.insert(workload, record);
             }
-            Err(reason) => warn(&[format!("the record of {workload} cannot be read: {reason}")]),
+            Err(reason) => {
+                warn(&[format!("the record of {} cannot be read: {reason}", workload.label(all_namespaces))]);
+            }
         }
     }
     runs.sort_by_key(|(_, entry)| Reverse(entry.summary.at));
@@ -94,9 +100,10 @@ async fn list_all_runs(session: &Session) -> CommandResult {
             write_stderr(&format!("{}\n", none_recorded(session, all_namespaces)));
             return String::new();
         }
-        session.output.apply_no_headers(history::table_of_all(&runs, wide, columns, now))
+        session.output.apply_no_headers(history::table_of_all(&runs, all_namespaces, wide, columns, now))
     };
-    show(session, || history::json_of_all(context, &runs, &records), table)
+    show(session, || history::json_of_all(context, &runs, &records), table)?;
+    Ok(if is_partial { Exit::PartiallyDone } else { Exit::Done })
 }
 
 pub(crate) async fn run_in_contexts(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {

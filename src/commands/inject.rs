@@ -7,6 +7,7 @@ use clap::Args;
 
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::recommendation::SourceArgs;
+use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{print, write_stderr};
@@ -57,8 +58,10 @@ pub struct InjectArgs {
 impl InjectArgs {
     fn source(&self) -> SourceArgs {
         SourceArgs {
-            workload: self.workload.clone(),
-            filename: self.recommendation.clone(),
+            selection: SelectionArgs {
+                workload: self.workload.clone(),
+                ..SelectionArgs::of_files(self.recommendation.clone())
+            },
             set: self.set.clone(),
             resources: self.resources.clone(),
             strict: self.strict,

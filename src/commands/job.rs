@@ -36,6 +36,7 @@ use crate::manifest::job::FleetJob;
 use crate::render::term::text::plural;
 use crate::workflows::fleet;
 use crate::workflows::pipeline::Clusters;
+use crate::workflows::targets::resolve;
 
 /// The image that the release workflow pushes. A build from source uses the name that `release/image` tags.
 const DEFAULT_IMAGE: &str = match option_env!("KAPR_RELEASE_IMAGE") {
@@ -91,8 +92,8 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     validate_name(args)?;
     let rollout =
         RolloutArgs { recommendation: args.recommendation.clone(), git: args.git.clone(), ..RolloutArgs::default() };
-    let (targets, coverage) = rollout.resolve(&clusters).await?;
-    if coverage.is_partial {
+    let (targets, coverage) = Box::pin(resolve(&rollout, &clusters)).await?;
+    if coverage.is_partial && !rollout.selection().is_listed() {
         return Err(
             CommandError::refused("the Job would lack some of the branch's values").hint("name the workloads for it")
         );
@@ -144,7 +145,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     if !args.image.contains('/') {
         write_stderr(&format!("Note: the nodes need the image {}; --image names one in your registry\n", args.image));
     }
-    Ok(Exit::Done)
+    Ok(if coverage.is_partial { Exit::PartiallyDone } else { Exit::Done })
 }
 
 /// When a rollback of any of the workloads last ended. Unlike the present time, that gives the same manifest twice.

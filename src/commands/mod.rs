@@ -37,6 +37,9 @@ use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::pod::NamedPods;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
+use crate::cli::args::selection::SelectionArgs;
+use crate::cli::environment::Invocation;
+use crate::cli::environment::Scope;
 use crate::cli::environment::{self, Environment, Stream};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::{print, stderr_columns, write_stderr_verbatim};
@@ -150,6 +153,33 @@ impl Cli {
 }
 
 impl Command {
+    /// The name and the arguments of a command that selects workloads.
+    const fn selection(&self) -> Option<(&'static str, &SelectionArgs)> {
+        Some(match self {
+            Self::Rollout(args) => ("rollout", args.selection()),
+            Self::Plan(args) => ("plan", &args.recommendation.source.selection),
+            Self::Job(args) => ("job", &args.recommendation.source.selection),
+            Self::Revision(args) => ("revision", &args.recommendation.source.selection),
+            Self::Export(args) => ("export", &args.source.selection),
+            Self::Resume(args) => ("resume", &args.common.selection),
+            Self::Rollback(args) => ("rollback", &args.common.selection),
+            Self::Abort(args) => ("abort", &args.common.selection),
+            Self::Adopt(args) => ("adopt", &args.selection),
+            Self::Commit(args) => ("commit", &args.selection),
+            Self::Recommend(args) => ("recommend", &args.selection),
+            Self::Status(args) => ("status", &args.selection),
+            Self::History(args) => ("history", &args.selection),
+            Self::Report(args) => ("report", &args.selection),
+            Self::Denied(args) => ("denied", &args.selection),
+            _ => return None,
+        })
+    }
+
+    /// Whether repeating the command line finishes the workloads that it has left.
+    const fn can_be_continued(&self) -> bool {
+        matches!(self, Self::Rollout(_) | Self::Resume(_) | Self::Rollback(_) | Self::Abort(_) | Self::Adopt(_))
+    }
+
     /// Whether the session must write nothing, not even the bookkeeping entries that `status` may add to a record.
     fn is_read_only(&self) -> bool {
         match self {
@@ -182,6 +212,7 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
             // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.
             args.ends_with_separator = words.last().is_some_and(|last| last == "--");
         }
+        cli.kube.is_for_all_namespaces = cli.command.selection().is_some_and(|(_, selection)| selection.all_namespaces);
         Ok(cli)
     };
     let parsed = try_parse(&words);
@@ -203,6 +234,8 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
     };
     let flags = cli.connection_flags();
     let streams_events = cli.streams_events();
+    let line = cli.command.can_be_continued().then(|| help::command_line::CommandLine::parse(&words).to_string());
+    Scope::current().invocation.get_or_init(|| Invocation { flags: flags.clone(), line });
     let exit = Box::pin(dispatch_with_pod_hints(cli, &words)).await.unwrap_or_else(|error| {
         write_stderr_verbatim(&error.render(stderr_columns(), &flags));
         if streams_events {
@@ -242,6 +275,9 @@ async fn dispatch_with_pod_hints(cli: Cli, words: &[OsString]) -> CommandResult 
 
 async fn dispatch(cli: Cli) -> CommandResult {
     let Cli { command, mut kube, output } = cli;
+    if let Some((verb, selection)) = command.selection() {
+        selection.validate(verb)?;
+    }
     kube.is_read_only = command.is_read_only();
     // These have their own output formats.
     if !matches!(command, Command::Report(_) | Command::Plan(_) | Command::Recommend(_)) {
@@ -258,7 +294,7 @@ async fn dispatch(cli: Cli) -> CommandResult {
         Command::History(args) => history::run(&args, &open("history").await?).await,
         Command::Report(args) => Box::pin(report::run(&args, &open("report").await?)).await,
         Command::Denied(args) => denied::run(&args, &open("denied").await?).await,
-        Command::Allow(args) => Ok(allow::run(&args, &open("allow").await?).await?.exit()),
+        Command::Allow(args) => Ok(Box::pin(allow::run(&args, &open("allow").await?)).await?.exit()),
         Command::Resume(args) => Ok(resume::run(&args, &kube, &output).await?.exit()),
         Command::Rollback(args) => Ok(rollback::run(args, &kube, &output).await?.exit()),
         Command::Abort(args) => Ok(abort::run(&args, &kube, &output).await?.exit()),
@@ -306,6 +342,6 @@ mod tests {
         let Command::Rollout(args) = cli.command else { panic!("not a rollout") };
         assert_eq!(args.recommendation.policy.pause, Some(std::time::Duration::from_secs(1).into()));
         assert_eq!(args.recommendation.source.set.len(), 2);
-        assert_eq!(args.recommendation.source.workload, ["deploy", "web"]);
+        assert_eq!(args.recommendation.source.selection.workload, ["deploy", "web"]);
     }
 }

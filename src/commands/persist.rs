@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::args::formats;
 use crate::cli::args::policy::persist as persist_modes;
-use crate::cli::args::workload::{OptionalWorkloadArg, WorkloadArg};
+use crate::cli::args::workload::{WorkloadArg, parse};
 use crate::cli::session::{Session, show};
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{print, write_stderr};
@@ -53,8 +53,9 @@ pub enum PersistVerb {
 /// With a workload, shows its template, its policies and the result of a dry run. Without one, lists the policies.
 #[derive(Args, Clone, Debug, Default)]
 pub struct StatusArgs {
-    #[command(flatten)]
-    pub workload: OptionalWorkloadArg,
+    /// The workload, as TYPE/NAME or TYPE NAME; defaults to all in the namespace
+    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
+    pub workload: Vec<String>,
     /// List policies across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
@@ -113,7 +114,8 @@ pub(crate) async fn run(args: &PersistArgs, session: &Session) -> CommandResult<
 
 async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "persist status")?;
-    let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
+    let named = (!args.workload.is_empty()).then(|| parse(&args.workload, &session.connection.namespace));
+    let Some(reference) = named.transpose()? else {
         let policies = policies_with_roles(session, args.all_namespaces).await?;
         let table = |wide, columns| {
             if policies.is_empty() {

@@ -11,7 +11,7 @@ use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFo
 use crate::cli::args::prices::PriceFlags;
 use crate::cli::args::recommendation::RecommendationArgs;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
-use crate::cli::session::Session;
+use crate::cli::session::{Session, shared_flags};
 use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::engine::preflight::PreflightFailure;
@@ -20,6 +20,7 @@ use crate::render::pull_request::plan::{PlannedRun, markdown};
 use crate::workflows::pipeline::dry_run::PlanSummary;
 use crate::workflows::pipeline::{Clusters, Coverage, Target};
 use crate::workflows::plans::{Planned, plan_each, print_plan};
+use crate::workflows::targets::{report_unchanged_branch, resolve};
 
 /// Show what a rollout would do, without changing anything
 ///
@@ -57,16 +58,16 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     let args = RolloutArgs { recommendation, git, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let mut clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     clusters.sessions = clusters.sessions.iter().map(Session::snapshot).collect();
-    let (targets, coverage) = args.resolve(&clusters).await?;
+    let (targets, coverage) = Box::pin(resolve(&args, &clusters)).await?;
     if is_markdown {
         let summary = Box::pin(print_markdown(&targets, &clusters, &coverage, &prices)).await?;
-        return Ok(summary.exit(exit_code, args.has_unread_values(&coverage)));
+        return Ok(summary.exit(exit_code, coverage.has_unread_values));
     }
-    if args.report_unchanged_branch(&targets, &clusters, &coverage)? {
-        return Ok(Exit::Done);
+    if report_unchanged_branch(&args, &targets, &clusters, &coverage)? {
+        return Ok(if coverage.has_unread_values { Exit::PartiallyDone } else { Exit::Done });
     }
     let summary = Box::pin(print_plan(&args, targets, &clusters, &coverage, exit_code)).await?;
-    Ok(summary.exit(exit_code, args.has_unread_values(&coverage)))
+    Ok(summary.exit(exit_code, coverage.has_unread_values))
 }
 
 async fn print_markdown(
@@ -77,7 +78,8 @@ async fn print_markdown(
 ) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     let mut plans = Vec::new();
-    let mut problems = Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload or a context".to_owned()));
+    let mut problems =
+        Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload, a namespace or a context".to_owned()));
     for Planned { session, spec, report } in plan_each(targets, clusters).await {
         let report = match report {
             Err(PreflightFailure::NotFound(error)) if targets.len() > 1 => {
@@ -92,6 +94,7 @@ async fn print_markdown(
         let context = if clusters.sessions.len() > 1 { session.connection.context.as_deref() } else { None };
         plans.push(PlannedRun { context, spec, report });
     }
-    print(&markdown(&coverage.reviews, &plans, &problems, prices.prices().as_ref()))?;
+    let text = markdown(&coverage.reviews, &plans, &problems, prices.prices().as_ref());
+    print(&shared_flags(&clusters.sessions).only_context().add_to(&text))?;
     Ok(summary)
 }

@@ -7,7 +7,7 @@ use crate::cli::args::formats;
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::prices::PriceFlags;
 use crate::cli::args::prometheus::PrometheusFlags;
-use crate::cli::args::workload::OptionalWorkloadArg;
+use crate::cli::args::selection::{SelectionArgs, one_or_all};
 use crate::cli::environment::{self, Stream};
 use crate::cli::session::Session;
 use crate::cli::ui::printer::document;
@@ -27,6 +27,7 @@ use crate::render::report;
 use crate::render::status::list::StatusRow;
 use crate::store::RecordOwner;
 use crate::workflows::followup;
+use crate::workflows::named_pods::workload_to_show;
 use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, read_workload_record};
 
 /// Write a shareable HTML report of recorded runs
@@ -35,19 +36,16 @@ use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, rea
 /// last run, or the one given by --run; without a workload, the last run of each. The page is self-contained. -o
 /// markdown, json and yaml have the same content. Changes nothing.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::cli::args::examples::REPORT)]
+#[command(after_help = crate::cli::args::examples::REPORT, mut_arg("workload", one_or_all))]
 pub struct ReportArgs {
     #[command(flatten)]
-    pub workload: OptionalWorkloadArg,
+    pub selection: SelectionArgs,
     /// Report this run instead of the last one
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
     /// Add charts of usage from Prometheus, and whether lowered values have been enough since their runs or releases
     #[arg(long)]
     pub verify: bool,
-    /// Report workloads across all namespaces
-    #[arg(short = 'A', long)]
-    pub all_namespaces: bool,
     #[command(flatten)]
     pub prices: PriceFlags,
     #[command(flatten)]
@@ -71,26 +69,29 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
         return Err(CommandError::usage("the report is HTML, but stdout is a terminal")
             .hint("write it to a file with `> report.html`, or read it here with `-o markdown`"));
     }
+    let mut is_partial = false;
     let read = async {
-        match args.workload.resolve_to_show(session).await? {
-            Some(reference) => workload_report(args, session, &reference).await,
-            None => multi_workload_report(args, session).await,
+        if let Some(reference) = workload_to_show(&args.selection, session).await? {
+            return workload_report(args, session, &reference).await;
         }
+        let listed = list_records(session, args.selection.all_namespaces).await?;
+        is_partial = listed.unread.report(session);
+        multi_workload_report(args, session, listed.items).await
     };
     let report = progress::during(session.mode(), "reading records", None, read).await?;
     let text = match document(format, || report::json(&report))? {
         Some(text) => text,
-        None if is_html => report::html(&report).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?,
-        None => report::markdown(&report),
+        None if is_html => {
+            let page = report::html(&report).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
+            session.connection_flags.escaped_for_html().add_to(&page)
+        }
+        None => session.connection_flags.add_to(&report::markdown(&report)),
     };
     print(&text)?;
-    Ok(Exit::Done)
+    Ok(if is_partial { Exit::PartiallyDone } else { Exit::Done })
 }
 
 async fn workload_report(args: &ReportArgs, session: &Session, reference: &WorkloadRef) -> CommandResult<Report> {
-    if args.all_namespaces {
-        return Err(CommandError::usage("-A cannot be used with a workload name"));
-    }
     let WorkloadRecord { record, holder } = read_workload_record(session, reference).await?;
     if args.verify && args.run.is_none() && record.run.is_none() {
         let owner = RecordOwner::of(&session.workload(reference).await?);
@@ -153,7 +154,10 @@ async fn all_release_reports(
 ) -> CommandResult<Vec<ReleaseReport>> {
     let no_record = Record::default();
     let mut records = Vec::new();
-    for owner in followup::cut_workloads(session, args.all_namespaces).await? {
+    for owner in
+        followup::cut_workloads(session, (!args.selection.all_namespaces).then_some(&session.connection.namespace))
+            .await?
+    {
         match rows.iter().find(|row| row.uid == owner.uid).map(|row| &row.record) {
             None => records.push((owner, &no_record)),
             Some(Ok(record)) if record.run.is_none() => records.push((owner, record)),
@@ -183,13 +187,12 @@ fn no_run_error(reference: &WorkloadRef, run: Option<u32>, recorded_runs: &[u32]
     }
 }
 
-async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
+async fn multi_workload_report(args: &ReportArgs, session: &Session, rows: Vec<StatusRow>) -> CommandResult<Report> {
     if args.run.is_some() {
         return Err(CommandError::usage("--run requires a workload, such as deployment/web"));
     }
     let (mut runs, mut unread) = (Vec::new(), Vec::new());
     let mut records = Vec::new();
-    let rows = list_records(session, args.all_namespaces).await?;
     let releases = if args.verify { all_release_reports(args, session, &rows).await? } else { Vec::new() };
     for row in rows {
         match row.record {
@@ -207,11 +210,11 @@ async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandR
     }
     let runs = verified(args, session, runs).await?;
     if runs.is_empty() && unread.is_empty() && releases.is_empty() {
-        let refused = CommandError::refused(none_recorded(session, args.all_namespaces));
-        return Err(if args.all_namespaces { refused } else { refused.hint("use -A for all namespaces") });
+        let refused = CommandError::refused(none_recorded(session, args.selection.all_namespaces));
+        return Err(if args.selection.all_namespaces { refused } else { refused.hint("use -A for all namespaces") });
     }
     let namespace = || ReportScope::Namespace(session.connection.namespace.clone());
-    let scope = if args.all_namespaces { ReportScope::AllNamespaces } else { namespace() };
+    let scope = if args.selection.all_namespaces { ReportScope::AllNamespaces } else { namespace() };
     Ok(Report { releases, ..build_report(args, session, scope, runs, unread) })
 }
 

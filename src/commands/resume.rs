@@ -28,5 +28,5 @@ pub struct ResumeArgs {
 pub(crate) async fn run(args: &ResumeArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
     let request = ControlRequest::new(ControlAction::Resume, &args.common);
     let request = ControlRequest { prometheus: Some(&args.prometheus), skip_analysis: args.skip_analysis, ..request };
-    request.run(kube, output).await
+    request.resolve_and_execute(kube, output).await
 }

@@ -24,7 +24,9 @@ pub struct RevisionArgs {
 }
 
 pub(crate) async fn run(args: &RevisionArgs, scope: &SourceScope, mode: Mode) -> CommandResult {
-    for spec in progress::during(mode, "reading recommendations", None, args.recommendation.read(scope, None)).await? {
+    for spec in
+        progress::during(mode, "reading recommendations", None, args.recommendation.read(scope, None)).await?.items
+    {
         if args.canonical {
             print(&canonical(&spec.recommendation))?;
         } else {

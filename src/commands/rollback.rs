@@ -5,29 +5,28 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::cli::args::control::ControlArgs;
-use crate::cli::args::git::{FROM_GIT, GitArgs};
+use crate::cli::args::git::GitArgs;
 use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use crate::cli::args::selection::only_git;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::error::CommandResult;
 use crate::workflows::pipeline::control::ControlRequest;
 
+const FROM_HELP: &str = "With git: the cuts of the checked-out branch that are not merged";
+const FROM_DETAILS: &str = "They can be tried again without `allow`. A run that only raised values stays.";
+
 /// Undo the last change of a workload's requests and limits
 ///
 /// That is its last run, or a later cut by a release. The running pods get their previous values in place, and the result lists what is left for git and the template.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::cli::args::examples::ROLLBACK, mut_arg("workload", |arg| arg.required_unless_present("from")))]
+#[command(after_help = crate::cli::args::examples::ROLLBACK, mut_arg("from", |arg| only_git(arg, FROM_HELP, FROM_DETAILS)))]
 pub struct RollbackArgs {
     #[command(flatten)]
     pub common: ControlArgs,
     /// Restore requests even if the scheduler preempts lower-priority pods for them (Kubernetes 1.38)
     #[arg(long)]
     pub allow_preemption: bool,
-    /// With git: the cuts of the checked-out branch that are not merged
-    ///
-    /// They can be tried again without `allow`. A run that only raised values stays.
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SOURCE", value_parser = [FROM_GIT], conflicts_with_all = ["workload", "filename"])]
-    pub from: Option<String>,
     /// With --from git: a directory in the git work tree
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DIR", requires = "from", value_hint = clap::ValueHint::DirPath, hide_short_help = true)]
     pub repo: Option<PathBuf>,
@@ -37,8 +36,8 @@ pub struct RollbackArgs {
 }
 
 pub(crate) async fn run(args: RollbackArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
-    let RollbackArgs { common, allow_preemption, from, repo, offline } = args;
-    let branch = from.map(|_| GitArgs { repo, offline, require_canary: false });
+    let RollbackArgs { common, allow_preemption, repo, offline } = args;
+    let branch = common.selection.is_git().then_some(GitArgs { repo, offline, require_canary: false });
     let request = ControlRequest::new(ControlAction::RollBack, &common);
-    ControlRequest { allow_preemption, branch: branch.as_ref(), ..request }.run(kube, output).await
+    ControlRequest { allow_preemption, branch: branch.as_ref(), ..request }.resolve_and_execute(kube, output).await
 }

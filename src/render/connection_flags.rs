@@ -51,17 +51,23 @@ pub struct ConnectionFlags {
     others: Vec<(&'static str, String)>,
     /// That of `-n`, for the suggestions that name none.
     namespace: Option<String>,
+    /// The command has `-A`, so a suggested command reads the whole branch too.
+    all_namespaces: bool,
     /// The command runs outside a git work tree, where a suggested `commit` would fail.
     lacks_repository: bool,
 }
 
 impl ConnectionFlags {
     pub(crate) const fn new(context: Option<String>, others: Vec<(&'static str, String)>) -> Self {
-        Self { context, others, namespace: None, lacks_repository: false }
+        Self { context, others, namespace: None, all_namespaces: false, lacks_repository: false }
     }
 
     pub(crate) fn in_namespace(self, namespace: Option<String>) -> Self {
         Self { namespace, ..self }
+    }
+
+    pub(crate) fn for_all_namespaces(self, all_namespaces: bool) -> Self {
+        Self { all_namespaces, ..self }
     }
 
     /// The one that `-n` names.
@@ -83,15 +89,27 @@ impl ConnectionFlags {
         Self { context: context.map(str::to_owned), ..self.clone() }
     }
 
+    /// For the text of a pull request, whose readers have other files and credentials.
+    pub(crate) fn only_context(&self) -> Self {
+        Self::new(self.context.clone(), Vec::new())
+    }
+
+    /// For [`Self::add_to`] in a page of HTML.
+    pub(crate) fn escaped_for_html(&self) -> Self {
+        let escape = |value: &String| value.replace('&', "&amp;").replace('<', "&lt;");
+        let others = self.others.iter().map(|(flag, value)| (*flag, escape(value)));
+        Self::new(self.context.as_ref().map(escape), others.collect())
+    }
+
     /// The same flags with a placeholder for the context.
     pub(crate) fn for_any_context(&self) -> Self {
         self.with_context(Some("CONTEXT"))
     }
 
-    /// The flags for a fleet member whose context is `context`. `--context` is included only if the user named a
-    /// context on the command line.
+    /// The flags for a fleet member, with its `context` if that is known. `--context` is included only if the user named
+    /// a context on the command line.
     pub(crate) fn for_member(&self, context: Option<&str>) -> Self {
-        self.with_context(context.filter(|_| self.context.is_some()))
+        self.with_context(self.context.as_deref().map(|own| context.unwrap_or(own)))
     }
 
     /// The flags as shell words, each with a leading space.
@@ -112,6 +130,7 @@ impl ConnectionFlags {
     /// The sanitized text of a hint or a suggestion, with these flags.
     pub(crate) fn show(&self, hint: impl Into<Hint>) -> String {
         let hint = hint.into().in_default_namespace(self.namespace.as_ref());
+        let hint = if self.all_namespaces { hint.for_whole_branch() } else { hint };
         sanitize(&hint.format(&|program| self.arguments(program))).into_owned()
     }
 

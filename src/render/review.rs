@@ -14,11 +14,16 @@ use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::RunSummary;
 use crate::core::review::{Decision, MAX_FIELDS, Review};
 
-const COLUMNS: &[Column] =
-    &[Column::non_empty("CONTEXT"), Column::new("OBJECT"), Column::new("DECISION"), Column::new("MERGE RESTARTS IT")];
+const COLUMNS: &[Column] = &[
+    Column::non_empty("CONTEXT"),
+    Column::non_empty("NAMESPACE"),
+    Column::new("OBJECT"),
+    Column::new("DECISION"),
+    Column::new("MERGE RESTARTS IT"),
+];
 
 /// An object that a merge changes.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChangedObject {
     pub kind: String,
     pub namespace: Option<String>,
@@ -37,10 +42,12 @@ pub(crate) struct BranchReview {
     pub checkout: Option<Checkout>,
     pub objects: Vec<(ChangedObject, Review)>,
     pub not_checked: BTreeSet<UncheckedFile>,
+    /// The selection may span namespaces.
+    pub has_namespaces: bool,
     /// Those that are about no single object. Like the following fields, they are only read for Markdown.
     pub warnings: Vec<String>,
-    /// By `TYPE/NAME`, what the commits of `commit -f` say about the values.
-    pub reasons: BTreeMap<String, Vec<String>>,
+    /// What the commits of `commit -f` say about the values.
+    pub reasons: BTreeMap<ChangedObject, Vec<String>>,
     pub runs: Vec<BranchRun>,
 }
 
@@ -84,6 +91,27 @@ impl ChangedObject {
     }
 }
 
+impl BranchReview {
+    /// Tells an object of the selection from the others.
+    pub(crate) fn label_of(&self, object: &ChangedObject) -> String {
+        let namespace = object.namespace.as_ref().filter(|_| self.has_namespaces);
+        namespace.map_or_else(|| object.label(), |namespace| format!("{} in {namespace}", object.label()))
+    }
+
+    /// A rendered object may lack its namespace.
+    pub(super) fn reasons_for(&self, object: &ChangedObject) -> &[String] {
+        let is_same = |known: &ChangedObject| {
+            known.label() == object.label() && (object.namespace.is_none() || known.namespace == object.namespace)
+        };
+        self.reasons.iter().find(|(known, _)| is_same(known)).map_or(&[], |(_, reasons)| reasons)
+    }
+
+    /// Tells any object from the others.
+    pub(crate) fn name_of(&self, object: &ChangedObject) -> String {
+        if object.source.is_some() { object.to_string() } else { self.label_of(object) }
+    }
+}
+
 impl fmt::Display for ChangedObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.label())?;
@@ -101,6 +129,11 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
     for (object, review) in &branch.objects {
         table.row([
             branch.context.clone().unwrap_or_else(|| "-".to_owned()),
+            object
+                .namespace
+                .as_ref()
+                .filter(|_| branch.has_namespaces)
+                .map_or_else(|| "-".to_owned(), |name| text::sanitize(name).into_owned()),
             text::sanitize(&object.label()).into_owned(),
             review.decision.name().to_owned(),
             if review.restarts() { "yes" } else { "no" }.to_owned(),
@@ -122,7 +155,7 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
         };
         details.push(lines.iter().flat_map(wrap).collect::<Vec<_>>());
     }
-    table.fit(columns, &[(1, TruncateAt::Middle), (0, TruncateAt::Middle)]);
+    table.fit(columns, &[(2, TruncateAt::Middle), (1, TruncateAt::Middle), (0, TruncateAt::Middle)]);
     table.with_details(details) + "\n"
 }
 

@@ -1,12 +1,12 @@
 //! Selects the workloads of `resume`, `rollback` or `abort`, and runs them.
 
-use crate::cli::args::control::ControlArgs;
 use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::recommendation::SourceArgs;
-use crate::cli::args::workload::{names_other_type, parse, parse_all};
+use crate::cli::args::workload::{names_other_type, parse};
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult};
@@ -15,22 +15,64 @@ use crate::workflows::branch::runs::unmerged_cuts;
 use crate::workflows::fleet;
 use crate::workflows::pipeline::control::{ControlRequest, ControlTarget};
 use crate::workflows::pipeline::{Clusters, Operation, Target};
+use crate::workflows::recommendations::Loaded;
+use crate::workflows::selection::{recorded, scope_name, workloads};
 
-impl ControlArgs {
-    async fn resolve(&self, session: &Session) -> CommandResult<Vec<ControlTarget>> {
-        if !self.is_fleet() {
-            return Ok(vec![parse(&self.workload, &session.connection.namespace)?.into()]);
+impl ControlRequest<'_> {
+    pub(crate) async fn resolve_and_execute(
+        self,
+        kube: &KubeFlags,
+        output: &OutputFlags,
+    ) -> CommandResult<CommandOutcome> {
+        let (args, verb) = (self.args, self.action.subcommand());
+        formats::validate(&output.output, verb)?;
+        let fleet = args.is_fleet().then_some(&args.fleet);
+        let clusters = Clusters::connect(fleet, kube, output, verb).await?;
+
+        let mut coverage = clusters.coverage();
+        let mut targets = Vec::new();
+        for session in &clusters.sessions {
+            let Loaded { items, is_partial } =
+                Box::pin(self.resolve(session)).await.map_err(|error| self.with_edit_hint(error))?;
+            coverage.is_partial |= is_partial;
+            targets.extend(items.into_iter().map(|workload| Target::new(session, Operation::Control(self, workload))));
         }
-        if self.filename.is_empty() {
-            return Ok(parse_all(&self.workload, &session.connection.namespace)?.into_iter().map(Into::into).collect());
+
+        match (&targets[..], fleet) {
+            ([], _) => {
+                clusters.sessions[0]
+                    .print_notice(&self.nothing_selected(&clusters.sessions[0], coverage.is_partial))?;
+                Ok(CommandOutcome::NothingToDo.partial_if(coverage.is_partial))
+            }
+            ([only], None) => {
+                Ok(CommandOutcome::Reported(only.execute_with_approvals(None, None).await?.outcome.exit()))
+            }
+            _ => {
+                let options = fleet::Options::control(&args.fleet, self, &coverage);
+                Box::pin(fleet::confirm_and_execute(targets, &clusters, options)).await
+            }
         }
-        let source = SourceArgs {
-            workload: self.workload.clone(),
-            filename: self.filename.clone(),
-            recursive: self.recursive,
-            validates_containers: true,
-            ..SourceArgs::default()
-        };
+    }
+
+    async fn resolve(self, session: &Session) -> CommandResult<Loaded<ControlTarget>> {
+        let args = &self.args.selection;
+        if let Some(git) = self.branch {
+            let cuts = Box::pin(unmerged_cuts(git, args.all_namespaces, session)).await?;
+            return Ok(without_values(cuts.to_roll_back, cuts.is_partial));
+        }
+        if !self.args.is_fleet() {
+            return Ok(without_values(vec![parse(&args.workload, &session.connection.namespace)?], false));
+        }
+        if args.all {
+            let unfinished = recorded(args, session, |record| record.active().is_some()).await?;
+            return Ok(without_values(unfinished.items, unfinished.unread.report(session)));
+        }
+        if args.filename.is_empty() {
+            let listed = workloads(args, session).await?;
+            return Ok(without_values(listed.items, listed.unread.report(session)));
+        }
+
+        let source = SourceArgs { validates_containers: true, ..SourceArgs::of(args) };
         let scope = session.source_scope();
         let loaded =
             progress::during(session.mode(), "reading recommendations", None, source.read(&scope, None)).await?;
@@ -38,47 +80,29 @@ impl ControlArgs {
             workload: entry.recommendation.workload.clone(),
             recommendation: Some(Box::new(entry)),
         };
-        Ok(loaded.into_iter().map(target).collect())
+        Ok(Loaded { items: loaded.into_iter().map(target).collect(), is_partial: false })
     }
-}
 
-impl ControlRequest<'_> {
-    pub(crate) async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
-        let (args, verb) = (self.args, self.action.subcommand());
-        formats::validate(&output.output, verb)?;
-        let fleet = (args.is_fleet() || self.branch.is_some()).then_some(&args.fleet);
-        let clusters = Clusters::connect(fleet, kube, output, verb).await?;
-        let mut coverage = clusters.coverage();
-        let mut targets = Vec::new();
-        for session in &clusters.sessions {
-            let workloads = if let Some(branch) = self.branch {
-                let cuts = Box::pin(unmerged_cuts(branch, session)).await?;
-                coverage.is_partial |= cuts.is_partial;
-                cuts.to_roll_back.into_iter().map(ControlTarget::from).collect()
-            } else {
-                args.resolve(session).await.map_err(|error| self.with_edit_hint(error))?
-            };
-            targets
-                .extend(workloads.into_iter().map(|workload| Target::new(session, Operation::Control(self, workload))));
-        }
-        if targets.is_empty() && self.branch.is_some() {
-            let notice = if coverage.is_partial { "nothing was rolled back" } else { "nothing to roll back" };
-            clusters.sessions[0].print_notice(notice)?;
-            return Ok(CommandOutcome::NothingToDo.partial_if(coverage.is_partial));
-        }
-        match fleet {
-            Some(fleet) => {
-                Box::pin(fleet::run(targets, &clusters, fleet::Options::control(fleet, self, &coverage))).await
+    fn nothing_selected(self, session: &Session, is_partial: bool) -> String {
+        match (self.branch, is_partial) {
+            (Some(_), true) => "nothing was rolled back".to_owned(),
+            (Some(_), false) => "nothing to roll back".to_owned(),
+            (None, true) => "no run is unfinished, as far as kapr could read".to_owned(),
+            (None, false) => {
+                format!("no run is unfinished in {}", scope_name(&self.args.selection, session))
             }
-            None => crate::workflows::pipeline::run_in_sequence(&targets).await,
         }
     }
 
     fn with_edit_hint(self, error: CommandError) -> CommandError {
-        if self.action != ControlAction::RollBack || !names_other_type(&self.args.workload) {
+        if self.action != ControlAction::RollBack || !names_other_type(&self.args.selection.workload) {
             return error;
         }
         error
             .hint("to undo a change of a CronJob or a custom resource, put the old values back in git, and deploy them")
     }
+}
+
+fn without_values(selected: Vec<WorkloadRef>, is_partial: bool) -> Loaded<ControlTarget> {
+    Loaded { items: selected.into_iter().map(ControlTarget::from).collect(), is_partial }
 }

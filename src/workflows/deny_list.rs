@@ -21,8 +21,17 @@ pub(crate) struct DenyList {
 impl DenyList {
     pub(crate) async fn read(session: &Session, reference: &WorkloadRef) -> CommandResult<Self> {
         let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
+        Self::of(session, reference, record).await
+    }
+
+    pub(crate) async fn of(session: &Session, reference: &WorkloadRef, record: Record) -> CommandResult<Self> {
         let WorkloadState { record, standing, .. } = WorkloadState::read(session, reference, record, false).await?;
         Ok(Self { record, timelines: standing.timelines })
+    }
+
+    pub(crate) fn is_empty(&self, now: jiff::Timestamp) -> bool {
+        let Liftable { withdrawn, held } = Liftable::of(&self.timelines, now);
+        self.record.compacted.denied.is_empty() && withdrawn.is_empty() && held.is_empty()
     }
 
     /// A table for each part that is not empty.

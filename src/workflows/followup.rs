@@ -26,8 +26,7 @@ pub(crate) fn validate(verify: bool, prometheus: &PrometheusFlags) -> CommandRes
 }
 
 /// The workloads whose revisions show a recent cut. That of a run may be among them.
-pub(crate) async fn cut_workloads(session: &Session, all_namespaces: bool) -> CommandResult<Vec<RecordOwner>> {
-    let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
+pub(crate) async fn cut_workloads(session: &Session, namespace: Option<&str>) -> CommandResult<Vec<RecordOwner>> {
     let mut all = Vec::new();
     for listed in releases::list(&session.connection.read, namespace).await {
         match listed {

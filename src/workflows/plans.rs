@@ -36,10 +36,8 @@ pub(crate) async fn print_plan(
             print_review(&clusters.sessions[0], review, None)?;
         }
     }
-    if args.fleet.is_set() {
+    if args.fleet.is_set() || is_table {
         fleet::plan(targets, clusters, fleet::Options::rollout(args, coverage), exit_code).await
-    } else if is_table {
-        fleet::sequence::plan(targets, clusters, args.survey_depth()).await
     } else {
         print_each(&targets, clusters, coverage.reviews.first()).await
     }

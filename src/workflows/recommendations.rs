@@ -4,41 +4,89 @@ use std::io::{self, Read};
 use std::sync::PoisonError;
 
 use super::fitting::{Fit, Fitting, fit_to_workload};
-use crate::cli::args::git::FROM_GIT;
+use super::selection::{self, Listed};
+use super::vpas::{self, OwnVpas};
 use crate::cli::args::global::KubeFlags;
 use crate::cli::args::recommendation::{RecommendationArgs, SourceArgs};
 use crate::cli::args::resources::ResourceFlags;
+use crate::cli::args::selection::SelectionArgs;
 use crate::cli::args::workload::{parse_all, parse_in_file};
 use crate::cli::environment::{self, Scope, Stream};
-use crate::cli::session::Session;
+use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::write_stderr;
+use crate::cli::ui::streams::{inform, warn};
 use crate::cluster::resources::names;
-use crate::core::base::digest::MAX_NAME_LEN;
 use crate::core::base::quote::quote;
-use crate::core::model::recommendation::{Recommendation, is_valid_name};
+use crate::core::model::recommendation::Recommendation;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::recommender::Delivery;
 use crate::core::record::run::policy::{Policy, PolicyPatch};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::term::text::sanitize;
 use crate::source::set::{example_for, names_no_container};
-use crate::source::{LoadedRecommendation, SourceScope, Sources, document, from_set, load};
+use crate::source::{LoadedRecommendation, SourceScope, Sources, from_set, load};
+
+/// The recommendations of a selection.
+pub(crate) struct Loaded<T> {
+    pub items: Vec<T>,
+    /// A namespace or a workload was left out, and named.
+    pub is_partial: bool,
+}
+
+impl<T> Loaded<T> {
+    const fn whole(items: Vec<T>) -> Self {
+        Self { items, is_partial: false }
+    }
+}
 
 impl SourceArgs {
-    /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
+    /// Like [`Self::load`], for a command that takes neither `-l` nor `-A`.
     pub async fn read(
         &self,
         scope: &SourceScope,
         session: Option<&Session>,
     ) -> CommandResult<Vec<LoadedRecommendation>> {
-        let namespace = &scope.namespace;
-        let parse = if self.filename.is_empty() { parse_all } else { parse_in_file };
-        let mut named = parse(&self.workload, namespace)?;
-        let mut recommendations = self.load_from_source(scope, &named, session).await?;
-        for named in named.iter_mut().filter(|_| !scope.is_namespace_given && !self.filename.is_empty()) {
+        Ok(Box::pin(self.load(scope, session)).await?.items)
+    }
+
+    /// Loads at least one recommendation. With a session, a recommender's output is fitted to the workload.
+    async fn load(
+        &self,
+        scope: &SourceScope,
+        session: Option<&Session>,
+    ) -> CommandResult<Loaded<LoadedRecommendation>> {
+        let parse = if self.selection.filename.is_empty() { parse_all } else { parse_in_file };
+        let named = parse(self.selection.names(), &scope.namespace)?;
+        let matched = match session.filter(|_| self.selection.selector.is_some()) {
+            Some(session) => selection::workloads(&self.selection, session).await?,
+            None => Listed::whole(Vec::new()),
+        };
+
+        let chosen = if named.is_empty() { &matched.items } else { &named };
+        let mut loaded = self.load_from_source(scope, chosen, session).await?;
+        let has_names = !named.is_empty();
+        self.retain_named(&mut loaded.items, named, scope)?;
+        let Some(session) = session else { return Ok(loaded) };
+
+        loaded.is_partial |= matched.unread.report(session);
+        if let Some(selector) = &self.selection.selector {
+            loaded.items.retain(|one| matched.items.contains(&one.recommendation.workload));
+            if loaded.items.is_empty() {
+                return Err(CommandError::refused(format!("no workload that matches {selector} has a recommendation")));
+            }
+        }
+        Ok(Loaded { items: self.fit_all(loaded.items, has_names, session).await?, ..loaded })
+    }
+
+    /// Fails if a name has no recommendation.
+    fn retain_named(
+        &self,
+        recommendations: &mut Vec<LoadedRecommendation>,
+        mut named: Vec<WorkloadRef>,
+        scope: &SourceScope,
+    ) -> CommandResult<()> {
+        for named in named.iter_mut().filter(|_| !scope.is_namespace_given && !self.selection.filename.is_empty()) {
             // Without -n, a name that the file has in only one namespace needs none.
             let listed = recommendations.iter().map(|loaded| &loaded.recommendation.workload);
             let same_name = listed.filter(|other| (other.kind, &other.name) == (named.kind, &named.name));
@@ -47,20 +95,30 @@ impl SourceArgs {
             }
         }
         recommendations.retain(|loaded| named.is_empty() || named.contains(&loaded.recommendation.workload));
+
         let is_missing =
             |named: &&WorkloadRef| recommendations.iter().all(|loaded| loaded.recommendation.workload != **named);
         let missing = named.iter().find(is_missing);
         if missing.is_some() || recommendations.is_empty() {
             let named = missing.map(ToString::to_string).unwrap_or_default();
+            let namespace = &scope.namespace;
             return Err(CommandError::usage(format!(
                 "no recommendation was found for {named} in namespace {namespace:?}"
             )));
         }
-        let Some(session) = session else { return Ok(recommendations) };
+        Ok(())
+    }
+
+    async fn fit_all(
+        &self,
+        recommendations: Vec<LoadedRecommendation>,
+        has_names: bool,
+        session: &Session,
+    ) -> CommandResult<Vec<LoadedRecommendation>> {
         let (mut fitted, mut first_refusal) = (Vec::with_capacity(recommendations.len()), None);
         let notify = self.notifier();
         let fitting = Fitting { delivery: self.delivery, strict: self.strict, notify, is_for_recorded_run: false };
-        let has_several = named.is_empty() && recommendations.len() > 1;
+        let has_several = !has_names && recommendations.len() > 1;
         for mut loaded in recommendations {
             let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
             let refusal = match fit_to_workload(&mut loaded, session, fitting).await {
@@ -72,7 +130,9 @@ impl SourceArgs {
                 Err(error) if is_skippable && error.kind == ErrorKind::Refused => error,
                 Ok(Fit::Ignored(error)) | Err(error) => return Err(error),
             };
-            notify(&format!("skipped from {}: {}", loaded.origin, refusal.error));
+            let namespace = &loaded.recommendation.workload.namespace;
+            let place = if self.selection.all_namespaces { format!(" in {namespace}") } else { String::new() };
+            notify(&format!("skipped from {}{place}: {}", loaded.origin, refusal.error));
             first_refusal.get_or_insert(refusal);
         }
         match first_refusal {
@@ -84,11 +144,11 @@ impl SourceArgs {
     /// Whether the cluster is known to have none of the selected workloads.
     pub(crate) async fn selects_only_missing_workloads(&self, session: &Session) -> bool {
         let scope = session.source_scope();
-        let workloads = if self.workload.is_empty() {
+        let workloads = if self.selection.names().is_empty() {
             let loaded = Self { quiet: true, ..self.clone() }.read(&scope, None).await.unwrap_or_default();
             loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
         } else {
-            parse_all(&self.workload, &scope.namespace).unwrap_or_default()
+            parse_all(self.selection.names(), &scope.namespace).unwrap_or_default()
         };
         for workload in &workloads {
             if !matches!(session.cluster.workload(workload).await, Ok(None)) {
@@ -99,73 +159,131 @@ impl SourceArgs {
     }
 
     fn notifier(&self) -> fn(&str) {
-        if self.quiet { |_| {} } else { |text| write_stderr(&format!("{}\n", sanitize(text))) }
+        if self.quiet { |_| {} } else { |text| inform(&[text.to_owned()]) }
     }
 
+    /// `chosen`: the workloads that names or labels select, if any do.
     async fn load_from_source(
         &self,
         scope: &SourceScope,
-        all_named: &[WorkloadRef],
+        chosen: &[WorkloadRef],
         session: Option<&Session>,
-    ) -> CommandResult<Vec<LoadedRecommendation>> {
-        if all_named.len() > 1 && self.filename.is_empty() {
-            return Err(CommandError::usage("only one workload may be named, unless they are selected from -f FILE"));
-        }
-        let named = all_named.first();
+    ) -> CommandResult<Loaded<LoadedRecommendation>> {
+        let SelectionArgs { filename, from, recursive, selector, .. } = &self.selection;
         let namespace = &scope.namespace;
-        let require_workload = |flag: &str| {
-            let message = format!("{flag} requires a workload: specify TYPE/NAME, such as deployment/web");
-            named.cloned().ok_or_else(|| CommandError::usage(message))
-        };
-        match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
+        match (filename.as_slice(), self.set.as_slice(), from) {
             ([], [], None) if self.resources.is_set() => {
-                let workload = require_workload("--requests or --limits")?;
-                Ok(vec![from_set(&self.resources.to_set_values(&workload, session).await?, workload)?])
+                self.load_values("--requests or --limits", chosen, session).await
             }
             _ if self.resources.is_set() => Err(CommandError::usage(
                 "--requests, --limits and --containers cannot be used with -f, --set or --from",
             )),
-            ([], [], None) => {
-                let message = "no recommendation was given: pass a file with -f, or values with --set";
-                let example = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
-                let plan = Suggestion::kapr("plan").operand(example).in_namespace(namespace);
-                let plan = plan.with_flags(" --set app=requests.cpu=250m,limits.memory=256Mi");
-                let recommend = named.into_iter().fold(Suggestion::kapr("recommend"), Suggestion::operand);
-                Err(CommandError::usage(message)
-                    .hint(hint!["for example: ", plan])
-                    .hint(hint!["to compute values from usage history: ", recommend.in_namespace(namespace)]))
+            ([], [], None) => Err(no_source(chosen.first(), namespace)),
+            ([], _, None) => self.load_values("--set", chosen, session).await,
+            ([], [], Some(_)) if self.selection.is_git() => {
+                Err(CommandError::usage("only plan, rollout, job and adopt take --from git"))
             }
-            ([], set, None) => {
-                let workload = require_workload("--set")?;
-                Ok(vec![from_set(&with_container_names(set, &workload, session).await?, workload)?])
+            ([], [], Some(_)) if self.selection.is_own_vpas() => {
+                let session = session.ok_or_else(|| vpas::no_cluster(Suggestion::list("vpa", namespace)))?;
+                self.load_own_vpas(chosen, session).await
             }
-            ([], [], Some(from)) => from_cluster(from, namespace, session).await,
+            ([], [], Some(from)) => vpas::load_named(from, namespace, session).await.map(Loaded::whole),
             (files, [], None) => {
                 let sources = Sources {
                     files,
-                    recursive: self.recursive,
+                    recursive: *recursive,
                     notice: self.notifier(),
                     scope,
                     validates_containers: self.validates_containers || session.is_some(),
                     strict: self.strict,
-                    named: all_named,
+                    named: if selector.is_some() { &[] } else { chosen },
                 };
-                Ok(load(&sources, &mut ReplayedStdin::default()).await?)
+                Ok(Loaded::whole(load(&sources, &mut ReplayedStdin::default()).await?))
             }
             _ => Err(CommandError::usage("-f, --set and --from are mutually exclusive")),
         }
     }
+
+    /// The values of the command line, for each workload. A list leaves out one whose containers they do not fit.
+    async fn load_values(
+        &self,
+        flag: &str,
+        workloads: &[WorkloadRef],
+        session: Option<&Session>,
+    ) -> CommandResult<Loaded<LoadedRecommendation>> {
+        if workloads.is_empty() {
+            let message = format!("{flag} requires a workload: specify TYPE/NAME, such as deployment/web");
+            return Err(CommandError::usage(message));
+        }
+        let reads = workloads.iter().map(async |workload| {
+            Ok(if self.resources.is_set() {
+                self.resources.to_set_values(workload, session).await
+            } else {
+                with_container_names(&self.set, workload, session).await
+            })
+        });
+
+        let mut items = Vec::new();
+        let mut errors = Vec::new();
+        for (workload, values) in workloads.iter().zip(read_concurrently(reads).await?) {
+            match values {
+                Err(error) if self.selection.is_listed() && !error.is_failure() => errors.push((workload, error)),
+                values => items.push(from_set(&values?, workload.clone())?),
+            }
+        }
+        if items.is_empty() {
+            return Err(errors.swap_remove(0).1);
+        }
+        for (workload, error) in &errors {
+            warn(&[format!("{workload} in {} is left out: {:#}", workload.namespace, error.error)]);
+        }
+        Ok(Loaded { items, is_partial: !errors.is_empty() })
+    }
+
+    /// Skips an unusable VPA like an unusable entry of a list in a file, unless its workload is named.
+    async fn load_own_vpas(
+        &self,
+        chosen: &[WorkloadRef],
+        session: &Session,
+    ) -> CommandResult<Loaded<LoadedRecommendation>> {
+        let OwnVpas { listed, mut unusable } = vpas::load_own(&self.selection, chosen, session).await?;
+        let is_partial = listed.unread.report(session);
+
+        let needs_all = self.strict || !self.selection.names().is_empty();
+        let fatal = if unusable.is_empty() || !(needs_all || listed.items.is_empty()) {
+            None
+        } else {
+            Some(unusable.remove(0))
+        };
+        for error in &unusable {
+            self.notifier()(&format!("skipped: {:#}", error.error));
+        }
+        fatal.map_or(Ok(Loaded { items: listed.items, is_partial }), Err)
+    }
+}
+
+fn no_source(workload: Option<&WorkloadRef>, namespace: &str) -> CommandError {
+    let namespace = workload.map_or(namespace, |workload| &workload.namespace);
+    let example = workload.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
+    let plan = Suggestion::kapr("plan").operand(example).in_namespace(namespace);
+    let plan = plan.with_flags(" --set app=requests.cpu=250m,limits.memory=256Mi");
+    let recommend = workload.into_iter().fold(Suggestion::kapr("recommend"), Suggestion::operand);
+
+    CommandError::usage("no recommendation was given: pass a file with -f, or values with --set")
+        .hint(hint!["for example: ", plan])
+        .hint(hint!["to compute values from usage history: ", recommend.in_namespace(namespace)])
 }
 
 impl RecommendationArgs {
     /// Loads at least one recommendation and resolves its policy from flags, file and defaults.
-    pub async fn read(&self, scope: &SourceScope, session: Option<&Session>) -> CommandResult<Vec<RunSpec>> {
+    pub(crate) async fn read(&self, scope: &SourceScope, session: Option<&Session>) -> CommandResult<Loaded<RunSpec>> {
         let flags = self.policy.patch();
         let delivery = Delivery::resize(flags.allow_one_way == Some(true));
-        let recommendations = SourceArgs { delivery, ..self.source.clone() }.read(scope, session).await?;
+        let source = SourceArgs { delivery, ..self.source.clone() };
+        let Loaded { items, is_partial } = Box::pin(source.load(scope, session)).await?;
         let spec =
             |loaded: LoadedRecommendation| self.spec(loaded.recommendation, &loaded.policy, loaded.origin.to_string());
-        self.with_analysis_resolved(recommendations.into_iter().map(spec).collect(), session)
+        Ok(Loaded { items: self.with_analysis_resolved(items.into_iter().map(spec).collect(), session)?, is_partial })
     }
 
     /// The flags override the source's `policy`.
@@ -249,43 +367,6 @@ impl Read for ReplayedStdin {
         };
         self.position += count;
         Ok(count)
-    }
-}
-
-/// Loads `--from`, with the same parser as for files.
-async fn from_cluster(
-    from: &str,
-    namespace: &str,
-    session: Option<&Session>,
-) -> CommandResult<Vec<LoadedRecommendation>> {
-    const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
-    if from == FROM_GIT {
-        return Err(CommandError::usage("only plan, rollout, job and adopt take --from git"));
-    }
-    let vpa = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, MAX_NAME_LEN));
-    let Some((_, name)) = vpa else {
-        return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME or git")));
-    };
-    let Some(session) = session else {
-        let get = Suggestion::list("vpa", namespace).operand(name).with_flags(" -o yaml");
-        return Err(CommandError::usage("--from cannot be used, because this command does not read the cluster")
-            .hint(hint!["save `", get, "` to a file and pass it with -f"]));
-    };
-    let text = session.cluster.vpa(namespace, name).await.map_err(|error| {
-        CommandError::from(error)
-            .hint("if there is no VerticalPodAutoscaler, pass a file with -f, or values with --set")
-    })?;
-    let text = text.ok_or_else(|| {
-        CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
-            .hint(Suggestion::list("vpa", namespace))
-    })?;
-    // The user never sees the VPA's JSON, so errors omit the line and column.
-    let refused = |reason: &str| CommandError::refused(format!("vpa/{name}: {reason}"));
-    let parsed = document::read(&format!("vpa/{name}"), &text, namespace);
-    let parsed = parsed.map_err(|diagnostic| refused(diagnostic.message()))?;
-    match parsed.unusable.first() {
-        Some(unusable) => Err(refused(&unusable.error.text)),
-        None => Ok(parsed.recommendations),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 
+use super::selection::{Listed, list_in_scope};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::write_stderr;
 use crate::clock::Clock;
@@ -31,9 +32,14 @@ pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
     format!("no runs are recorded{scope}")
 }
 
-/// A row for every record. The lease holder is read only for records with an unfinished run.
-pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> CommandResult<Vec<StatusRow>> {
-    let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
+/// A row for every record of the selected namespaces that may be read.
+pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> CommandResult<Listed<StatusRow>> {
+    list_in_scope(session, all_namespaces, async |namespace: Option<&str>| list_records_in(session, namespace).await)
+        .await
+}
+
+/// For one namespace or for all. The lease holder is read only for records with an unfinished run.
+pub(crate) async fn list_records_in(session: &Session, namespace: Option<&str>) -> CommandResult<Vec<StatusRow>> {
     let records = session.store.list(namespace).await?;
     let rows = records.into_iter().map(|(owner, stored)| async move {
         let is_active = stored.as_ref().is_ok_and(|stored| stored.record.active().is_some());

@@ -7,8 +7,11 @@ pub(crate) const ROLLOUT: &str = "Examples:
   # Every workload in a file, with every check that is possible
   kubectl kapr rollout -f shop.yaml --verify
 
-  # The values that the checked-out pull request changes
-  kubectl kapr rollout -n shop --from git --verify
+  # The values that the checked-out pull request changes, in all namespaces
+  kubectl kapr rollout -A --from git --verify
+
+  # The recommendation of each labelled workload's own VPA
+  kubectl kapr rollout -l tier=web --from vpa
 
   # With the flags of `kubectl set resources`, approving each step
   kubectl kapr rollout deployment/web -c app --requests=cpu=250m --pause manual

@@ -30,6 +30,9 @@ pub struct KubeFlags {
     /// Not a flag: set after parsing, for commands that must write nothing.
     #[arg(skip)]
     pub is_read_only: bool,
+    /// The command has `-A`.
+    #[arg(skip)]
+    pub is_for_all_namespaces: bool,
     /// Path to the kubeconfig file to use for CLI requests
     #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = path_or_empty())]
     pub kubeconfig: Option<PathBuf>,
@@ -162,6 +165,7 @@ impl KubeFlags {
         flags.extend(extras.into_iter().map(|(key, value)| ("--as-user-extra", format!("{key}={value}"))));
         ConnectionFlags::new(options.context, flags)
             .in_namespace(self.namespace.clone())
+            .for_all_namespaces(self.is_for_all_namespaces)
             .lacking_repository(!is_in_work_tree())
     }
 }

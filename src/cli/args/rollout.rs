@@ -8,6 +8,7 @@ use super::fleet::FleetArgs;
 use super::git::GitArgs;
 use super::global::DEFAULT_HEADING;
 use super::recommendation::RecommendationArgs;
+use super::selection::SelectionArgs;
 use crate::core::preflight::RunSpec;
 use crate::core::rollout::fleet::Parallel;
 use crate::engine::preflight::PreflightDepth;
@@ -60,13 +61,19 @@ pub enum DryRun {
 }
 
 impl RolloutArgs {
-    /// These arguments with the concurrency that `--verify` implies for several workloads, if it does.
-    pub(crate) fn with_implied_fleet<'a>(&self, specs: impl Iterator<Item = &'a RunSpec> + Clone) -> Option<Self> {
-        let is_implied = self.fleet.parallel.is_none()
-            && specs.clone().count() > 1
-            && specs.into_iter().any(|spec| spec.policy.verify);
-        let fleet = FleetArgs { parallel: Some(Parallel::Growing), ..self.fleet.clone() };
-        is_implied.then(|| Self { fleet, ..self.clone() })
+    pub(crate) const fn selection(&self) -> &SelectionArgs {
+        &self.recommendation.source.selection
+    }
+
+    /// These arguments with the concurrency that `--verify` or a list implies for several workloads, if one does. In a
+    /// fleet, a refused workload does not stop the others.
+    pub(crate) fn with_implied_fleet<'a>(&self, mut specs: impl Iterator<Item = &'a RunSpec> + Clone) -> Option<Self> {
+        if self.fleet.parallel.is_some() || specs.clone().count() < 2 {
+            return None;
+        }
+        let of_verify = specs.any(|spec| spec.policy.verify).then_some(Parallel::Growing);
+        let parallel = of_verify.or_else(|| self.selection().is_listed().then_some(Parallel::Count(1)))?;
+        Some(Self { fleet: FleetArgs { parallel: Some(parallel), ..self.fleet.clone() }, ..self.clone() })
     }
 
     /// How far a plan or a survey checks.

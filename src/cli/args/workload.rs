@@ -18,23 +18,9 @@ pub struct WorkloadArg {
     pub workload: Vec<String>,
 }
 
-/// An optional workload. Omitting it selects all workloads.
-#[derive(Args, Clone, Debug, Default)]
-pub struct OptionalWorkloadArg {
-    /// The workload, as TYPE/NAME or TYPE NAME; defaults to all in the namespace
-    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
-    pub workload: Vec<String>,
-}
-
 impl WorkloadArg {
     pub(crate) fn resolve(&self, namespace: &str) -> Result<WorkloadRef, CommandError> {
         parse(&self.workload, namespace)
-    }
-}
-
-impl OptionalWorkloadArg {
-    pub(crate) fn resolve(&self, namespace: &str) -> Result<Option<WorkloadRef>, CommandError> {
-        if self.workload.is_empty() { Ok(None) } else { parse(&self.workload, namespace).map(Some) }
     }
 }
 

@@ -29,6 +29,8 @@ use crate::cluster::client::environment::Transport;
 use crate::engine::{ProcessIdentity, query_permits};
 use crate::metrics::trust::TrustStore;
 use crate::metrics::{AwsKeys, PrometheusClients};
+use crate::render::connection_flags::ConnectionFlags;
+use std::sync::OnceLock;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stream {
@@ -94,7 +96,16 @@ pub(crate) struct Scope {
     pub query_permits: Arc<Semaphore>,
     pub prometheus: Arc<PrometheusClients>,
     pub trusted: TrustStore,
+    /// Set once the command line is parsed.
+    pub invocation: OnceLock<Invocation>,
     tasks: Mutex<Vec<AbortHandle>>,
+}
+
+/// What suggested commands repeat of the command line.
+pub(crate) struct Invocation {
+    pub flags: ConnectionFlags,
+    /// The whole line without its secrets, if the command can be continued by repeating it.
+    pub line: Option<String>,
 }
 
 tokio::task_local! {
@@ -103,16 +114,21 @@ tokio::task_local! {
 
 impl Scope {
     fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
-        let (stdin, signals, tasks) = Default::default();
+        let (stdin, signals, invocation, tasks) = Default::default();
         let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
         let prometheus = Arc::new(PrometheusClients::new(AwsKeys::new(|name| environment.variable(name))));
-        Arc::new(Self { environment, stdin, signals, query_permits, prometheus, trusted, tasks })
+        Arc::new(Self { environment, stdin, signals, query_permits, prometheus, trusted, invocation, tasks })
     }
 
     /// The scope of the running command line. Outside of one, as in shell completion, that of the process.
     pub(crate) fn current() -> Arc<Self> {
         static PROCESS: LazyLock<Arc<Scope>> = LazyLock::new(|| Scope::new(Arc::new(ProcessEnvironment)));
         SCOPE.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(&PROCESS))
+    }
+
+    /// The command line that continues this command.
+    pub(crate) fn command_line(&self) -> Option<String> {
+        self.invocation.get()?.line.clone()
     }
 
     /// Calls `work` in this scope, for a callback that any task may call.

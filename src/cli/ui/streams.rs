@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::progress;
-use crate::cli::environment::{self, Stream};
+use crate::cli::environment::{self, Scope, Stream};
 use crate::error::CommandResult;
 use crate::render::term::live;
 use crate::render::term::text::{sanitize, wrap_paragraphs};
@@ -20,16 +20,25 @@ pub(crate) fn notice(message: &str) -> serde_json::Value {
     serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message})
 }
 
+/// Sanitizes a message, and adds the connection flags of the command line to each command in it that has none.
+fn for_reader(message: &str) -> String {
+    let message = sanitize(message);
+    Scope::current()
+        .invocation
+        .get()
+        .map_or_else(|| message.to_string(), |invocation| invocation.flags.add_to(&message))
+}
+
 pub(crate) fn warn(warnings: &[String]) {
     for warning in warnings {
-        write_stderr(&format!("Warning: {}\n", sanitize(warning)));
+        write_stderr(&format!("Warning: {}\n", for_reader(warning)));
     }
 }
 
 /// Prints notices to stderr, such as which Prometheus was discovered.
 pub(crate) fn inform(notices: &[String]) {
     for notice in notices {
-        write_stderr(&format!("{}\n", sanitize(notice)));
+        write_stderr(&format!("{}\n", for_reader(notice)));
     }
 }
 

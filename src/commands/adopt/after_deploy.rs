@@ -92,10 +92,10 @@ impl<'a> Expected<'a> {
         Self { is_bystander: true, unpassed, ..self }
     }
 
-    const fn concern(&self, args: &AdoptArgs) -> Concern {
+    fn concern(&self, args: &AdoptArgs) -> Concern {
         if self.is_bystander {
             Concern::Bystander
-        } else if args.workload.is_empty() {
+        } else if args.selection.names().is_empty() {
             Concern::Selected
         } else {
             Concern::Named

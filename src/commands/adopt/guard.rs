@@ -10,7 +10,8 @@ use crate::cli::session::Session;
 use crate::cli::ui::signals;
 use crate::cli::ui::streams::warn;
 use crate::core::model::resources::format_values;
-use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::suggestion::{Suggestion, from_git, hint};
+use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::branch::checkout::Upstream;
 use crate::core::review::Gate;
 use crate::core::review::deploy::{Deploy, Doubt, Proposal};
@@ -47,22 +48,22 @@ pub(crate) async fn check_deploy(
         let of_files = loaded.iter().map(Proposal::of).filter(is_reviewed).collect::<Vec<_>>();
         proposals.extend(of_files);
         let tools = tools_for(session).await;
-        let problems = check_branch(session, &git, &tools, loaded).await?;
-        let is_on_branch = !problems.is_empty();
-        let problems = if is_on_branch {
-            problems
-        } else {
+        let on_branch = check_branch(session, &git, &tools, loaded).await?;
+        let problems = if on_branch.is_empty() {
             Box::pin(unvalidated(session, &git, &tools, &proposals, loaded)).await?
+        } else {
+            on_branch.iter().map(|problem| problem.message.clone()).collect()
         };
         if !problems.is_empty() {
             let suggest = |verb| Suggestion::kapr(verb).with_flags(files);
             let error = CommandError::refused(format!("{REFUSAL}: {}", problems.join("; ")));
-            let rollout = Suggestion::kapr("rollout").in_namespace(&loaded[0].recommendation.workload.namespace);
-            let error = if is_on_branch {
-                error.hint(hint!["to validate what the branch has: ", rollout.with_flags(" --from git --verify")])
-            } else {
-                error
-            };
+            let namespaces = on_branch.iter().map(|problem| problem.namespace.as_str()).collect::<BTreeSet<_>>();
+            let error = namespaces.into_iter().fold(error, |error, namespace| {
+                error.hint(hint![
+                    "to validate what the branch has: ",
+                    from_git("rollout", namespace).with_flags(" --verify")
+                ])
+            });
             return Err(error
                 .hint(hint![
                     "to validate the values that have not failed: ",
@@ -87,6 +88,11 @@ pub(crate) async fn check_deploy(
     Ok(())
 }
 
+struct BranchProblem {
+    namespace: String,
+    message: String,
+}
+
 /// A line for each workload in the namespaces of the files for which the branch has unvalidated values, at HEAD or at
 /// a newer pushed commit. What cannot be read is no reason to refuse.
 async fn check_branch(
@@ -94,7 +100,7 @@ async fn check_branch(
     git: &Git,
     tools: &Tools,
     loaded: &[LoadedRecommendation],
-) -> CommandResult<Vec<String>> {
+) -> CommandResult<Vec<BranchProblem>> {
     let Ok(Some(head)) = git.commit_of("HEAD").await else { return Ok(Vec::new()) };
     let mut workloads = loaded.iter().map(|loaded| loaded.recommendation.workload.clone()).collect::<BTreeSet<_>>();
     for namespace in workloads.iter().map(|workload| workload.namespace.clone()).collect::<BTreeSet<_>>() {
@@ -111,7 +117,8 @@ async fn check_branch(
         warn(&survey.object_warnings());
         for (workload, review) in survey.reviews() {
             if let Deploy::Refuse(reason) = Deploy::of_branch(review) {
-                problems.push(format!("{workload}, at {name}: {reason}"));
+                let message = format!("{}, at {name}: {reason}", workload.label(spans_namespaces(&workloads)));
+                problems.push(BranchProblem { namespace: workload.namespace.clone(), message });
             }
         }
     }

@@ -12,7 +12,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clap::{Args, ValueHint};
+use clap::Args;
 use futures::future::{FutureExt as _, join_all};
 use tokio::sync::Semaphore;
 
@@ -21,9 +21,10 @@ use self::preflight::{Checked, check_all};
 use self::selection::{Selection, how_selected, select};
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
-use crate::cli::args::git::{FROM_GIT, GitArgs};
+use crate::cli::args::git::GitArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::policy::startup_mode;
+use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::session::{Session, shared_flags};
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
@@ -48,37 +49,31 @@ use crate::render::rollout::wording::changes;
 use crate::render::term::mode::{OutputFlag, Progress};
 use crate::render::term::text::plural;
 use crate::workflows::pipeline::Clusters;
-use crate::workflows::pipeline::execute::{RunEnvironment, execute_run_in};
+use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
+
+const FILE_HELP: &str = "The workloads of these recommendations: a file, directory, URL or -";
+const FILE_DETAILS: &str = "May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current \
+    checkout proposes values that are not validated, on a branch or through `commit -f`.";
+const FROM_HELP: &str = "With git: the workloads whose requests or limits the checked-out branch changes";
+const FROM_DETAILS: &str = "COMMAND is run only if HEAD is pushed, and its values are validated and not stale. kapr does not \
+    fetch, so let the merge check the commit, as `gh pr merge --match-head-commit` does.";
 
 /// Write validated values into the pod template without replacing pods
 ///
 /// Running pods are kept, and new pods get the values. If git, Argo CD, Flux or Helm manages the manifest, the values
 /// must come from there: the command after `--` applies them while the workloads are held.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = crate::cli::args::examples::ADOPT)]
+#[command(
+    after_help = crate::cli::args::examples::ADOPT,
+    mut_arg("selector", |arg| arg.help("Select the workloads that have these labels and a validated run")),
+    mut_arg("all", |arg| arg.help("Select every workload that has validated values")),
+    mut_arg("filename", |arg| with_help(arg, FILE_HELP, FILE_DETAILS)),
+    mut_arg("from", |arg| only_git(arg, FROM_HELP, FROM_DETAILS)),
+)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct AdoptArgs {
-    /// The workloads, as TYPE/NAME or TYPE NAME
-    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
-    pub workload: Vec<String>,
-    /// Select the namespace's workloads that have these labels and a validated run
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload", value_parser = crate::cli::args::selector::parse_selector)]
-    pub selector: Option<String>,
-    /// The workloads of these recommendations: a file, directory, URL or -
-    ///
-    /// May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current checkout
-    /// proposes values that are not validated, on a branch or through `commit -f`.
-    #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath, conflicts_with = "selector")]
-    pub filename: Vec<String>,
-    /// Process the directory given with -f recursively
-    #[arg(short = 'R', long, requires = "filename")]
-    pub recursive: bool,
-    /// With git: the workloads whose requests or limits the checked-out branch changes
-    ///
-    /// COMMAND is run only if HEAD is pushed, and its values are validated and not stale. kapr does not fetch, so let the
-    /// merge check the commit, as `gh pr merge --match-head-commit` does.
-    #[arg(long, value_name = "SOURCE", value_parser = [FROM_GIT], conflicts_with_all = ["workload", "selector", "filename"])]
-    pub from: Option<String>,
+    #[command(flatten)]
+    pub selection: SelectionArgs,
     #[command(flatten)]
     pub git: GitArgs,
     #[command(flatten)]
@@ -143,7 +138,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     if args.command.is_empty() && args.ends_with_separator {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
     }
-    if args.from.is_some() && !args.waits_for_manifest() {
+    if args.selection.is_git() && !args.waits_for_manifest() {
         return Err(CommandError::usage("--from git requires the command that merges the branch, or --hold")
             .hint("add `-- COMMAND`, or add --hold and merge in the browser once the workloads are held"));
     }
@@ -158,7 +153,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let Selection { workloads: selected, waiting, not_held, bystanders, has_earlier_hold } =
+    let Selection { workloads: selected, waiting, not_held, bystanders, is_partial: has_unchecked } =
         select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
     let mut checked =
@@ -176,7 +171,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     } else {
         confirm(prompt(args, &checked.targets, restarted).with_flags(&flags), args.yes)?
     };
-    let has_left_out = is_partial || has_earlier_hold || checked.has_skipped;
+    let has_left_out = is_partial || has_unchecked || checked.has_skipped;
     if !proceeds {
         return Ok(CommandOutcome::NothingToDo.partial_if(has_left_out));
     }
@@ -284,8 +279,8 @@ fn context_name(session: &Session) -> &str {
 /// The name of a workload in the output, with its context and namespace if the selection may span several.
 fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
     let context = args.contexts_arg.is_set().then(|| format!("context {}", context_name(session)));
-    let namespace =
-        (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
+    let namespace = (args.selection.all_namespaces || workload.namespace != session.connection.namespace)
+        .then(|| format!("namespace {}", workload.namespace));
     let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
     if scope.is_empty() { workload.to_string() } else { format!("{workload} ({scope})") }
 }
@@ -359,7 +354,7 @@ async fn adopt(
         },
     };
     let environment = RunEnvironment { screen, deploy_gate, in_flight: None, metrics: None, shutdown };
-    let result = execute_run_in(session, request, &ConsentDecision::Yes, environment).await;
+    let result = execute_request(session, request, &ConsentDecision::Yes, environment).await;
     let outcome = result.map(|result| result.outcome);
     // Resolves the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
     let is_done = outcome.as_ref().is_ok_and(Outcome::is_success);

@@ -18,12 +18,13 @@ use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::rollout::adopt::{Adoptable, preflight};
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::workflows::records::fail_if_locked;
 
 /// The selected workloads after their preflight.
@@ -46,9 +47,10 @@ impl<'a> Checked<'a> {
         let session = target.session;
         let Adoptable { workload, warnings, .. } = &target.adoptable;
         let name = workload.reference.to_string();
-        let warnings = warnings
-            .iter()
-            .map(|warning| if warning.starts_with(&name) { warning.clone() } else { format!("{name}: {warning}") });
+        let label = workload.reference.label(args.selection.all_namespaces);
+        let warnings = warnings.iter().map(|warning| {
+            warning.strip_prefix(&name).map_or_else(|| format!("{label}: {warning}"), |rest| format!("{label}{rest}"))
+        });
         session.warn(&warnings.collect::<Vec<_>>());
         session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
 
@@ -106,6 +108,15 @@ async fn values_to_sync(
     Box::pin(snapshot.values_at_head(&args.git, workload)).await.unwrap_or_default()
 }
 
+/// A killed `adopt -A` holds workloads in many namespaces.
+fn with_resume_hint(args: &AdoptArgs, workload: &WorkloadRef, error: CommandError) -> CommandError {
+    if !args.selection.all_namespaces || error.kind != ErrorKind::LeaseHeld {
+        return error;
+    }
+    let resume = Suggestion::kapr("resume").with_flags(" --all -A");
+    error.in_namespace(&workload.namespace).hint(hint!["to continue every unfinished run instead: ", resume])
+}
+
 struct CheckedWorkload<'a> {
     session: &'a Session,
     reference: WorkloadRef,
@@ -121,18 +132,19 @@ pub(super) async fn check_all<'a>(
     let check = |SelectedWorkload { session, snapshot, reference }: SelectedWorkload<'a>| async move {
         let result = Box::pin(check_one(args, &snapshot, &reference, how)).await;
         if result.is_err() {
-            fail_if_locked(session, &reference).await?;
+            fail_if_locked(session, &reference).await.map_err(|error| with_resume_hint(args, &reference, error))?;
         }
         let checked = match result {
             // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
             Err(PreflightFailure::Refused(error))
-                if args.selector.is_some()
+                if args.selection.is_listed()
+                    && !args.selection.is_git()
                     && reference.kind.is_argo_rollout()
                     && !matches!(error, PreflightError::NotAdmitted { .. }) =>
             {
                 AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, at_stake: None }
             }
-            Err(error) if args.contexts_arg.is_set() => {
+            Err(error) if args.contexts_arg.is_set() || args.selection.all_namespaces => {
                 let label = label(args, session, &reference);
                 return Err(CommandError::from(error).hint(format!("the affected workload is {label}")));
             }
@@ -166,7 +178,7 @@ pub(super) async fn check_all<'a>(
                 checked.restarted.push(label);
             }
             AdoptionCheck::StillHeld => {
-                warn_still_held(args, session, &reference);
+                warn_still_held(args, session, std::slice::from_ref(&reference));
                 checked.has_skipped = true;
             }
         }

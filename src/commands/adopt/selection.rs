@@ -1,4 +1,4 @@
-//! The workloads of an `adopt` command: named, from recommendation files, or by label.
+//! The workloads of an `adopt` command: named, from recommendation files or a branch, or from a list.
 //!
 //! - A workload needs a hold if its pods have values that its template lacks, and no release is replacing them.
 //! - A workload that needs no hold and cannot be adopted is left out. With `-l`, an Argo Rollout that cannot be held is
@@ -15,19 +15,19 @@ use super::after_deploy::Expected;
 use super::guard::check_deploy;
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::args::git::GitArgs;
-use crate::cli::args::recommendation::{SourceArgs, file_flags};
-use crate::cli::args::workload::parse_all;
+use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::warn;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::{Suggestion, command, hint};
+use crate::core::model::suggestion::{Suggestion, hint, resume_all};
 use crate::core::model::workload::WorkloadRef;
 use crate::engine::adopt::preflight::{AtStake, Selected};
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
 use crate::workflows::branch::{BranchReader, merge};
 use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::selection::{Listed, list_in_scope, matching, no_match, recorded, scope_name, workloads};
 
 #[derive(Default)]
 pub(super) struct Selection<'a> {
@@ -38,8 +38,8 @@ pub(super) struct Selection<'a> {
     pub not_held: Vec<Expected<'a>>,
     /// See [`merge::Merge::bystanders`].
     pub bystanders: Vec<Expected<'a>>,
-    /// The hold of an earlier command may keep the merge from reaching a workload's pods.
-    pub has_earlier_hold: bool,
+    /// A namespace could not be read, or the hold of an earlier command may keep the merge from reaching a workload's pods.
+    pub is_partial: bool,
 }
 
 pub(super) struct SelectedWorkload<'a> {
@@ -81,9 +81,9 @@ impl Snapshot {
 }
 
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
-    match args.workload.len() {
+    match args.selection.names().len() {
         0 => Selected::Implicitly,
-        _ if args.filename.is_empty() && sessions.len() == 1 => Selected::ByName,
+        _ if args.selection.filename.is_empty() && sessions.len() == 1 => Selected::ByName,
         _ => Selected::ByNameIfRun,
     }
 }
@@ -91,27 +91,30 @@ pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
 /// The workloads to check, in every cluster. Those that are named for a single cluster are selected even without a run,
 /// so that preflight reports the error.
 pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Selection<'a>> {
-    if args.from.is_some() {
+    if args.selection.is_git() {
         return select_from_git(args, sessions).await;
     }
-    let (mut selected, mut exists) = (Vec::new(), false);
+    let mut selection = Selection::default();
+    let mut exists = false;
     for session in sessions {
-        let mut workloads = listed(args, session).await?;
+        let Listed { items: mut workloads, unread } = Box::pin(listed(args, session, sessions.len() > 1)).await?;
+        selection.is_partial |= unread.report(session);
         let snapshot = Snapshot::of(session, &workloads);
         if how_selected(args, sessions) != Selected::ByName {
             exists |= retain_with_a_run(args, &snapshot.session, &mut workloads).await?;
         }
-        selected.extend(snapshot.select(session, workloads));
+        selection.workloads.extend(snapshot.select(session, workloads));
     }
-    // A misspelled label or namespace must not let a deploy through without its holds.
-    let Some(session) = sessions.first().filter(|_| selected.is_empty() && !exists) else {
-        return Ok(Selection { workloads: selected, ..Selection::default() });
+    let Some(session) = sessions.first().filter(|_| selection.workloads.is_empty() && !exists) else {
+        return Ok(selection);
     };
-    let namespace = &session.connection.namespace;
-    let message = args.selector.as_ref().map_or_else(
-        || "none of these workloads exists".to_owned(),
-        |selector| format!("no workload in namespace {namespace:?} matches {selector}"),
-    );
+
+    // A misspelled label or namespace must not let a deploy through without its holds.
+    let message = match &args.selection.selector {
+        Some(_) => return Err(no_match(&args.selection, session)),
+        None if args.selection.all => format!("no workload in {} has a run", scope_name(&args.selection, session)),
+        None => "none of these workloads exists".to_owned(),
+    };
     Err(CommandError::refused(message).hint(Suggestion::kapr("status").with_flags(" -A")))
 }
 
@@ -119,17 +122,16 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
 async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Selection<'a>> {
     let mut selection = Selection::default();
     for session in sessions {
-        let checking = Box::pin(merge::check(&args.git, session, args.allow_unhealthy));
+        let checking = Box::pin(merge::check(&args.selection, &args.git, session, args.allow_unhealthy));
         let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
         let snapshot = Snapshot::of(session, &merge.to_hold);
         // Without a run, the template has the values already.
         retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?;
         selection.workloads.extend(snapshot.clone().select(session, merge.to_hold));
         selection.waiting.extend(merge.waiting);
-        for held in &merge.still_held {
-            warn_still_held(args, session, &held.workload);
-            selection.has_earlier_hold |= held.concerns_merge;
-        }
+        selection.is_partial |= merge.is_partial;
+        warn_still_held(args, session, &merge.still_held.iter().map(|held| held.workload.clone()).collect::<Vec<_>>());
+        selection.is_partial |= merge.still_held.iter().any(|held| held.concerns_merge);
         for (reference, values) in &merge.not_held {
             let workload = snapshot.session.workload(reference).await?;
             selection
@@ -159,31 +161,28 @@ fn announce_bystanders<'a>(args: &AdoptArgs, session: &'a Session, all: Vec<AtSt
     expected
 }
 
-async fn listed(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
-    let namespace = session.connection.namespace.as_str();
-    if let Some(selector) = &args.selector {
-        return session.list_workloads(Some(namespace), selector).await;
+/// `has_other_clusters`: the labels need not match in this one.
+async fn listed(args: &AdoptArgs, session: &Session, has_other_clusters: bool) -> CommandResult<Listed<WorkloadRef>> {
+    let selection = &args.selection;
+    if selection.all {
+        let mut listed = recorded(selection, session, |record| record.run.is_some()).await?;
+        listed.items.retain(|workload| workload.kind.rolls_out_template());
+        return Ok(listed);
     }
-    if args.workload.is_empty() && args.filename.is_empty() {
-        return Err(CommandError::usage("name a workload, or several with -l SELECTOR, -f FILE or --from git"));
+    if selection.selector.is_some() && has_other_clusters {
+        let list = async |namespace: Option<&str>| matching(selection, session, namespace).await;
+        return list_in_scope(session, selection.all_namespaces, list).await;
     }
-    if args.filename.is_empty() {
-        return parse_all(&args.workload, namespace);
+    if selection.filename.is_empty() {
+        return workloads(selection, session).await;
     }
-    let (workload, filename) = (args.workload.clone(), args.filename.clone());
-    let source = SourceArgs {
-        workload,
-        filename,
-        recursive: args.recursive,
-        validates_containers: true,
-        ..SourceArgs::default()
-    };
+
+    let source = SourceArgs { validates_containers: true, ..SourceArgs::of(selection) };
     let loaded = source.read(&session.source_scope(), None).await?;
     if !args.command.is_empty() {
-        let files = file_flags(&args.filename, args.recursive, &args.workload);
-        Box::pin(check_deploy(session, &loaded, &files, &args.command)).await?;
+        Box::pin(check_deploy(session, &loaded, &selection.file_flags(), &args.command)).await?;
     }
-    Ok(loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect())
+    Ok(Listed::whole(loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()))
 }
 
 /// Leaves out and names the workloads without a run in this cluster. Returns whether any of all exists.
@@ -195,7 +194,7 @@ async fn retain_with_a_run(
     let has_run = |reference: WorkloadRef| async move {
         let Some(workload) = session.find_workload(&reference).await? else { return Ok((reference, None)) };
         let has_run = match session.record(&workload).await {
-            Err(error @ StoreError::Unreadable { .. }) if args.selector.is_some() => {
+            Err(error @ StoreError::Unreadable { .. }) if args.selection.is_listed() => {
                 warn(&[error.to_string()]);
                 false
             }
@@ -219,10 +218,14 @@ async fn retain_with_a_run(
     Ok(exists)
 }
 
-pub(super) fn warn_still_held(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) {
-    let label = label(args, session, workload);
-    session.warn(&[format!("{label} is still held by an adoption that has not finished")]);
-    session.suggest(hint!["if its process has died: ", command("resume", workload)]);
+pub(super) fn warn_still_held(args: &AdoptArgs, session: &Session, workloads: &[WorkloadRef]) {
+    for workload in workloads {
+        session
+            .warn(&[format!("{} is still held by an adoption that has not finished", label(args, session, workload))]);
+    }
+    if let Some(resume) = resume_all(workloads) {
+        session.suggest(hint!["if its process has died: ", resume]);
+    }
 }
 
 pub(super) fn warn_left_out(args: &AdoptArgs, session: &Session, reason: &str, names: &str) {

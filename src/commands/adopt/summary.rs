@@ -1,5 +1,6 @@
 //! The end of an `adopt` command: every workload's error, one summary, and the worst outcome as the exit code.
 
+use crate::cli::environment::Scope;
 use crate::cli::ui::streams::{print, stderr_columns, stdout_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::core::rollout::adopt::summary::worst_exit;
@@ -8,6 +9,7 @@ use crate::core::rollout::outcome::Outcome;
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{Row, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::term::text::sanitize;
 
 /// `results` are by the workloads' labels. `deployed` is what the deploy command contributes. There are no `notes`
 /// with JSON output.
@@ -47,6 +49,13 @@ pub(super) fn finish(
     let has_result = has_several || (!rows.is_empty() && !has_workload_error);
     if has_result && let Some(notes) = notes {
         print(&notes.summary(&rows, stdout_columns()))?;
+        // The same line adopts the others, and runs a deploy command that was withheld.
+        let is_unfinished = |row: &Row| {
+            matches!(row.outcome, Outcome::NotTried | Outcome::Unfinished(_) | Outcome::StoppedWhilePersisting(_))
+        };
+        if let Some(line) = Scope::current().command_line().filter(|_| has_several && rows.iter().any(is_unfinished)) {
+            print(&format!("{:<12}  {}\n", "to continue", sanitize(&line)))?;
+        }
     }
     last.map_or(Ok(CommandOutcome::Reported(exit)), Err)
 }

@@ -83,7 +83,7 @@ impl Chooser<'_> {
             workload: present.workload.as_ref(),
             undo: present.undo.as_ref(),
             values: &values,
-            is_named: !self.args.workloads.is_empty(),
+            is_named: !self.args.selection.workload.is_empty(),
             may_be_undo,
         };
         let (situation, Chosen { standing, restored, left_out, is_undo }) = facts.decide(standing, &first_edit);

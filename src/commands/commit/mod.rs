@@ -28,6 +28,7 @@ use self::progress::Tally;
 use self::review::Proposed;
 use self::selection::{Edits, Selection, plan_edits, select, select_proposed};
 use crate::cli::args::formats;
+use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::args::values_path::parse_values_paths;
 use crate::cli::args::workload::parse_all;
 use crate::cli::session::Session;
@@ -53,26 +54,21 @@ use crate::workflows::renderers::tools_for;
 /// its validated values, the restored ones after a rollback, or those of -f for a review. Each edit is verified with kubectl kustomize and helm template: the workload gets the
 /// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::cli::args::examples::COMMIT)]
+#[command(
+    after_help = crate::cli::args::examples::COMMIT,
+    mut_arg("workload", |arg| arg.help("The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run")),
+    mut_arg("all_namespaces", |arg| arg.help("All workloads with a validated run, in all namespaces")),
+    mut_arg("filename", |arg| with_help(
+        arg,
+        "Commit the values of these recommendations for a review: a file, directory, URL or -",
+        "May be repeated. Refused on the deployed branch until they are validated. A rerun takes out values that have failed.",
+    )),
+    mut_arg("from", |arg| only_git(arg, "With git: only take the rejected values out of the checked-out branch", "The other values stay as they are.")),
+)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct CommitArgs {
-    /// The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run
-    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
-    pub workloads: Vec<String>,
-    /// Commit the values of these recommendations for a review: a file, directory, URL or -
-    ///
-    /// May be repeated. Refused on the deployed branch until they are validated. A rerun takes out values that have failed.
-    #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
-    pub filename: Vec<String>,
-    /// With git: only take the rejected values out of the checked-out branch
-    #[arg(long, value_name = "SOURCE", value_parser = [crate::cli::args::git::FROM_GIT], conflicts_with = "filename")]
-    pub from: Option<String>,
-    /// Process the directory given with -f recursively
-    #[arg(short = 'R', long, requires = "filename")]
-    pub recursive: bool,
-    /// All workloads with a validated run, in all namespaces
-    #[arg(short = 'A', long, conflicts_with_all = ["workloads", "filename"])]
-    pub all_namespaces: bool,
+    #[command(flatten)]
+    pub selection: SelectionArgs,
     /// A directory in the git work tree
     #[arg(long, value_name = "DIR", default_value = ".", value_hint = ValueHint::DirPath)]
     pub repo: PathBuf,
@@ -124,14 +120,15 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<C
         (None, _) | (_, 1) => Ok(()),
         _ => Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME")),
     };
-    if args.filename.is_empty() {
-        require_one(parse_all(&args.workloads, &session.connection.namespace)?.len())?;
+    if args.selection.filename.is_empty() {
+        require_one(parse_all(&args.selection.workload, &session.connection.namespace)?.len())?;
     }
     let git = Git::open(&args.repo).await.map_err(|error| {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = placement_options(args, &git)?;
-    let proposed = if args.filename.is_empty() { None } else { Some(Proposed::read(args, session, &git).await?) };
+    let proposed =
+        if args.selection.filename.is_empty() { None } else { Some(Proposed::read(args, session, &git).await?) };
     proposed.iter().try_for_each(|proposed| require_one(proposed.loaded.len()))?;
     let selecting = async {
         match &proposed {
@@ -139,7 +136,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<C
             None => Box::pin(select(args, session)).await,
         }
     };
-    let Selection { selected, refused: unread } =
+    let Selection { selected, refused: unread, is_partial } =
         during(session.mode(), "reading records", None, Box::pin(selecting)).await?;
     if selected.is_empty() && !unread.is_empty() {
         output::print(session, &git, &[], &unread, String::new)?;
@@ -157,13 +154,13 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<C
     let tally = Tally::new(selected.len());
     let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally);
     let edits = tally.during(session, &tools, planning).await?;
-    if selected.is_empty() && args.from.is_none() {
-        write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.all_namespaces)));
+    if selected.is_empty() && args.selection.from.is_none() {
+        write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.selection.all_namespaces)));
     }
     let evictions = next_steps::other_evictions(&selected, &edits.items, &session.connection_flags);
     let outcome = Box::pin(finish(&chooser, edits, unread)).await?;
     write_stderr(&evictions);
-    Ok(outcome)
+    Ok(outcome.partial_if(is_partial))
 }
 
 /// Shows or commits the planned edits. `unread`: the workloads that were refused before planning.
@@ -174,7 +171,7 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     let has_left_out = some_not_planned || !unread.is_empty();
     let refused = [unread, refused, absent].into_iter().flatten().collect::<Vec<_>>();
 
-    if args.from.is_some() && items.is_empty() && !some_not_planned {
+    if args.selection.from.is_some() && items.is_empty() && !some_not_planned {
         write_stderr("nothing to commit: the branch has no rejected values\n");
     }
     warn_if_shallow(chooser, &items).await;
@@ -204,7 +201,7 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
 
 async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
     let writes_run = |item: &CommitItem| item.evidence.run().is_some() && !item.placement.changes.is_empty();
-    if args.workloads.is_empty() && items.iter().any(writes_run) && git.is_shallow().await {
+    if args.selection.workload.is_empty() && items.iter().any(writes_run) && git.is_shallow().await {
         let warning =
             "a shallow clone may hide that these values were reverted; to check, run `git fetch --unshallow` first";
         session.warn(&[warning.to_owned()]);

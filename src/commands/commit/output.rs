@@ -14,6 +14,7 @@ use crate::cli::ui::streams::{print as print_text, stderr_columns, warn, write_s
 use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
@@ -112,7 +113,7 @@ impl Refused {
     }
 
     pub(super) fn new(workload: &WorkloadRef, error: &CommandError) -> Self {
-        let hints = error.hints.iter().map(ToString::to_string).collect();
+        let hints = error.hints.iter().map(Hint::to_data).collect();
         Self { workload: workload.clone(), reason: format!("{:#}", error.error), hints }
     }
 }

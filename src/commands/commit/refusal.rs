@@ -2,6 +2,7 @@
 
 use super::CommitArgs;
 use super::output::CommitItem;
+use crate::core::model::suggestion::hint;
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::error::CommandError;
 use crate::render::term::text::shell_quote;
@@ -31,15 +32,18 @@ pub(super) fn explain(
     let owner = item.owner.as_deref().filter(|_| matches!(error, PlacementError::Absent { .. }));
     let is_shared_block = matches!(error, PlacementError::SideEffect { shared: Some(_), .. });
     let mut error = CommandError::from(error);
-    if is_shared_block && !args.filename.is_empty() {
+    if is_shared_block && !args.selection.filename.is_empty() {
         error.hints = vec!["give each container that shares these resources the same values in the file".into()];
     }
     if let Some(owner) = owner {
         error.hints = vec![owner_advice(owner).into()];
     } else if !advice.sources.is_empty() {
         let workload = &item.recommendation.workload;
-        let named =
-            if args.workloads.len() == 1 { String::new() } else { format!(" in a command for {workload} alone") };
+        let named = if args.selection.workload.len() == 1 {
+            String::new()
+        } else {
+            format!(" in a command for {workload} alone")
+        };
         let choices = advice.sources.iter().take(MAX_SOURCES).filter_map(flag).collect::<Vec<_>>().join(", or ");
         let more = if advice.sources.len() > MAX_SOURCES { ", or another" } else { "" };
         error.hints = vec![format!("name this environment's source{named}: {choices}{more}").into()];
@@ -48,8 +52,12 @@ pub(super) fn explain(
             others if others.is_empty() => "to accept the risk".to_owned(),
             others => format!("to also change {others}"),
         };
-        error.hints =
-            error.hints.iter().take(1).map(|hint| format!("{hint}, or pass --allow-shared {effect}").into()).collect();
+        error.hints = error
+            .hints
+            .iter()
+            .take(1)
+            .map(|hint| hint![hint.clone(), format!(", or pass --allow-shared {effect}")])
+            .collect();
     }
     if !advice.release_files.is_empty() {
         error = error.hint(format!("the release has its values from {}", advice.release_files.join(", ")));

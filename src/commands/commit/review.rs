@@ -30,12 +30,10 @@ pub(super) struct Proposed {
 
 impl Proposed {
     pub(super) async fn read(args: &CommitArgs, session: &Session, git: &Git) -> CommandResult<Self> {
-        let (workload, filename) = (args.workloads.clone(), args.filename.clone());
-        let source = SourceArgs { workload, filename, recursive: args.recursive, ..SourceArgs::default() };
-        let loaded = source.read(&session.source_scope(), Some(session)).await?;
+        let loaded = SourceArgs::of(&args.selection).read(&session.source_scope(), Some(session)).await?;
         let mut proposed = Self { loaded, earlier: Proposal::all(git, "HEAD").await? };
         let listed = proposed.loaded.iter().map(|loaded| &loaded.recommendation.workload).collect::<Vec<_>>();
-        let is_whole = args.workloads.is_empty() && args.values_file.is_none();
+        let is_whole = args.selection.workload.is_empty() && args.values_file.is_none();
         proposed.earlier.retain(|Proposal { workload, .. }| {
             listed.iter().any(|own| if is_whole { own.namespace == workload.namespace } else { *own == workload })
         });

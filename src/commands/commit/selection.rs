@@ -34,6 +34,8 @@ pub(super) struct Selection {
     pub selected: Vec<WorkloadState>,
     /// Those that could not be read.
     pub refused: Vec<Refused>,
+    /// A namespace could not be read.
+    pub is_partial: bool,
 }
 
 #[derive(Default)]
@@ -47,19 +49,24 @@ pub(super) struct Edits {
 /// If workloads were named on the command line, a failure ends the command.
 pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResult<Selection> {
     let read = async |workload: &WorkloadRef, record| {
-        let mut present =
-            WorkloadState::read(session, workload, record, !args.workloads.is_empty() && args.from.is_none()).await?;
+        let mut present = WorkloadState::read(
+            session,
+            workload,
+            record,
+            !args.selection.workload.is_empty() && args.selection.from.is_none(),
+        )
+        .await?;
         match present.pods_error.take().filter(|_| !args.allow_unhealthy && !present.standing.validated.is_empty()) {
             Some(error) => Err(CommandError::from(error).hint("--allow-unhealthy commits without the health recheck")),
             None => Ok(present),
         }
     };
-    let Selection { mut selected, mut refused } = Selection::default();
-    let named = parse_all(&args.workloads, &session.connection.namespace)?;
+    let Selection { mut selected, mut refused, .. } = Selection::default();
+    let named = parse_all(&args.selection.workload, &session.connection.namespace)?;
     let reads =
         named.iter().map(async |workload| read(workload, read_workload_record(session, workload).await?.record).await);
     for present in read_concurrently(reads).await? {
-        if args.from.is_some() {
+        if args.selection.from.is_some() {
             selected.push(present);
             continue;
         }
@@ -71,11 +78,13 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
         }
         selected.push(present);
     }
-    if !args.workloads.is_empty() {
-        return Ok(Selection { selected, refused });
+    if !args.selection.workload.is_empty() {
+        return Ok(Selection { selected, refused, is_partial: false });
     }
 
-    let records = list_records(session, args.all_namespaces).await?;
+    let records = list_records(session, args.selection.all_namespaces).await?;
+    let is_partial = records.unread.report(session);
+    let records = records.items;
     session.start_pod_informers(records.iter().map(|stored| &stored.workload));
     let reads = records.into_iter().map(async |stored| {
         let result = match stored.record {
@@ -90,7 +99,7 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
             Err(error) => refused.push(Refused::skip(&workload, &error)),
         }
     }
-    Ok(Selection { selected, refused })
+    Ok(Selection { selected, refused, is_partial })
 }
 
 /// Like [`select`], for `-f`.
@@ -99,20 +108,20 @@ pub(super) async fn select_proposed(
     session: &Session,
     proposed: &Proposed,
 ) -> CommandResult<Selection> {
-    let Selection { mut selected, mut refused } = Selection::default();
+    let Selection { mut selected, mut refused, .. } = Selection::default();
     let workloads = proposed.workloads();
     session.start_namespace_informers(workloads.iter());
     let found = read_concurrently(workloads.iter().map(|workload| WorkloadState::find(session, workload))).await?;
     for (workload, present) in workloads.into_iter().zip(found) {
         if present.workload.is_some() {
             selected.push(present);
-        } else if !args.workloads.is_empty() {
+        } else if !args.selection.workload.is_empty() {
             session.workload(&workload).await?;
         } else if proposed.of(&workload).is_some() {
             refused.push(Refused::skip(&workload, &CommandError::refused("it does not exist")));
         }
     }
-    Ok(Selection { selected, refused })
+    Ok(Selection { selected, refused, is_partial: false })
 }
 
 /// Refuses to write values at which pods have crashed.
@@ -165,6 +174,7 @@ async fn plan_each(
     let Chooser { args, git, planner, .. } = *chooser;
     let Edits { mut items, mut refused, mut absent } = Edits::default();
     let mut not_in_repository = Vec::new();
+    let is_named = !args.selection.workload.is_empty();
     for (index, present) in selected.iter().enumerate() {
         if index % RENDERED_AHEAD == 0 && selected.len() > 1 {
             predictions.extend(render_ahead(chooser, &selected[index..], proposed, tally).await?);
@@ -175,7 +185,7 @@ async fn plan_each(
         tally.set_planned(index + 1);
         let item = match choice {
             Ok(Choice::Placed(item)) => check_placed(chooser, present, proposed, &item).map(|()| *item),
-            Ok(Choice::Nothing(reason)) if args.workloads.is_empty() || args.from.is_some() || proposed.is_some() => {
+            Ok(Choice::Nothing(reason)) if !is_named || args.selection.from.is_some() || proposed.is_some() => {
                 report_left_out(&name, reason);
                 continue;
             }
@@ -184,8 +194,8 @@ async fn plan_each(
             }
             Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),
             Ok(Choice::Refused(item, refusal))
-                if args.workloads.is_empty()
-                    && args.from.is_none()
+                if !is_named
+                    && args.selection.from.is_none()
                     && proposed.is_none_or(|proposed| proposed.of(&present.reference).is_none())
                     && matches!(refusal.error, PlacementError::Absent { .. }) =>
             {
@@ -210,7 +220,7 @@ async fn plan_each(
                 planner.update(|repository| repository.apply(item.placement.files.clone()));
                 items.push(item);
             }
-            Err(error) if args.workloads.is_empty() || (selected.len() > 1 && present.is_undoing()) => {
+            Err(error) if !is_named || (selected.len() > 1 && present.is_undoing()) => {
                 refused.push(Refused::skip(&present.reference, &error));
             }
             Err(error) => return Err(error),
@@ -229,7 +239,7 @@ fn check_placed(
     item: &CommitItem,
 ) -> CommandResult<()> {
     // A named workload has been checked, even if git has its values.
-    let is_unchecked = chooser.args.workloads.is_empty() || proposed.is_some() || present.is_undoing();
+    let is_unchecked = chooser.args.selection.workload.is_empty() || proposed.is_some() || present.is_undoing();
     let writes_validated =
         !item.placement.changes.is_empty() && !item.evidence.validated.is_empty() && item.undo.is_none();
     if is_unchecked && writes_validated {
@@ -246,7 +256,7 @@ async fn render_ahead(
     tally: &Arc<Tally>,
 ) -> CommandResult<Vec<PredictedRender>> {
     // It only takes values out, and for few workloads.
-    if args.from.is_some() {
+    if args.selection.from.is_some() {
         return Ok(Vec::new());
     }
     let expected = |present: &WorkloadState| {
@@ -305,7 +315,7 @@ async fn blocks_branch(chooser: &Chooser<'_>, item: &CommitItem) -> CommandResul
     let workload = &item.recommendation.workload;
     let Some(error) = reader.unreadable_after(workload, placement.files.clone()).await? else { return Ok(None) };
     let message = format!("with its commit, `--from git` refuses the whole branch: {error}");
-    if !args.workloads.is_empty() {
+    if !args.selection.workload.is_empty() {
         warn(&[format!("{}: {message}", workload_label(workload))]);
         return Ok(None);
     }
@@ -318,7 +328,7 @@ async fn choose(chooser: &Chooser<'_>, present: &WorkloadState, proposed: Option
         Some(proposed) => Box::pin(chooser.propose(present, proposed)).await?,
         None => Box::pin(chooser.choose_on_branch(present)).await?,
     };
-    if choice.writes_nothing() && chooser.args.from.is_none() {
+    if choice.writes_nothing() && chooser.args.selection.from.is_none() {
         Box::pin(chooser.require_current_clone(present)).await?;
     }
     Ok(choice)

@@ -58,7 +58,7 @@ impl Rejected {
 impl Chooser<'_> {
     /// Like [`Self::choose`], and also takes rejected values out of a review branch.
     pub(super) async fn choose_on_branch(&self, present: &WorkloadState) -> CommandResult<Choice> {
-        let is_only_task = self.args.from.is_some();
+        let is_only_task = self.args.selection.from.is_some();
         let rejected = match &present.workload {
             Some(live) => self.rejected_on_branch(present, live).await?.map(|rejected| (live, rejected)),
             None => None,
@@ -151,7 +151,7 @@ impl Chooser<'_> {
         let mut standing = present.standing.clone();
         let mut values = standing.values_with(None);
         values.retain(|name, _| present.workload.as_ref().is_some_and(|live| live.template.contains_key(name)));
-        if self.args.workloads.is_empty()
+        if self.args.selection.workload.is_empty()
             && !values.is_empty()
             && let Choice::Placed(item) = self.place(present, values, evidence(present, &standing, None)).await?
         {
@@ -171,14 +171,14 @@ impl Chooser<'_> {
         if present.standing.timelines.rejections().is_empty() && present.standing.restored.is_none() {
             return Ok(None);
         }
-        let reading = if self.args.from.is_some() && present.standing.restored.is_none() {
+        let reading = if self.args.selection.from.is_some() && present.standing.restored.is_none() {
             Box::pin(self.reader.read_with_owners(&present.reference)).await?.reading
         } else {
             Box::pin(self.reader.read(&present.reference, present.standing.restored.is_some())).await?
         };
         let source = match reading {
             Reading::Read(source) => source,
-            Reading::Unreadable(problem) if self.args.from.is_some() => {
+            Reading::Unreadable(problem) if self.args.selection.from.is_some() => {
                 return Err(CommandError::refused(problem.message).hint(problem.hint));
             }
             Reading::Absent | Reading::Untouched(_) | Reading::Unreadable(_) | Reading::Removed(_) => return Ok(None),

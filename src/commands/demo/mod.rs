@@ -21,7 +21,7 @@ use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::policy::PolicyFlags;
 use crate::cli::args::recommendation::{RecommendationArgs, SourceArgs};
 use crate::cli::args::rollout::RolloutArgs;
-use crate::cli::args::workload::OptionalWorkloadArg;
+use crate::cli::args::selection::SelectionArgs;
 use crate::cli::environment;
 use crate::cli::session::Session;
 use crate::cli::ui::signals;
@@ -83,11 +83,11 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
         environment::spawn(stop_scraping(cluster.sandbox.clone()));
     }
     let uids_before_rollout = cluster.pod_uids();
-    let exit = rollout::run_in(&rollout_args(script, scenario), &clusters).await?.exit();
+    let exit = rollout::resolve_and_execute(&rollout_args(script, scenario), &clusters).await?.exit();
     if scenario == Scenario::Persist && exit == Exit::Done {
         cluster.deploy_new_image().await?;
-        let workload = OptionalWorkloadArg { workload: vec!["deployment/web".to_owned()] };
-        status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
+        let selection = SelectionArgs { workload: vec!["deployment/web".to_owned()], ..SelectionArgs::default() };
+        status::run(&StatusArgs { selection, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
     }
     if scenario == Scenario::Adopt && exit == Exit::Done {
         cluster.apply_adopted_manifest(&uids_before_rollout).await?;
@@ -122,7 +122,7 @@ fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
         ..PolicyFlags::default()
     };
     let source = SourceArgs {
-        workload: vec!["deployment/web".to_owned()],
+        selection: SelectionArgs { workload: vec!["deployment/web".to_owned()], ..SelectionArgs::default() },
         set: vec![script.set_value.to_owned()],
         ..SourceArgs::default()
     };
@@ -132,10 +132,10 @@ fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
 
 /// Rolls out the recommendations in `file` as a fleet.
 async fn roll_out_file(session: Session, file: String, policy: PolicyFlags, fleet: FleetArgs) -> CommandResult {
-    let source = SourceArgs { filename: vec![file], ..SourceArgs::default() };
+    let source = SourceArgs::of(&SelectionArgs::of_files(vec![file]));
     let recommendation = RecommendationArgs { source, policy };
     let args = RolloutArgs { recommendation, fleet, yes: true, ..RolloutArgs::default() };
-    Ok(Box::pin(rollout::run_in(&args, &Clusters::single(session))).await?.exit())
+    Ok(Box::pin(rollout::resolve_and_execute(&args, &Clusters::single(session))).await?.exit())
 }
 
 /// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.

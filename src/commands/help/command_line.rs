@@ -1,4 +1,4 @@
-//! The user's command line without its secrets, to print it again with other operands.
+//! The user's command line without its secrets, to print it again.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -11,7 +11,7 @@ use crate::core::base::url::without_credentials;
 use crate::render::term::text::shell_quote;
 
 #[derive(Default)]
-pub(super) struct CommandLine {
+pub(crate) struct CommandLine {
     subcommands: Vec<String>,
     pub operands: Vec<String>,
     flags: Vec<String>,
@@ -19,7 +19,7 @@ pub(super) struct CommandLine {
 
 impl CommandLine {
     /// `words` start with the program name, and clap has accepted them.
-    pub(super) fn parse(words: &[OsString]) -> Self {
+    pub(crate) fn parse(words: &[OsString]) -> Self {
         let mut root = crate::commands::command();
         // Gives each subcommand the global flags.
         root.build();
@@ -31,8 +31,8 @@ impl CommandLine {
         while let Some(word) = words.next() {
             if word == "--" {
                 if command.get_arguments().any(Arg::is_last_set) {
-                    // The arguments of a deploy command may hold a token.
-                    line.flags.extend([word, "COMMAND".to_owned()]);
+                    line.flags.push(word);
+                    line.flags.extend(printable_deploy_command(words.collect()));
                     break;
                 }
             } else if word.starts_with('-') {
@@ -89,6 +89,39 @@ impl<'a> ValueFlag<'a> {
             Some(Self { argument, name_end: at + short.len_utf8() })
         })
     }
+}
+
+/// Other programs and other flags may take a secret, so they become a placeholder.
+fn printable_deploy_command(words: Vec<String>) -> Vec<String> {
+    const PROGRAMS: [&str; 7] = ["git", "gh", "glab", "kubectl", "helm", "argocd", "flux"];
+    const FLAGS: [&str; 16] = [
+        "-C",
+        "-f",
+        "-k",
+        "-n",
+        "-R",
+        "-u",
+        "--context",
+        "--kube-context",
+        "--match-head-commit",
+        "--merge",
+        "--rebase",
+        "--reset-then-reuse-values",
+        "--reuse-values",
+        "--server-side",
+        "--squash",
+        "--with-source",
+    ];
+    let is_plain = |word: &String| {
+        if word.starts_with('-') {
+            FLAGS.contains(&word.as_str())
+        } else {
+            !word.contains(['=', '@', ' ']) && !word.contains("://")
+        }
+    };
+
+    let is_known = words.len() == 1 || words.first().is_some_and(|program| PROGRAMS.contains(&program.as_str()));
+    if is_known && words.iter().all(is_plain) { words } else { vec!["COMMAND".to_owned()] }
 }
 
 fn printable(argument: &Arg, value: &str) -> String {

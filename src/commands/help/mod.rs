@@ -1,6 +1,6 @@
 //! The layout of `-h` and `--help`: description, examples, then flags. `-h` fits on one screen.
 
-mod command_line;
+pub(super) mod command_line;
 mod groups;
 pub(crate) mod options;
 mod pod_hints;
@@ -12,7 +12,9 @@ use clap::{Arg, Args as _, Command};
 
 use crate::cli::args::formats;
 use crate::cli::args::policy::PolicyFlags;
+use crate::cli::args::selection::Forms;
 use crate::render::term::shell::Shell;
+use clap_complete::{ArgValueCandidates, CompletionCandidate};
 
 /// The help template, with examples before usage and flags.
 const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
@@ -20,11 +22,11 @@ const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} 
 /// For each command whose flags do not fit on one screen, the clap IDs of those that `-h` shows. `--help` shows all.
 const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
     ("rollout", &["workload", "filename", "requests", "limits", "from", "verify", "steps", "yes", "dry_run", OUTPUT]),
-    ("plan", &["workload", "filename", "set", "from", "verify", "steps", "pause", "exit_code", OUTPUT]),
+    ("plan", &["workload", "filename", "all_namespaces", "set", "from", "verify", "steps", "exit_code", OUTPUT]),
     (
         "recommend",
         &[
-            "workloads",
+            "workload",
             "selector",
             "all_namespaces",
             "history",
@@ -90,6 +92,13 @@ fn apply_layout(command: Command, path: &str, output: Option<&Arg>) -> Command {
             let is_hidden = !shown_flags.contains(&arg.get_id().as_str());
             arg.hide_short_help(is_hidden)
         });
+    }
+    if let Some(forms) = Forms::of(path) {
+        command = command.mut_args(|arg| if forms.lacks(arg.get_id().as_str()) { arg.hide(true) } else { arg });
+    }
+    if matches!(path, "plan" | "rollout" | "job") {
+        let sources = ArgValueCandidates::new(|| Vec::from(["git", "vpa"].map(CompletionCandidate::new)));
+        command = command.mut_args(|arg| if arg.get_id() == "from" { arg.add(sources.clone()) } else { arg });
     }
     if path == "revision" {
         command = without_policy_flags(command);
@@ -172,7 +181,7 @@ mod tests {
     }
 
     #[rstest]
-    #[case("rollout", 300)]
+    #[case("rollout", 310)]
     #[case("revision", 80)]
     fn shared_flags_are_listed_only_by_options(#[case] name: &str, #[case] lines: usize) {
         let mut tree = command();

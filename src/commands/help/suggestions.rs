@@ -39,7 +39,7 @@ const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
 pub(crate) fn resolve_rollout_alias(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
     let may_be_alias = match parsed.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => {
-            args.recommendation.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
+            args.recommendation.source.selection.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
         }
         Ok(_) => false,
         // `rollout` rejects flags of the aliases, such as `-w`.
@@ -115,9 +115,9 @@ mod tests {
     #[case("kapr rollout status deploy/web --nonsense", None)]
     fn rollout_status_and_history_are_aliases(#[case] line: &str, #[case] want: Option<&str>) {
         let parsed = crate::commands::parse(line.split(' ')).ok().map(|cli| match cli.command {
-            Command::Status(args) => ("status", args.workload.workload),
-            Command::History(args) => ("history", args.workload.workload),
-            Command::Rollout(args) => ("rollout", args.recommendation.source.workload),
+            Command::Status(args) => ("status", args.selection.workload),
+            Command::History(args) => ("history", args.selection.workload),
+            Command::Rollout(args) => ("rollout", args.recommendation.source.selection.workload),
             other => panic!("{other:?}"),
         });
         assert_eq!(parsed.as_ref().map(|(verb, _)| *verb), want);

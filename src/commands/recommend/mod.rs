@@ -13,6 +13,7 @@ use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::prices::PriceFlags;
 use crate::cli::args::prometheus::PrometheusFlags;
+use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{CONCURRENT_READS, Session, show};
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{inform, print, stderr_columns, write_stderr_verbatim};
@@ -44,18 +45,15 @@ const DEFAULT_HISTORY: &str = "14d";
 /// and lowered only with --lower-limits. The values obey the kapr.dev annotations and past runs, keep the quality of
 /// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::cli::args::examples::RECOMMEND)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
+#[command(
+    after_help = crate::cli::args::examples::RECOMMEND,
+    mut_arg("workload", |arg| arg.help("The workloads, or only types such as deployments,cronjobs; defaults to all in the namespace")),
+    // It changes nothing, so an empty selector may match everything.
+    mut_arg("selector", |arg| arg.value_parser(clap::value_parser!(String))),
+)]
 pub struct RecommendArgs {
-    /// The workloads, or only types such as deployments,cronjobs; defaults to all in the namespace
-    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::workloads))]
-    pub workloads: Vec<String>,
-    /// Label selector of the workloads
-    #[arg(short = 'l', long, value_name = "SELECTOR")]
-    pub selector: Option<String>,
-    /// Include all namespaces
-    #[arg(short = 'A', long)]
-    pub all_namespaces: bool,
+    #[command(flatten)]
+    pub selection: SelectionArgs,
     /// The period to read, at least 1d
     #[arg(long, value_name = "DURATION", default_value = DEFAULT_HISTORY, value_parser = parse_history)]
     pub history: Duration,
@@ -84,10 +82,10 @@ impl RecommendArgs {
     /// The arguments that decide the values, where they differ from the defaults.
     fn repeated(&self) -> String {
         let selection = [
-            self.selector.as_ref().map(|selector| format!("--selector={selector}")),
-            self.all_namespaces.then(|| "-A".to_owned()),
+            self.selection.selector.as_ref().map(|selector| format!("--selector={selector}")),
+            self.selection.all_namespaces.then(|| "-A".to_owned()),
         ];
-        shell_words(self.workloads.iter().chain(selection.iter().flatten())) + &self.sizing_flags()
+        shell_words(self.selection.workload.iter().chain(selection.iter().flatten())) + &self.sizing_flags()
     }
 
     /// Those of the repeated arguments that select no workloads.
@@ -117,11 +115,11 @@ fn parse_history(text: &str) -> Result<Duration, String> {
 
 pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::validate(&output.output, "recommend")?;
-    selection::validate(args)?;
     let session = Session::open(kube, output, "recommend").await?;
     session.require_resize_support()?;
     session.connection.enable_response_cache();
-    print_view(&session, &compute(args, &session).await?)
+    let view = compute(args, &session).await?;
+    Ok(print_view(&session, &view)?.max(if view.is_partial { Exit::PartiallyDone } else { Exit::Done }))
 }
 
 pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResult {
@@ -133,7 +131,7 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
         return Ok(Exit::Done);
     }
     if session.output.output == OutputFormat::Markdown {
-        print(&recommend::markdown(view))?;
+        print(&view.flags.only_context().add_to(&recommend::markdown(view)))?;
         return Ok(Exit::Done);
     }
     let text = |wide, columns| {
@@ -191,10 +189,11 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         workloads,
         nodes,
         notes: selection.notes,
+        is_partial: selection.is_partial,
         prices: args.prices.prices(),
         usage_histories,
         has_names: selection::has_names(args),
-        all_namespaces: args.all_namespaces,
+        all_namespaces: args.selection.all_namespaces,
         flags: session.connection_flags.clone(),
         arguments: args.repeated(),
         sizing_flags: args.sizing_flags(),

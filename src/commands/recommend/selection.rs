@@ -15,9 +15,12 @@ use crate::core::recommend::Candidate;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::plural;
+use crate::workflows::selection::{Listed, list_in_scope};
 
 #[derive(Default)]
 pub(super) struct Selection {
+    /// A namespace could not be read.
+    pub is_partial: bool,
     pub candidates: Vec<Candidate>,
     /// What could not be read about each of the first candidates.
     pub workload_notes: Vec<Option<String>>,
@@ -68,23 +71,38 @@ impl Arguments {
 }
 
 pub(super) fn has_names(args: &RecommendArgs) -> bool {
-    matches!(Arguments::parse(&args.workloads), Arguments::Names { .. })
-}
-
-pub(super) fn validate(args: &RecommendArgs) -> CommandResult<()> {
-    if has_names(args) && (args.selector.is_some() || args.all_namespaces) {
-        return Err(CommandError::usage("a workload's name cannot be used with --selector or --all-namespaces")
-            .hint("name only its type, such as deployments"));
-    }
-    Ok(())
+    matches!(Arguments::parse(&args.selection.workload), Arguments::Names { .. })
 }
 
 impl Selection {
     pub(super) async fn read(args: &RecommendArgs, session: &Session) -> CommandResult<Self> {
-        let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
-        let (selector, preflight) = (args.selector.as_deref().unwrap_or_default(), session.preflight());
+        let all_namespaces = args.selection.all_namespaces;
+        let read = async |namespace: Option<&str>| Ok(vec![Self::read_in(args, session, namespace).await?]);
+        let Listed { items, unread } = list_in_scope(session, all_namespaces, read).await?;
+        let mut selection = items.into_iter().reduce(Self::joined).unwrap_or_default();
+        selection.is_partial = unread.report(session);
+
+        if selection.candidates.is_empty() && selection.short_lived_pods == 0 {
+            return Err(none_found(args, (!all_namespaces).then_some(&session.connection.namespace)));
+        }
+        selection.add_namespace_annotations(session).await;
+        Ok(selection)
+    }
+
+    fn joined(mut self, other: Self) -> Self {
+        self.workload_notes.resize(self.candidates.len(), None);
+        self.candidates.extend(other.candidates);
+        self.workload_notes.extend(other.workload_notes);
+        self.notes.extend(other.notes);
+        self.other_pods.extend(other.other_pods);
+        self.short_lived_pods += other.short_lived_pods;
+        self
+    }
+
+    async fn read_in(args: &RecommendArgs, session: &Session, namespace: Option<&str>) -> CommandResult<Self> {
+        let (selector, preflight) = (args.selection.selector.as_deref().unwrap_or_default(), session.preflight());
         let mut selection = Self::default();
-        match Arguments::parse(&args.workloads) {
+        match Arguments::parse(&args.selection.workload) {
             Arguments::Names { workloads, cron_jobs } => {
                 if let Err(error) = selection.add_named(&workloads, session).await {
                     selection.add_named_rows(&workloads, session).await?.ok_or(error)?;
@@ -105,10 +123,6 @@ impl Selection {
                 selection.add_other_controllers(namespace, selector, session).await;
             }
         }
-        if selection.candidates.is_empty() && selection.short_lived_pods == 0 {
-            return Err(none_found(args, namespace));
-        }
-        selection.add_namespace_annotations(session).await;
         Ok(selection)
     }
 
@@ -209,8 +223,9 @@ impl Selection {
 
 fn none_found(args: &RecommendArgs, namespace: Option<&str>) -> CommandError {
     let scope = namespace.map_or_else(|| "any namespace".to_owned(), |name| format!("namespace {name:?}"));
-    let of_type = args.workloads.first().map(|types| format!(" of type {types}")).unwrap_or_default();
-    let labels = args.selector.as_ref().map(|selector| format!(" with the labels {selector}")).unwrap_or_default();
+    let of_type = args.selection.workload.first().map(|types| format!(" of type {types}")).unwrap_or_default();
+    let labels =
+        args.selection.selector.as_ref().map(|selector| format!(" with the labels {selector}")).unwrap_or_default();
     let error = CommandError::refused(format!("no workloads{of_type}{labels} were found in {scope}"));
-    if args.all_namespaces { error } else { error.hint("name another namespace with -n, or use -A for all") }
+    if args.selection.all_namespaces { error } else { error.hint("name another namespace with -n, or use -A for all") }
 }

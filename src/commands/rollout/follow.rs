@@ -12,7 +12,9 @@ use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
+use crate::workflows::pipeline::Target;
 use crate::workflows::pipeline::execute::{BackgroundTask, RunHandle};
+use crate::workflows::targets::load_specs;
 
 /// The polling interval. Recommenders write at most once a minute.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -23,7 +25,7 @@ type NewerRecommendation = OnceLock<RunSpec>;
 /// Rejects sources that cannot change, cannot be read twice, or are not for exactly one workload.
 pub(crate) fn expect_followable(args: &RolloutArgs, workload_count: usize) -> CommandResult<()> {
     let source = &args.recommendation.source;
-    if !source.set.is_empty() || source.resources.is_set() || source.filename.iter().any(|file| file == "-") {
+    if source.has_values() || source.selection.filename.iter().any(|file| file == "-") {
         return Err(CommandError::usage("--follow requires a source that can change: a file, a URL, or --from"));
     }
     if workload_count != 1 {
@@ -70,7 +72,7 @@ async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -
     // No prompt may interrupt the run.
     let mut args = RolloutArgs { yes: true, ..args.clone() };
     args.recommendation.source.quiet = true;
-    let specs = args.load(session).await?;
+    let specs = load_specs(&args, session).await?.items;
     let workload = &current.recommendation.workload;
     let next = specs.into_iter().find(|spec| spec.recommendation.workload == *workload);
     let Some(next) = next.filter(|next| next.recommendation != current.recommendation) else { return Ok(None) };
@@ -93,7 +95,9 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
         let newer = NewerRecommendation::default();
         let poll: BackgroundTask<'_> =
             Box::new(|run| Box::pin(supersede_on_change(&args, session, &spec, &newer, run)));
-        let result = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await;
+        let result =
+            Box::pin(Target::rollout(session, &args, spec.clone()).execute_with_approvals(Some(poll), None)).await;
+        let result = result.map(|ended| ended.outcome);
         let outcome = result.as_ref().map_or_else(CommandError::outcome, Clone::clone);
         let may_continue = outcome.is_success()
             || matches!(

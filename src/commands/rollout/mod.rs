@@ -9,33 +9,35 @@ use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::error::{CommandError, CommandResult};
 use crate::workflows::branch::rollout::print_review;
 use crate::workflows::fleet;
-use crate::workflows::pipeline::{Clusters, Coverage, Operation, Target, run_in_sequence};
+use crate::workflows::pipeline::{Clusters, Coverage, Operation, Target};
 use crate::workflows::plans::print_plan;
+use crate::workflows::targets::{report_unchanged_branch, resolve};
 
 pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
     formats::validate(&output.output, "rollout")?;
     if args.follow && args.fleet.is_set() {
         return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
     }
-    if args.follow && args.recommendation.source.is_git() {
+    if args.follow && args.selection().is_git() {
         return Err(CommandError::usage(
             "--follow cannot be used with --from git: it would roll out unreviewed commits",
         ));
     }
-    run_in(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
+    resolve_and_execute(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
 }
 
 /// Like [`run`], for clusters that are already connected.
-pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult<CommandOutcome> {
-    let (targets, coverage) = args.resolve(clusters).await?;
-    if args.report_unchanged_branch(&targets, clusters, &coverage)? {
-        return Ok(CommandOutcome::NothingToDo);
-    }
-    let outcome = Box::pin(run_targets(args, targets, clusters, &coverage)).await?;
-    Ok(outcome.partial_if(args.has_unread_values(&coverage)))
+pub(crate) async fn resolve_and_execute(args: &RolloutArgs, clusters: &Clusters) -> CommandResult<CommandOutcome> {
+    let (targets, coverage) = Box::pin(resolve(args, clusters)).await?;
+    let outcome = if report_unchanged_branch(args, &targets, clusters, &coverage)? {
+        CommandOutcome::NothingToDo
+    } else {
+        Box::pin(execute(args, targets, clusters, &coverage)).await?
+    };
+    Ok(outcome.partial_if(coverage.has_unread_values))
 }
 
-async fn run_targets(
+async fn execute(
     args: &RolloutArgs,
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
@@ -54,18 +56,19 @@ async fn run_targets(
         print_review(&clusters.sessions[0], review, None)?;
     }
     if let Some(implied) = args.with_implied_fleet(targets.iter().filter_map(Target::spec)) {
-        let targets = targets.iter().filter_map(|target| Some(implied.target(target.session, target.spec()?.clone())));
+        let targets =
+            targets.iter().filter_map(|target| Some(Target::rollout(target.session, &implied, target.spec()?.clone())));
         let mut options = fleet::Options::rollout(&implied, coverage);
         options.is_implied = !args.fleet.is_set();
-        return Box::pin(fleet::run(targets.collect(), clusters, options)).await;
+        return Box::pin(fleet::confirm_and_execute(targets.collect(), clusters, options)).await;
     }
-    let options = fleet::Options::rollout(args, coverage);
     match &targets[..] {
-        _ if args.fleet.is_set() => Box::pin(fleet::run(targets, clusters, options)).await,
-        [_, _, ..] => Box::pin(fleet::sequence::run(targets, clusters, options)).await,
         [Target { session, operation: Operation::Rollout(_, spec), .. }] if args.follow => {
             follow::run(args, session, (**spec).clone()).await
         }
-        _ => run_in_sequence(&targets).await,
+        [only] if !args.fleet.is_set() => {
+            Ok(CommandOutcome::Reported(only.execute_with_approvals(None, None).await?.outcome.exit()))
+        }
+        _ => Box::pin(fleet::confirm_and_execute(targets, clusters, fleet::Options::rollout(args, coverage))).await,
     }
 }

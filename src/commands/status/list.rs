@@ -17,13 +17,11 @@ use crate::cli::ui::progress;
 use crate::cli::ui::streams::{warn, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
-use crate::cluster::discovery::namespace_exists;
 use crate::cluster::resources::inventory::{Inventory, ListedWorkload};
 use crate::core::base::exit::Exit;
 use crate::core::eviction::pending::PendingEviction;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::Record;
 use crate::core::status::overview::WorkloadOverview;
 use crate::core::status::scheduled_check_exit;
@@ -34,7 +32,8 @@ use crate::render::status::list::{self, StatusRow};
 use crate::render::status::overview::Overview;
 use crate::workflows::contexts::{combined_exit, warn_failed};
 use crate::workflows::followup;
-use crate::workflows::records::list_records;
+use crate::workflows::records::list_records_in;
+use crate::workflows::selection::{Listed, list_in_scope, require_namespace};
 
 #[derive(Default)]
 struct Listing {
@@ -45,6 +44,8 @@ struct Listing {
     detached: Vec<detached::DetachedPod>,
     /// What fails the command, after the rest is shown.
     failure: Option<CommandError>,
+    /// A namespace could not be read.
+    is_partial: bool,
 }
 
 pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
@@ -69,7 +70,7 @@ pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     }
     warn(&Vec::from_iter(record_only_warning(&all.runs)));
 
-    let exit = combined_exit(failed, sessions);
+    let exit = combined_exit(failed, sessions).map(|exit| if all.is_partial { Exit::PartiallyDone } else { exit });
     if exit.is_ok() || all.overview.is_some() || !all.runs.is_empty() {
         show(first, || all.document(exit.is_ok()), |wide, columns| all.text(args, first, wide, columns))?;
     }
@@ -88,11 +89,28 @@ fn row_exit(row: &StatusRow) -> Exit {
 
 impl Listing {
     async fn read(args: &StatusArgs, session: &Session) -> CommandResult<Self> {
-        let names = parse_all(&args.workload.workload, &session.connection.namespace)?;
-        let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
+        let all_namespaces = args.selection.all_namespaces;
+        let read = async |namespace: Option<&str>| {
+            let mut listing = Self::read_in(args, session, namespace).await?;
+            let shows_nothing = all_namespaces && listing.overview.is_none();
+            let denial = listing.failure.take_if(|error| shows_nothing && error.is_forbidden());
+            denial.map_or(Ok(vec![listing]), Err)
+        };
+        let Listed { items, unread } = list_in_scope(session, all_namespaces, read).await?;
+
+        let mut all = Self { is_partial: unread.report(session), ..Self::default() };
+        for mut listing in items {
+            all.failure = all.failure.or_else(|| listing.failure.take());
+            all.add(listing, None);
+        }
+        Ok(all)
+    }
+
+    async fn read_in(args: &StatusArgs, session: &Session, namespace: Option<&str>) -> CommandResult<Self> {
+        let names = parse_all(&args.selection.workload, &session.connection.namespace)?;
         let has_only_runs = session.output.no_headers || session.output.output == OutputFormat::Name;
         let (records, inventory, pending, detached) = tokio::join!(
-            list_records(session, args.all_namespaces),
+            list_records_in(session, namespace),
             Box::pin(read_inventory(args, session, namespace)),
             Box::pin(evictions::list(session, namespace)),
             Box::pin(detached::list(session, namespace)),
@@ -105,14 +123,19 @@ impl Listing {
         }
 
         if listing.failure.is_none() {
-            if listing.runs.is_empty() && inventory.as_ref().is_none_or(|inventory| inventory.workloads.is_empty()) {
-                require_namespace(args, session).await?;
+            if listing.runs.is_empty()
+                && inventory.as_ref().is_none_or(|inventory| inventory.workloads.is_empty())
+                && args.exit_code
+                && !args.selection.all_namespaces
+            {
+                // A scheduled check of a misspelled namespace would pass forever.
+                require_namespace(session).await?;
             }
             if args.verify {
-                verify(args, session, &mut listing.runs).await?;
+                verify(args, session, namespace, &mut listing.runs).await?;
             }
         }
-        if args.selector.is_some() || !names.is_empty() {
+        if args.selection.selector.is_some() || !names.is_empty() {
             listing.select(&names, inventory.as_mut(), session).await;
         }
         read_present(session, &mut listing.runs, inventory.as_ref()).await;
@@ -151,6 +174,7 @@ impl Listing {
         self.pending
             .extend(other.pending.into_iter().map(|item| PendingEviction { context: context.cloned(), ..item }));
         self.detached.extend(other.detached);
+        self.is_partial |= other.is_partial;
 
         let Some(mut overview) = other.overview else { return };
         if let Some(context) = context {
@@ -178,11 +202,11 @@ impl Listing {
         }
 
         let tables = match &self.overview {
-            None => table_or_notice(session, &self.runs, args.all_namespaces),
-            Some(overview) if self.runs.is_empty() => overview.table(args.all_namespaces, wide, columns),
+            None => table_or_notice(session, &self.runs, args.selection.all_namespaces),
+            Some(overview) if self.runs.is_empty() => overview.table(args.selection.all_namespaces, wide, columns),
             Some(overview) => joined(
-                overview.table(args.all_namespaces, wide, columns),
-                &table(session, &self.runs, args.all_namespaces),
+                overview.table(args.selection.all_namespaces, wide, columns),
+                &table(session, &self.runs, args.selection.all_namespaces),
             ),
         };
         let verified = self.runs.iter().filter_map(|row| {
@@ -193,14 +217,14 @@ impl Listing {
             text.push_str(&list::holds(&self.runs, &session.connection_flags, columns));
         }
         let text = detached::add_to_text(text, session, &self.detached, columns);
-        let text = evictions::add_to_text(text, session, &self.pending, args.all_namespaces, columns);
+        let text = evictions::add_to_text(text, session, &self.pending, args.selection.all_namespaces, columns);
 
         match &self.overview {
             Some(overview) if !text.is_empty() || overview.other_pods > 0 => {
                 joined(text, &overview.summary(self.most_urgent(overview), &session.connection_flags, columns))
             }
             Some(_) => {
-                let scope = if args.all_namespaces {
+                let scope = if args.selection.all_namespaces {
                     String::new()
                 } else {
                     format!(" in namespace {:?}", session.connection.namespace)
@@ -233,7 +257,7 @@ async fn read_inventory(
     session: &Session,
     namespace: Option<&str>,
 ) -> CommandResult<Option<Inventory>> {
-    let selector = args.selector.as_deref();
+    let selector = args.selection.selector.as_deref();
     let error = match session.cluster.inventory(namespace, selector.unwrap_or_default(), session.clock.now()).await {
         Ok(mut inventory) if !inventory.gaps.is_empty() && (inventory.workloads.is_empty() || selector.is_some()) => {
             inventory.gaps.remove(0)
@@ -249,18 +273,6 @@ async fn read_inventory(
         warn(&[format!("the workloads are not shown: {error}")]);
     }
     Ok(None)
-}
-
-/// A scheduled check of a misspelled namespace would pass forever.
-async fn require_namespace(args: &StatusArgs, session: &Session) -> CommandResult<()> {
-    let namespace = &session.connection.namespace;
-    if args.exit_code
-        && !args.all_namespaces
-        && let Ok(Some(false)) = namespace_exists(&session.connection.read, namespace).await
-    {
-        return Err(PreflightError::NamespaceNotFound(namespace.clone()).into());
-    }
-    Ok(())
 }
 
 fn overview(inventory: &Inventory, runs: &[StatusRow], names: &[WorkloadRef], now: Timestamp) -> Overview {

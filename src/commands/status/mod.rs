@@ -15,7 +15,8 @@ use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::prometheus::PrometheusFlags;
-use crate::cli::args::workload::{OptionalWorkloadArg, full_name, parse_all};
+use crate::cli::args::selection::SelectionArgs;
+use crate::cli::args::workload::{full_name, parse_all};
 use crate::cli::session::{CONCURRENT_READS, Session, show};
 use crate::cli::ui::streams::{stdout_columns, write_stderr};
 use crate::clock::Clock;
@@ -44,6 +45,7 @@ use crate::render::term::text::plural;
 use crate::store::{KubeStore, RecordOwner};
 use crate::workflows::contexts::show_each;
 use crate::workflows::followup;
+use crate::workflows::named_pods::workload_to_show;
 use crate::workflows::pipeline::Clusters;
 use crate::workflows::records::{new_row, none_recorded, not_found};
 
@@ -53,14 +55,10 @@ use crate::workflows::records::{new_row, none_recorded, not_found};
 /// and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the workload
 /// of that pod. Usage comes from the metrics API, as for `kubectl top`. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::cli::args::examples::STATUS, mut_arg("workload", |arg| arg.num_args(0..).help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+#[command(after_help = crate::cli::args::examples::STATUS, mut_arg("selector", |arg| arg.conflicts_with("watch")), mut_arg("workload", |arg| arg.help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
 pub struct StatusArgs {
     #[command(flatten)]
-    pub workload: OptionalWorkloadArg,
-    /// List the workloads that have these labels
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with_all = ["workload", "watch"], value_parser = crate::cli::args::selector::parse_selector)]
-    pub selector: Option<String>,
+    pub selection: SelectionArgs,
     /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
@@ -70,9 +68,6 @@ pub struct StatusArgs {
     /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run
     #[arg(long, conflicts_with = "watch")]
     pub exit_code: bool,
-    /// List workloads across all namespaces
-    #[arg(short = 'A', long)]
-    pub all_namespaces: bool,
     #[command(flatten)]
     pub contexts_arg: ContextsArg,
     #[command(flatten)]
@@ -82,11 +77,8 @@ pub struct StatusArgs {
 impl StatusArgs {
     /// Whether the output is a list, which several names select from.
     fn is_list(&self) -> CommandResult<bool> {
-        let words = &self.workload.workload;
+        let words = &self.selection.workload;
         let names_several = words.len() > 2 || (words.len() == 2 && words[0].contains('/'));
-        if self.all_namespaces && !words.is_empty() {
-            return Err(CommandError::usage("-A cannot be used with a workload name"));
-        }
         if self.watch && names_several {
             return Err(CommandError::usage("-w follows one workload, or all runs of the namespace"));
         }
@@ -100,8 +92,8 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     if args.is_list()? {
         return list::list(args, std::slice::from_ref(session)).await;
     }
-    let Some(reference) = args.workload.resolve_to_show(session).await? else {
-        return watch::watch_records(session, args.all_namespaces).await;
+    let Some(reference) = workload_to_show(&args.selection, session).await? else {
+        return watch::watch_records(session, args.selection.all_namespaces).await;
     };
 
     let reader = reader(session);
@@ -187,14 +179,18 @@ fn with_verdicts(text: String, args: &StatusArgs, session: &Session, rows: Vec<R
         return text;
     }
     let other_check = if rows.is_empty() { recommend_hint(args, session) } else { String::new() };
-    format!("{text}\n{}{other_check}", verdicts::section(rows, args.all_namespaces, &session.connection_flags, columns))
+    format!(
+        "{text}\n{}{other_check}",
+        verdicts::section(rows, args.selection.all_namespaces, &session.connection_flags, columns)
+    )
 }
 
 fn recommend_hint(args: &StatusArgs, session: &Session) -> String {
     let namespace = &session.connection.namespace;
-    let names = parse_all(&args.workload.workload, namespace).unwrap_or_default();
+    let names = parse_all(&args.selection.workload, namespace).unwrap_or_default();
     let recommend = names.iter().fold(Suggestion::kapr("recommend"), Suggestion::operand);
-    let recommend = if args.all_namespaces { recommend.with_flags(" -A") } else { recommend.in_namespace(namespace) };
+    let recommend =
+        if args.selection.all_namespaces { recommend.with_flags(" -A") } else { recommend.in_namespace(namespace) };
     let server = args.prometheus.source().and_then(|source| source.as_url_flag()).unwrap_or_default();
     format!(
         "To look for throttling and killed child processes in Prometheus:\n  {}\n",
@@ -207,9 +203,14 @@ fn name_line(workload: &WorkloadRef) -> String {
 }
 
 /// Adds the follow-up check, and a row for each workload that has a cut and no record.
-async fn verify(args: &StatusArgs, session: &Session, rows: &mut Vec<StatusRow>) -> CommandResult<()> {
+async fn verify(
+    args: &StatusArgs,
+    session: &Session,
+    namespace: Option<&str>,
+    rows: &mut Vec<StatusRow>,
+) -> CommandResult<()> {
     let recorded = rows.iter().map(|row| row.uid.clone()).collect::<BTreeSet<_>>();
-    for owner in followup::cut_workloads(session, args.all_namespaces).await? {
+    for owner in followup::cut_workloads(session, namespace).await? {
         if !recorded.contains(&owner.uid) {
             rows.push(new_row(owner, Ok(Record::default()), LeaseHolder::Vacant));
         }

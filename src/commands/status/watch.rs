@@ -146,7 +146,11 @@ async fn print_changed_records(session: &Session, all_namespaces: bool) -> Comma
             rechecked_at = Instant::now();
         }
         let needs_header = printed.is_empty();
-        let mut rows = crate::workflows::records::list_records(session, all_namespaces).await?;
+        let mut rows = crate::workflows::records::list_records_in(
+            session,
+            (!all_namespaces).then_some(&session.connection.namespace),
+        )
+        .await?;
         retain_changed(&mut rows, &mut recorded);
         super::read_present(session, &mut rows, None).await;
         retain_changed(&mut rows, &mut printed);

@@ -1,6 +1,5 @@
 //! What a command that writes has done as a whole. Only this decides its exit code, unless it ends with an error.
 
-use super::outcome::Outcome;
 use crate::core::base::exit::Exit;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,11 +31,6 @@ impl CommandOutcome {
     pub(crate) fn partial_if(self, has_left_out: bool) -> Self {
         if has_left_out && self.exit() < Self::Partial.exit() { Self::Partial } else { self }
     }
-
-    /// Adds the outcome of one workload.
-    pub(crate) fn with(self, outcome: &Outcome) -> Self {
-        Self::Reported(self.exit().max(outcome.exit()))
-    }
 }
 
 #[cfg(test)]
@@ -48,9 +42,9 @@ mod tests {
     #[rstest]
     #[case(CommandOutcome::NothingToDo, 0, 8)]
     #[case(CommandOutcome::Previewed, 0, 8)]
-    #[case(CommandOutcome::Written.with(&Outcome::Unchanged), 0, 8)]
+    #[case(CommandOutcome::Reported(Exit::Done), 0, 8)]
     #[case(CommandOutcome::Refused, 7, 7)]
-    #[case(CommandOutcome::NothingToDo.with(&Outcome::Failed).with(&Outcome::Unchanged), 3, 3)]
+    #[case(CommandOutcome::Reported(Exit::RolledBack), 3, 3)]
     fn leaving_something_out_is_no_success_and_hides_no_failure(
         #[case] outcome: CommandOutcome,
         #[case] whole: u8,

@@ -17,7 +17,8 @@ use self::json::Json;
 use self::plain::Plain;
 pub(crate) use self::plan::PlanTable;
 use self::summary::Summary;
-use super::term::mode::Mode;
+use super::term::mode::{Mode, OutputFlag, Progress};
+use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams, select_reporter};
 use crate::core::model::resources::ResourceKey;
@@ -33,6 +34,18 @@ pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEv
     let plain = |sink| Plain::new(sink, flags.clone());
     let summary = |sink| Summary::new(sink, terminal_width, mode.color_stdout, flags.clone()).wide(is_wide);
     select_reporter(mode, streams, Board::new(flags.clone()), plain, Json::new, summary)
+}
+
+/// For a fleet whose runs have reported themselves. The JSON lines of such a fleet are only those of its runs, so with
+/// `-o json` the summary goes to stderr.
+pub(crate) fn summary_reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
+    let terminal_width = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
+    let (writer, colored) = match (mode.output, mode.progress) {
+        (OutputFlag::Text, _) => (streams.stdout, mode.color_stdout),
+        (OutputFlag::Json, Progress::Json | Progress::Quiet) => (Box::new(std::io::sink()) as _, false),
+        (OutputFlag::Json, Progress::Live | Progress::Plain) => (streams.stderr, mode.color_stderr),
+    };
+    Box::new(Summary::new(Sink::new(writer), terminal_width, colored, streams.flags).wide(streams.is_wide))
 }
 
 /// `deployment/web in shop`, followed by `of CONTEXT` if `with_context` is set.

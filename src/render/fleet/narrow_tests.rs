@@ -13,6 +13,7 @@ use crate::core::model::suggestion::command;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::record::evidence::scope::{CheckScope, PlannedChecks};
 use crate::core::record::evidence::{CheckResult, Checks};
+use crate::core::rollout::fleet::Reselection;
 use crate::core::rollout::fleet::{FleetItem, FleetTotals};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::event_fixtures::SharedBuffer;
@@ -84,7 +85,7 @@ fn five_workloads_fit_with_all_names_and_values(#[case] name: &str, #[case] outc
         began: Timestamp::UNIX_EPOCH,
         items: WORKLOADS.map(|workload| item(workload, &outcome)).into(),
         planned_duration: (outcome == Outcome::Planned).then_some(Duration::from_mins(17)),
-        files: Some(" -f shop.yaml".to_owned()),
+        again: Reselection { files: Some(" -f shop.yaml".to_owned()), ..Reselection::default() },
         requests_delta: RequestsDelta::default(),
     };
     let buffer = SharedBuffer::default();

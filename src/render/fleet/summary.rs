@@ -249,7 +249,11 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         |suggestion: Suggestion, item: &FleetItem| flags.for_member(item.member.context.as_deref()).show(suggestion);
     let mut text = String::new();
     let mut add = |label: &str, suggestion: &str| {
-        let _ = writeln!(text, "{label:<19}  {suggestion}");
+        let line = format!("{label:<19}  {suggestion}\n");
+        // With -A, one command reads the branch for all namespaces.
+        if !text.contains(&line) {
+            text.push_str(&line);
+        }
     };
     for commit in take_out_commands(totals, flags) {
         add("to revert failures", &commit);
@@ -277,9 +281,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
                 merged.push((item, next));
             }
         }
-        let is_whole =
-            default_verb != Verb::Rollout && matches!(&merged[..], [(_, only)] if covers_all(only, totals, matches));
-        let files = totals.files.as_ref().filter(|_| is_whole);
+        let files = shared_selection(&merged, totals, matches).filter(|_| default_verb != Verb::Rollout);
         for (item, suggestion) in merged {
             let export = flags.without_git(&suggestion);
             let label = if suggestion.purpose == Purpose::IfCommitted { command_label(&suggestion) } else { label };
@@ -296,12 +298,31 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     }
     if first_with(needs_rerun).is_some() {
         let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };
-        add(label, "rerun the same command");
+        add(label, &text::sanitize(totals.again.command_line.as_deref().unwrap_or("rerun the same command")));
     }
     for line in follow_up_commands(totals, flags) {
         add("to check tomorrow", &line);
     }
     text
+}
+
+/// The flags with which one command does what all of `commands` do.
+fn shared_selection<'a>(
+    commands: &[(&FleetItem, Suggestion)],
+    totals: &'a FleetTotals,
+    matches: OutcomeFilter,
+) -> Option<&'a String> {
+    let (_, first) = commands.first()?;
+    let differs_in_namespace = |(item, other): &(&FleetItem, Suggestion)| {
+        let is_by_name = other.has_operands() && other.flags.is_empty() && !other.deploys();
+        is_by_name && other.verb == first.verb && item.member.context == commands[0].0.member.context
+    };
+    if !covers_all(first, totals, matches) || (commands.len() > 1 && !commands.iter().all(differs_in_namespace)) {
+        return None;
+    }
+
+    let takes_labels = matches!(first.verb, Verb::Adopt | Verb::Resume) && first.has_operands();
+    totals.again.files.as_ref().or_else(|| totals.again.labels.as_ref().filter(|_| takes_labels))
 }
 
 /// Whether the command is for all workloads, so that the files select the same ones.

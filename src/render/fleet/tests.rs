@@ -89,7 +89,7 @@ fn totals_event(count: usize) -> (i64, FleetEvent) {
             began: Timestamp::UNIX_EPOCH,
             items,
             planned_duration: None,
-            files: None,
+            again: crate::core::rollout::fleet::Reselection::default(),
             requests_delta,
         }),
     )

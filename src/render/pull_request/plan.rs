@@ -8,6 +8,7 @@ use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::branch::objection::Unvalidated;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::Checks;
@@ -90,12 +91,10 @@ pub(crate) fn markdown(
     for branch in branches {
         text.add_branch(branch, plans, !problems.is_empty());
     }
-    let namespace = |plan: &PlannedRun<'_>| plan.spec.recommendation.workload.namespace.clone();
-    let has_several_namespaces = plans.windows(2).any(|pair| namespace(&pair[0]) != namespace(&pair[1]));
+    let has_namespaces = branches.iter().any(|branch| branch.has_namespaces)
+        || spans_namespaces(plans.iter().map(|plan| &plan.spec.recommendation.workload));
     for plan in plans {
-        let workload = &plan.spec.recommendation.workload;
-        let label =
-            if has_several_namespaces { format!("{workload} in {}", workload.namespace) } else { workload.to_string() };
+        let label = plan.spec.recommendation.workload.label(has_namespaces);
         let name = &name(&label, plan.context);
         if plan.spec.branch.is_none() {
             text.add_target(name, plan);
@@ -160,7 +159,7 @@ impl Text {
         self.risks.add("The branch", &branch.warnings);
         for (object, review) in &branch.objects {
             // Only an object of the selection has values, and it needs no file to tell it apart.
-            let label = if review.after.is_empty() { object.to_string() } else { object.label() };
+            let label = if review.after.is_empty() { branch.name_of(object) } else { branch.label_of(object) };
             let name = &name(&label, context);
             let is_own = |plan: &&PlannedRun<'_>| {
                 plan.context == context && ChangedObject::from(&plan.spec.recommendation.workload) == *object
@@ -178,7 +177,7 @@ impl Text {
             } else if counts {
                 self.add_to_total(review.requests, plan);
             }
-            self.add_changes(name, review, usage, branch.reasons.get(&label).map_or(&[], Vec::as_slice));
+            self.add_changes(name, review, usage, branch.reasons_for(object));
         }
         for unchecked in &branch.not_checked {
             if unchecked.mentions_resources {
@@ -192,7 +191,7 @@ impl Text {
             let review = branch.objects.iter().find(|one| one.0 == ChangedObject::from(&run.workload));
             let is_outdated = review
                 .is_some_and(|(_, review)| !run.summary.started.target.settings().all(|one| review.after.has(&one)));
-            self.add_outcome(&name(&run.workload.to_string(), context), run, is_outdated);
+            self.add_outcome(&name(&run.workload.label(branch.has_namespaces), context), run, is_outdated);
         }
     }
 

@@ -38,6 +38,7 @@ use crate::core::status::report::Prices;
 use crate::render::connection_flags::ConnectionFlags;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the command")]
 pub(crate) struct RecommendView {
     /// The length of the usage history, which ends at `until`.
     pub span: Duration,
@@ -62,6 +63,8 @@ pub(crate) struct RecommendView {
     pub arguments: String,
     /// Those of the arguments that select no workloads.
     pub sizing_flags: String,
+    /// A namespace could not be read.
+    pub is_partial: bool,
     /// The Prometheus flags, if they can be repeated.
     pub prometheus_flags: String,
     pub flags: ConnectionFlags,

@@ -135,6 +135,7 @@ mod tests {
         let view = RecommendView {
             arguments: String::new(),
             sizing_flags: String::new(),
+            is_partial: false,
             prometheus_flags: String::new(),
             flags: ConnectionFlags::default(),
             span: Duration::ZERO,

@@ -48,6 +48,7 @@ fn overview() -> RecommendView {
     });
     let workloads = workloads.collect::<Vec<_>>();
     RecommendView {
+        is_partial: false,
         arguments: " -A".to_owned(),
         sizing_flags: String::new(),
         prometheus_flags: " --prometheus-url=https://prometheus.monitoring.example.com".to_owned(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::caveats::{Caveats, Detail};
 use super::wording;
 use crate::core::analysis::caveat::OptionalCheck;
+use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::PreflightReport;
 use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::scope::CheckScope;
@@ -121,8 +122,10 @@ pub(crate) fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>)
 /// `deployment/api, deployment/web: TEXT` for each distinct text, the most common first.
 pub(crate) fn grouped_by_text<'a>(notes: impl Iterator<Item = (&'a FleetMember, String)>) -> Vec<String> {
     let mut groups = BTreeMap::<String, Vec<String>>::new();
+    let notes = notes.collect::<Vec<_>>();
+    let has_namespaces = spans_namespaces(notes.iter().map(|(member, _)| &member.workload));
     for (member, note) in notes {
-        groups.entry(note).or_default().push(member.workload.to_string());
+        groups.entry(note).or_default().push(member.workload.label(has_namespaces));
     }
     let mut groups = groups.into_iter().collect::<Vec<_>>();
     groups.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));

@@ -22,8 +22,9 @@ const COLUMNS: &[Column] = &history_columns(Column::non_empty("WORKLOAD"), Colum
 /// The columns for several workloads. With a WORKLOAD column, REASON fits only in `-o wide`.
 const MULTI_WORKLOAD_COLUMNS: &[Column] = &history_columns(Column::new("WORKLOAD"), Column::wide("REASON"));
 
-const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
+const fn history_columns(workload: Column, reason: Column) -> [Column; 13] {
     [
+        Column::non_empty("NAMESPACE"),
         workload,
         Column::new("RUN"),
         Column::wide("REVISION"),
@@ -41,7 +42,7 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
 
 /// The columns to truncate on a narrow terminal, in order: REASON, BY, CHANGE, WORKLOAD.
 const TRUNCATION_ORDER: [(usize, TruncateAt); 4] =
-    [(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)];
+    [(10, TruncateAt::End), (9, TruncateAt::End), (5, TruncateAt::End), (1, TruncateAt::Middle)];
 
 /// Maximum pods listed as not restored.
 const MAX_NAMES: usize = 20;
@@ -49,23 +50,32 @@ const MAX_NAMES: usize = 20;
 /// A row for each run, newest last.
 pub(crate) fn table(entries: &[HistoryEntry], wide: bool, line_width: usize, now: Timestamp) -> String {
     let table = Table::new(COLUMNS, wide);
-    render_rows(table, entries.iter().map(|entry| ("-".to_owned(), entry)), wide, line_width, now)
+    render_rows(table, entries.iter().map(|entry| (None, entry)), false, wide, line_width, now)
 }
 
 /// The runs of several workloads, in the given order.
 pub(crate) fn table_of_all(
     runs: &[(WorkloadRef, HistoryEntry)],
+    with_namespace: bool,
     wide: bool,
     line_width: usize,
     now: Timestamp,
 ) -> String {
     let table = Table::new(MULTI_WORKLOAD_COLUMNS, wide);
-    render_rows(table, runs.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, line_width, now)
+    render_rows(
+        table,
+        runs.iter().map(|(workload, entry)| (Some(workload), entry)),
+        with_namespace,
+        wide,
+        line_width,
+        now,
+    )
 }
 
 fn render_rows<'a>(
     mut table: Table,
-    runs: impl Iterator<Item = (String, &'a HistoryEntry)>,
+    runs: impl Iterator<Item = (Option<&'a WorkloadRef>, &'a HistoryEntry)>,
+    with_namespace: bool,
     wide: bool,
     line_width: usize,
     now: Timestamp,
@@ -73,7 +83,8 @@ fn render_rows<'a>(
     for (workload, entry) in runs {
         let RunSummary { started, at, by, baselines, .. } = &entry.summary;
         table.row([
-            workload,
+            workload.filter(|_| with_namespace).map_or_else(|| "-".to_owned(), |workload| workload.namespace.clone()),
+            workload.map_or_else(|| "-".to_owned(), ToString::to_string),
             started.run.to_string(),
             started.revision.to_string(),
             if wide { entry.state } else { wording::state_label(entry) }.to_owned(),

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::resume_all;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::spans_namespaces;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::{PodDisposition, Record, Run, Stage, outcome_name};
 use crate::core::record::lease::{LeaseHolder, format_holder};
@@ -114,17 +115,21 @@ pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, line_w
 
 /// The held workloads, with one command for those of each namespace.
 pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usize) -> String {
-    let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
-    for row in rows.iter().filter(|row| !matches!(row.final_check, Some(FinalCheck::WorkloadGone))) {
-        if row.record.as_ref().is_ok_and(|record| record.active().is_some_and(Run::is_adopting)) {
-            by_namespace.entry((row.context.as_deref(), &row.workload.namespace)).or_default().push(&row.workload);
+    let unfinished = rows.iter().filter_map(|row| Some((row, row.record.as_ref().ok()?.active()?)));
+    // `resume --all` would also continue, or approve, any other run.
+    let has_only_holds = unfinished.clone().all(|(_, run)| run.is_adopting());
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (row, run) in unfinished {
+        if run.is_adopting() && !matches!(row.final_check, Some(FinalCheck::WorkloadGone)) {
+            let namespace = (!has_only_holds).then_some(&row.workload.namespace);
+            groups.entry((row.context.as_deref(), namespace)).or_default().push(row.workload.clone());
         }
     }
 
     let mut text = String::new();
-    for ((context, namespace), workloads) in by_namespace {
+    for ((context, _), workloads) in groups {
         let count = text::plural(workloads.len(), "workload");
-        let resume = workloads.into_iter().fold(Suggestion::kapr("resume"), Suggestion::on);
+        let namespace = if spans_namespaces(&workloads) { "several namespaces" } else { &workloads[0].namespace };
         let mut page = Page::new(line_width).with_flags(&flags.for_member(context));
         page.messages(
             "held",
@@ -133,7 +138,7 @@ pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usi
                  workload when it has its manifest, or when its --hold-timeout is over."
             )],
         );
-        page.hints("", [resume]);
+        page.hints("", resume_all(&workloads));
         text.push('\n');
         text.push_str(&page.into_text());
     }

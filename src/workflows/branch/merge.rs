@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::Survey;
 use super::deployed::Deployed;
 use super::survey::warn_unchecked;
-use super::{Survey, records_in};
 use crate::cli::args::git::GitArgs;
+use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -15,7 +16,6 @@ use crate::core::review::{Action, Gate, Passage};
 use crate::engine::adopt::preflight::AtStake;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
-use crate::workflows::live_source::workloads_in;
 use crate::workflows::validated_values::WorkloadState;
 
 /// A merge that may go ahead.
@@ -29,6 +29,8 @@ pub(crate) struct Merge {
     pub still_held: Vec<StillHeld>,
     /// The branch changes none of their values, but the command may deploy what was merged earlier.
     pub bystanders: Vec<AtStake>,
+    /// A namespace that the branch may change could not be read.
+    pub is_partial: bool,
 }
 
 /// A workload whose hold an earlier command has not ended.
@@ -38,16 +40,17 @@ pub(crate) struct StillHeld {
     pub concerns_merge: bool,
 }
 
-pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bool) -> CommandResult<Merge> {
+pub(crate) async fn check(
+    selection: &SelectionArgs,
+    args: &GitArgs,
+    session: &Session,
+    allow_unhealthy: bool,
+) -> CommandResult<Merge> {
     let session = &session.snapshot();
     let gate = Gate::Merge { require_canary: args.require_canary };
-    let namespace = &session.connection.namespace;
-    let (opened, workloads) = tokio::join!(args.open(session), workloads_in(session, namespace));
-    let (git, reader) = opened?;
+    let (git, reader) = args.open(session).await?;
     let mut survey = Survey::new(gate, allow_unhealthy);
-    survey.namespace = Some(namespace.clone());
-    survey.read_all(session, &reader, workloads?).await?;
-    survey.require_a_source(namespace, &git)?;
+    Box::pin(survey.read_selection(selection, session, &git, &reader)).await?;
     let mut waiting = Vec::new();
     for deployed in &survey.deployed {
         match gate.passage(deployed.checkout) {
@@ -67,7 +70,7 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     let not_held = not_held.map(|(workload, review)| (workload.clone(), review.target.clone())).collect();
     let to_hold = held.map(|(workload, _)| workload.clone()).collect::<Vec<_>>();
 
-    let mut records = records_in(session).await;
+    let mut records = survey.records(session).await;
     let mut still_held = find_still_held(&records, &survey);
     still_held.retain(|one| !to_hold.contains(&one.workload));
 
@@ -76,7 +79,7 @@ pub(crate) async fn check(args: &GitArgs, session: &Session, allow_unhealthy: bo
     }
     records.retain(|_, record| !record.active().is_some_and(Run::may_hold_workload));
     let bystanders = Box::pin(find_at_stake(session, records)).await?;
-    Ok(Merge { to_hold, not_held, waiting, still_held, bystanders })
+    Ok(Merge { to_hold, not_held, waiting, still_held, bystanders, is_partial: survey.is_partial })
 }
 
 /// Those that have unpassed values, or values that only their pods have.

@@ -1,4 +1,4 @@
-//! `--from git`: the workloads of a namespace whose values the checked-out branch changes. `core::review` decides what
+//! `--from git`: the workloads whose values the checked-out branch changes. `core::review` decides what
 //! may happen to each.
 //!
 //! Say that a branch lowers a limit in a base, while the deployed branch has since set that limit in an overlay. Git
@@ -30,22 +30,25 @@ mod merged;
 pub(crate) mod reader;
 pub(crate) mod rollout;
 pub(crate) mod runs;
+mod scope;
 mod survey;
 mod warnings;
 
 use std::collections::BTreeMap;
 
+use futures::stream::{StreamExt as _, iter};
+
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::Survey;
 use crate::cli::args::git::GitArgs;
 use crate::cli::environment;
-use crate::cli::session::Session;
+use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::Tools;
 use crate::repository::git::Git;
-use crate::store::Store as _;
+use crate::store::{ListedRecord, Store as _, StoreError};
 use crate::workflows::renderers::tools_for;
 
 /// The most files or fields that a message lists.
@@ -64,18 +67,26 @@ impl GitArgs {
     }
 }
 
-/// The records of the selected namespace. Names those that cannot be read: a plan works without them.
-async fn records_in(session: &Session) -> BTreeMap<WorkloadRef, Record> {
-    const UNCHECKED: &str = "not checked for earlier runs and holds";
-    let listed = session.store.list(Some(&session.connection.namespace)).await;
-    let listed = listed.inspect_err(|error| session.warn_once(format!("{UNCHECKED}: {error}")));
-
-    let mut records = BTreeMap::new();
-    for (owner, stored) in listed.unwrap_or_default() {
-        match stored {
-            Ok(stored) => drop(records.insert(owner.workload, stored.record)),
-            Err(error) => session.warn_once(format!("{UNCHECKED}: {error}")),
+impl Survey {
+    /// Names the records that cannot be read: a plan works without them.
+    async fn records(&self, session: &Session) -> BTreeMap<WorkloadRef, Record> {
+        const UNCHECKED: &str = "not checked for earlier runs and holds";
+        let mut records = BTreeMap::new();
+        for listed in self.list_records(session).await {
+            let listed = listed.inspect_err(|error| session.warn_once(format!("{UNCHECKED}: {error}")));
+            for (owner, stored) in listed.unwrap_or_default() {
+                match stored {
+                    Ok(stored) => drop(records.insert(owner.workload, stored.record)),
+                    Err(error) => session.warn_once(format!("{UNCHECKED}: {error}")),
+                }
+            }
         }
+        records
     }
-    records
+
+    /// One list for each namespace.
+    async fn list_records(&self, session: &Session) -> Vec<Result<Vec<ListedRecord>, StoreError>> {
+        let lists = iter(self.namespaces_with_sources(session)).map(|namespace| session.store.list(Some(namespace)));
+        lists.buffered(CONCURRENT_READS).collect().await
+    }
 }

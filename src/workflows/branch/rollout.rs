@@ -7,7 +7,6 @@ use super::Survey;
 use super::survey::{Touched, combined};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
-use crate::cli::args::workload::parse_all;
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::{notice, print, stdout_columns};
 use crate::core::preflight::RunSpec;
@@ -18,9 +17,9 @@ use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::pull_request::plan::markdown;
 use crate::render::review::{self, BranchReview};
-use crate::workflows::live_source::workloads_in;
 use crate::workflows::pipeline::Target;
 use crate::workflows::pipeline::dry_run::{read_histories, read_only_preflight};
+use crate::workflows::recommendations::Loaded;
 use crate::workflows::records::fail_if_locked;
 use crate::workflows::validated_values::recommendation_of;
 
@@ -32,39 +31,27 @@ const REQUIRED_HISTORY: Duration = Duration::from_hours(1);
 
 const REFUSAL: &str = "--require-canary refuses the branch";
 
-/// The runs that a source asks for.
-pub(crate) struct Loaded {
-    pub specs: Vec<RunSpec>,
-    /// The source has changes for which there is no run.
-    pub is_partial: bool,
+/// The runs that a source asks for in one cluster.
+pub(crate) struct Resolved {
+    pub specs: Loaded<RunSpec>,
     /// Only for a branch.
     pub review: Option<BranchReview>,
 }
 
 /// There is no run if the branch changes no value that can be resized.
-pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandResult<Loaded> {
+pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> CommandResult<Resolved> {
     let RolloutArgs { recommendation: args, git: git_args, .. } = rollout;
-    let source = &args.source;
-    if !source.filename.is_empty() || !source.set.is_empty() || source.resources.is_set() {
+    if args.source.has_values() {
         return Err(CommandError::usage("--from cannot be used with -f, --set, --requests or --limits"));
     }
 
     let session = &session.snapshot();
-    let namespace = &session.connection.namespace;
-    let named = parse_all(&source.workload, namespace)?;
-    let is_whole_namespace = named.is_empty();
-    read_concurrently(named.iter().map(|workload| session.workload(workload))).await?;
-    let listing = async { if is_whole_namespace { workloads_in(session, namespace).await } else { Ok(named) } };
-    let (opened, workloads) = tokio::join!(git_args.open(session), listing);
-    let (git, reader) = opened?;
-
+    let (git, reader) = git_args.open(session).await?;
     let require_canary = git_args.require_canary;
     let mut survey = Survey::new(Gate::Rollout { require_canary }, args.policy.allow_unhealthy == Some(true));
-    survey.namespace = is_whole_namespace.then(|| namespace.clone());
     survey.asks_admission = rollout.dry_run != DryRun::Client;
     survey.may_add_requests = args.policy.allow_one_way == Some(true);
-    survey.read_all(session, &reader, workloads?).await?;
-    survey.require_a_source(namespace, &git)?;
+    Box::pin(survey.read_selection(rollout.selection(), session, &git, &reader)).await?;
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     let origin = format!("{GIT_ORIGIN}{}", &reader.head[..SHORT_ID]);
     let is_markdown = session.output.output == OutputFormat::Markdown;
@@ -74,7 +61,7 @@ pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandRes
         survey.decisions()
     };
     match Box::pin(runs(rollout, session, &survey, &origin)).await {
-        Ok(loaded) => Ok(Loaded { review: Some(review), ..loaded }),
+        Ok(specs) => Ok(Resolved { specs, review: Some(review) }),
         Err(error) => {
             if is_markdown {
                 print(&markdown(&[review], &[], &[format!("{:#}", error.error)], None))?;
@@ -86,7 +73,12 @@ pub(crate) async fn load(rollout: &RolloutArgs, session: &Session) -> CommandRes
     }
 }
 
-async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin: &str) -> CommandResult<Loaded> {
+async fn runs(
+    rollout: &RolloutArgs,
+    session: &Session,
+    survey: &Survey,
+    origin: &str,
+) -> CommandResult<Loaded<RunSpec>> {
     let args = &rollout.recommendation;
     let require_canary = rollout.git.require_canary;
     if require_canary && let Some(error) = survey.refusal(REFUSAL) {
@@ -98,7 +90,7 @@ async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin:
         let Some(review) = review else { continue };
         match survey.gate.action(review) {
             Action::Refuse(objection) if review.target.is_empty() => {
-                errors.push(objection.into_error(workload.clone()).into());
+                errors.push(survey.placed(objection.into_error(workload.clone()).into(), workload));
             }
             // The preflight of its run asks the gate again, so a refused workload has a row in the result.
             Action::RollOut | Action::Refuse(_) => {
@@ -110,7 +102,7 @@ async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin:
             Action::Pass | Action::Hold | Action::TakeOut { .. } => {}
         }
     }
-    let is_partial = !errors.is_empty();
+    let is_partial = survey.is_partial || !errors.is_empty();
     let mut errors = errors.into_iter();
     let fatal = if specs.is_empty() { errors.next() } else { None };
     session.warn(&errors.map(|error| one_line(&error)).collect::<Vec<_>>());
@@ -119,14 +111,19 @@ async fn runs(rollout: &RolloutArgs, session: &Session, survey: &Survey, origin:
     }
     let specs = args.with_analysis_resolved(specs, Some(session))?;
     if require_canary {
-        require_preflights(rollout, session, &specs).await?;
+        require_preflights(rollout, session, survey, &specs).await?;
     }
-    Ok(Loaded { specs, is_partial, review: None })
+    Ok(Loaded { items: specs, is_partial })
 }
 
 /// Refuses the branch if the preflight of any of its runs would refuse.
-async fn require_preflights(args: &RolloutArgs, session: &Session, specs: &[RunSpec]) -> CommandResult<()> {
-    let targets = specs.iter().map(|spec| args.target(session, spec.clone())).collect::<Vec<Target<'_>>>();
+async fn require_preflights(
+    args: &RolloutArgs,
+    session: &Session,
+    survey: &Survey,
+    specs: &[RunSpec],
+) -> CommandResult<()> {
+    let targets = specs.iter().map(|spec| Target::rollout(session, args, spec.clone())).collect::<Vec<Target<'_>>>();
     session.start_informers(targets.iter().map(Target::workload));
     let histories = read_histories(&targets).await;
 
@@ -147,12 +144,14 @@ async fn require_preflights(args: &RolloutArgs, session: &Session, specs: &[RunS
         let certain = report.errors(spec).into_iter().find(|error| specs.len() == 1 || !error.is_lack_of_room());
         Ok(certain.or(history_error))
     });
-    let errors = read_concurrently(checks).await?.into_iter().flatten().map(CommandError::from).collect();
+    let errors = read_concurrently(checks).await?.into_iter().zip(specs);
+    let errors =
+        errors.filter_map(|(error, spec)| Some(survey.placed(error?.into(), &spec.recommendation.workload))).collect();
     combined(REFUSAL, errors).map_or(Ok(()), Err)
 }
 
 fn one_line(error: &CommandError) -> String {
-    let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
+    let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {}", hint.to_data()));
     format!("{:#}{hint}", error.error)
 }
 

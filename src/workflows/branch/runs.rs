@@ -15,13 +15,14 @@ use crate::render::review::{BranchReview, BranchRun};
 use crate::repository::git::Git;
 use crate::store::{ListedRecord, Store as _};
 use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::selection::{Listed, Unread, list_with_candidates};
 use crate::workflows::validated_values::WorkloadState;
 
-#[derive(Default)]
 pub(crate) struct Cuts {
     pub to_roll_back: Vec<WorkloadRef>,
     /// Another cut stays, or may.
     pub is_partial: bool,
+    all_namespaces: bool,
 }
 
 /// What the branch has to do with the runs of one workload.
@@ -34,15 +35,17 @@ struct Finding {
 }
 
 /// Selects the workloads whose pods have a cut of this branch that is not merged, and names the runs that stay.
-pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandResult<Cuts> {
+pub(crate) async fn unmerged_cuts(args: &GitArgs, all_namespaces: bool, session: &Session) -> CommandResult<Cuts> {
     let session = &session.snapshot();
     let (_, reader) = args.open(session).await?;
-    let mut cuts = Cuts::default();
+    let Listed { items, mut unread } = list_records(session, all_namespaces, &reader).await?;
+    reader.retain_involved(&mut unread).await?;
+    let mut cuts = Cuts { to_roll_back: Vec::new(), is_partial: unread.report(session), all_namespaces };
     let mut records = BTreeMap::new();
-    for (owner, stored) in session.store.list(Some(&session.connection.namespace)).await? {
+    for (owner, stored) in items {
         let workload = owner.workload;
         let Ok(stored) = stored else {
-            session.warn(&[format!("{workload} is skipped: its record cannot be read")]);
+            session.warn(&[format!("{} is skipped: its record cannot be read", workload.label(all_namespaces))]);
             cuts.is_partial = true;
             continue;
         };
@@ -62,7 +65,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, session: &Session) -> CommandR
     for finding in &findings {
         cuts.add(session, finding, has_own_run || finding.changes_values)?;
     }
-    if !has_own_run {
+    if !has_own_run && !all_namespaces {
         for namespace in Box::pin(other_namespaces(session, &reader)).await? {
             let rollback =
                 session.connection_flags.show(from_git("rollback", &namespace).with_flags(&args.repo_flag()));
@@ -78,13 +81,14 @@ impl Cuts {
         let Finding { present, steps, .. } = finding;
         let Some(live) = &present.workload else { return Ok(()) };
         let workload = &present.reference;
+        let name = workload.label(self.all_namespaces);
         for undo in steps {
             match undo {
                 Undo::RollBack => self.to_roll_back.push(workload.clone()),
                 Undo::OnlyRaised { run } => {
-                    session.print_notice(&format!("{workload}: run {run} only raised values, and stays"))?;
+                    session.print_notice(&format!("{name}: run {run} only raised values, and stays"))?;
                 }
-                Undo::Merged { run } => session.print_notice(&format!("{workload}: run {run} is merged, and stays"))?,
+                Undo::Merged { run } => session.print_notice(&format!("{name}: run {run} is merged, and stays"))?,
                 Undo::Foreign { .. } if is_resize_branch => {}
                 Undo::Stays { run, cut } | Undo::Foreign { run, cut } => {
                     let old = format_set_flags(&restrict_to_keys(&live.template, cut));
@@ -128,7 +132,16 @@ async fn examine(reader: &BranchReader, present: WorkloadState) -> CommandResult
 /// The namespaces, besides the selected one, in which the command would roll something back.
 async fn other_namespaces(session: &Session, reader: &BranchReader) -> CommandResult<BTreeSet<String>> {
     let mut namespaces = BTreeSet::new();
-    for (owner, stored) in readable_records(session, reader).await? {
+    let all_namespaces = true;
+    let Listed { items, mut unread } = list_records(session, all_namespaces, reader).await?;
+    // The user has not asked for the whole cluster.
+    if !unread.is_empty() {
+        let named = reader.named_namespaces().await?.names;
+        unread.namespaces.retain(|name, _| named.contains(name));
+        Unread { has_unknown_namespaces: false, ..unread }.report(session);
+    }
+
+    for (owner, stored) in items {
         let Ok(stored) = stored else { continue };
         let namespace = &owner.workload.namespace;
         let is_known = *namespace == session.connection.namespace || namespaces.contains(namespace);
@@ -147,22 +160,14 @@ async fn other_namespaces(session: &Session, reader: &BranchReader) -> CommandRe
     Ok(namespaces)
 }
 
-/// Those of the cluster, or without that permission, those of the namespaces that the changed manifests name.
-async fn readable_records(session: &Session, reader: &BranchReader) -> CommandResult<Vec<ListedRecord>> {
-    if let Ok(all) = session.store.list(None).await {
-        return Ok(all);
-    }
-    let Some(deployed) = reader.default_deployed().await? else { return Ok(Vec::new()) };
-    let changed = reader.changed_objects(&deployed).await?;
-
-    let mut records = Vec::new();
-    for namespace in changed.into_keys().filter_map(|object| object.namespace).collect::<BTreeSet<_>>() {
-        match session.store.list(Some(&namespace)).await {
-            Ok(listed) => records.extend(listed),
-            Err(error) => session.warn(&[format!("not checked: the branch changes namespace {namespace}: {error}")]),
-        }
-    }
-    Ok(records)
+async fn list_records(
+    session: &Session,
+    all_namespaces: bool,
+    reader: &BranchReader,
+) -> CommandResult<Listed<ListedRecord>> {
+    let candidates = async || Ok(reader.named_namespaces().await?.names);
+    let list = async |namespace: Option<&str>| Ok(session.store.list(namespace).await?);
+    list_with_candidates(session, all_namespaces, candidates, list).await
 }
 
 /// Where any cut may be meant, an untouched source is rendered too, because it may have a cut that is not synced yet.
@@ -181,26 +186,27 @@ impl Survey {
     /// The decisions, with all that a reviewer needs besides.
     pub(super) async fn for_reviewer(&self, session: &Session, git: &Git, head: &str) -> CommandResult<BranchReview> {
         let mut review = BranchReview { warnings: self.branch_warnings(session, git, head).await?, ..self.decisions() };
-        let namespace = &session.connection.namespace;
+        let namespaces = self.namespaces_with_sources(session);
         let mut commits = Vec::new();
         for deployed in &self.deployed {
             commits.extend(deployed.own_commits.iter().cloned());
             for commit in &deployed.log {
                 // A commit for several workloads does not say whose reasons they are.
                 if let [proposal] = &commit.proposals[..]
-                    && proposal.workload.namespace == *namespace
+                    && namespaces.contains(proposal.workload.namespace.as_str())
                 {
                     review
                         .reasons
-                        .entry(proposal.workload.to_string())
+                        .entry((&proposal.workload).into())
                         .or_default()
                         .extend(reasons_in(&commit.entry.message));
                 }
             }
         }
-        let records = session.store.list(Some(namespace)).await;
-        review.warnings.extend(records.as_ref().err().map(|error| format!("its runs are unknown: {error}")));
-        for (owner, stored) in records.unwrap_or_default() {
+        let lists = self.list_records(session).await;
+        let errors = lists.iter().filter_map(|listed| listed.as_ref().err());
+        review.warnings.extend(errors.map(|error| format!("its runs are unknown: {error}")));
+        for (owner, stored) in lists.into_iter().flatten().flatten() {
             review.warnings.extend(stored.as_ref().err().map(ToString::to_string));
             let Ok(stored) = stored else { continue };
             let touched = self.touched.iter().find(|touched| touched.workload == owner.workload);

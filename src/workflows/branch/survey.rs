@@ -1,7 +1,7 @@
 //! Reads what the gate needs to decide on each object that a branch changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::deployed::{Deployed, Problem};
 use super::reader::others::OtherSource;
@@ -25,8 +25,8 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
 use crate::repository::files::is_documentation;
-use crate::repository::git::Git;
 use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::selection::Unread;
 use crate::workflows::validated_values::WorkloadState;
 
 /// The kinds of `workloads_in`.
@@ -42,6 +42,7 @@ pub(super) struct Touched {
 }
 
 /// What a branch does to some workloads.
+#[expect(clippy::struct_excessive_bools, reason = "independent settings and findings")]
 pub(crate) struct Survey {
     pub(super) gate: Gate,
     allow_unhealthy: bool,
@@ -60,14 +61,19 @@ pub(crate) struct Survey {
     other_sources: Vec<OtherSource>,
     /// The other objects that the merge changes.
     pub(super) outside: BTreeMap<RenderedObject, ObjectChange>,
-    /// Set if all of a namespace is selected, and so also its objects of other kinds.
-    pub(super) namespace: Option<String>,
+    /// Those of which everything is selected, and so also the objects of other kinds.
+    pub(super) whole_namespaces: BTreeSet<String>,
+    /// `-A`.
+    pub(super) all_namespaces: bool,
+    pub(super) unread: Mutex<Unread>,
+    /// A namespace that the branch may change could not be read.
+    pub(super) is_partial: bool,
     /// The distinct deployed branches of all workloads.
     pub(super) deployed: Vec<Arc<Deployed>>,
 }
 
 impl Survey {
-    pub(crate) const fn new(gate: Gate, allow_unhealthy: bool) -> Self {
+    pub(crate) fn new(gate: Gate, allow_unhealthy: bool) -> Self {
         Self {
             gate,
             allow_unhealthy,
@@ -80,7 +86,10 @@ impl Survey {
             untouched: Vec::new(),
             other_sources: Vec::new(),
             outside: BTreeMap::new(),
-            namespace: None,
+            whole_namespaces: BTreeSet::new(),
+            all_namespaces: false,
+            unread: Mutex::default(),
+            is_partial: false,
             deployed: Vec::new(),
         }
     }
@@ -92,7 +101,10 @@ impl Survey {
         workloads: Vec<WorkloadRef>,
     ) -> CommandResult<()> {
         Box::pin(self.read(session, reader, &workloads)).await?;
-        if let Some(namespace) = self.namespace.clone() {
+        if self.all_namespaces {
+            Box::pin(self.drop_uninvolved(reader)).await?;
+        }
+        for namespace in self.whole_namespaces.clone() {
             for other in Box::pin(reader.other_sources(&namespace)).await? {
                 self.add_deployed(&other.source.deployed);
                 self.other_sources.push(other);
@@ -141,7 +153,15 @@ impl Survey {
         let reviews = signals.interruptible("interrupted", read_concurrently(reviews)).await??;
 
         for ((workload, reading), review) in readings.into_iter().zip(reviews) {
-            self.add(workload.clone(), reading, review);
+            if !self
+                .unread
+                .get_mut()
+                .unwrap_or_else(PoisonError::into_inner)
+                .namespaces
+                .contains_key(&workload.namespace)
+            {
+                self.add(workload.clone(), reading, review);
+            }
         }
         Ok(())
     }
@@ -154,7 +174,7 @@ impl Survey {
         }
     }
 
-    /// Before the deploy of `adopt -f`, a failed read is only named.
+    /// Before the deploy of `adopt -f`, a failed read is only named. So is a forbidden one with `-A`.
     pub(super) fn unless_passed<T>(
         &self,
         workload: &WorkloadRef,
@@ -163,6 +183,10 @@ impl Survey {
         match result {
             Err(error) if self.gate == Gate::Deploy && !matches!(error.kind, ErrorKind::Stopped(_)) => {
                 warn_unchecked(workload, &error);
+                Ok(None)
+            }
+            Err(error) if self.all_namespaces && error.is_forbidden() => {
+                self.unread.lock().unwrap_or_else(PoisonError::into_inner).add(&workload.namespace, &error);
                 Ok(None)
             }
             result => result.map(Some),
@@ -299,6 +323,7 @@ impl Survey {
             checkout: self.deployed.first().map(|deployed| deployed.checkout),
             objects,
             not_checked: self.not_checked(),
+            has_namespaces: self.all_namespaces,
             ..BranchReview::default()
         }
     }
@@ -323,7 +348,8 @@ impl Survey {
     fn other_objects(&self) -> impl Iterator<Item = (ChangedObject, Review)> {
         self.outside.iter().map(|(object, change)| {
             let RenderedObject { kind, namespace, name, source, owner } = object.clone();
-            let may_be_selected = self.namespace.is_some() && (namespace.is_none() || namespace == self.namespace);
+            let whole = &self.whole_namespaces;
+            let may_be_selected = namespace.as_ref().map_or(!whole.is_empty(), |name| whole.contains(name));
             let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == kind);
             let review = match change {
                 ObjectChange::Changed { resources, .. } if may_be_selected && !is_resizable => {
@@ -348,7 +374,7 @@ impl Survey {
     pub(super) fn refusal(&self, headline: &str) -> Option<CommandError> {
         let refused = self.reviews().filter_map(|(workload, review)| {
             let Action::Refuse(objection) = self.gate.action(review) else { return None };
-            Some(objection.into_error(workload.clone()).into())
+            Some(self.placed(objection.into_error(workload.clone()).into(), workload))
         });
         let others = self.other_objects().filter_map(|(object, review)| {
             let Action::Refuse(objection) = self.gate.action(&review) else { return None };
@@ -357,22 +383,21 @@ impl Survey {
                     .hint("take the change out of the branch, or omit --require-canary"),
             )
         });
-        combined(headline, self.unreadable_error().into_iter().chain(refused).chain(others).collect())
+        let unread = (self.is_partial
+            && matches!(self.gate, Gate::Rollout { require_canary: true } | Gate::Merge { require_canary: true }))
+        .then(|| CommandError::refused("it may change a namespace that you may not read"));
+        combined(headline, self.unreadable_error().into_iter().chain(refused).chain(others).chain(unread).collect())
+    }
+
+    /// With `-A`, an error about a workload needs its namespace.
+    pub(super) fn placed(&self, error: CommandError, workload: &WorkloadRef) -> CommandError {
+        if self.all_namespaces { error.in_namespace(&workload.namespace) } else { error }
     }
 
     fn add_deployed(&mut self, deployed: &Arc<Deployed>) {
         if !self.deployed.contains(deployed) {
             self.deployed.push(deployed.clone());
         }
-    }
-
-    /// Fails if the repository has no source of any workload, as with the wrong `--repo` or namespace.
-    pub(super) fn require_a_source(&self, namespace: &str, git: &Git) -> CommandResult<()> {
-        if !self.deployed.is_empty() || !self.unreadable.is_empty() {
-            return Ok(());
-        }
-        let message = format!("{} has no source of these workloads in namespace {namespace}", git.root.display());
-        Err(CommandError::refused(message).hint("check -n and --repo, or pass the values with -f FILE"))
     }
 
     /// Names the workloads whose source cannot be read, grouped by the reason.
@@ -385,7 +410,7 @@ impl Survey {
         }
         let describe = |problem: &&Problem| {
             let affected = self.unreadable.iter().filter(|(_, own)| own == *problem);
-            let names = affected.map(|(workload, _)| workload.to_string()).collect::<Vec<_>>();
+            let names = affected.map(|(workload, _)| workload.label(self.all_namespaces)).collect::<Vec<_>>();
             format!("cannot read the values of {} from git: {}", name_list(&names, MAX_NAMES), problem.message)
         };
         let message = problems.iter().map(describe).reduce(|all, next| format!("{all}; {next}"))?;
@@ -405,7 +430,8 @@ pub(super) fn warn_unchecked(workload: &WorkloadRef, failure: &CommandError) {
 
 /// One refusal with the messages and hints of all.
 pub(super) fn combined(headline: &str, errors: Vec<CommandError>) -> Option<CommandError> {
-    let problems = errors.iter().map(|error| error.error.to_string()).reduce(|all, next| format!("{all}; {next}"))?;
+    let problems =
+        errors.iter().map(|error| format!("{:#}", error.error)).reduce(|all, next| format!("{all}; {next}"))?;
     let mut refusal = CommandError::refused(format!("{headline}: {problems}"));
     for hint in errors.into_iter().flat_map(|error| error.hints) {
         if !refusal.hints.contains(&hint) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::survey::Touched;
-use super::{MAX_NAMES, Survey, records_in};
+use super::{MAX_NAMES, Survey};
 use crate::cli::session::Session;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, format_values};
@@ -21,13 +21,14 @@ const MAX_UNCHECKED: usize = 10;
 /// Validated values of a branch that neither the template nor this branch has.
 pub(super) struct Waiting {
     workload: WorkloadRef,
+    label: String,
     run: u32,
     values: ContainerResources,
 }
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: run {} gave its pods {}", self.workload, self.run, format_values(&self.values))
+        write!(f, "{}: run {} gave its pods {}", self.label, self.run, format_values(&self.values))
     }
 }
 
@@ -35,8 +36,10 @@ impl Survey {
     /// What the gate says about each object.
     pub(crate) fn object_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (object, review) in self.decisions().objects {
-            warnings.extend(self.gate.warnings(&review).iter().map(|warning| format!("{object}: {warning}")));
+        let decisions = self.decisions();
+        for (object, review) in &decisions.objects {
+            let name = decisions.name_of(object);
+            warnings.extend(self.gate.warnings(review).iter().map(|warning| format!("{name}: {warning}")));
         }
         warnings
     }
@@ -60,7 +63,7 @@ impl Survey {
         let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
         for Touched { workload, source, .. } in &self.touched {
             if let Some(reason) = &source.unverified {
-                by_reason.entry(reason).or_default().push(workload.to_string());
+                by_reason.entry(reason).or_default().push(workload.label(self.all_namespaces));
             }
         }
 
@@ -75,7 +78,7 @@ impl Survey {
     pub(super) async fn branch_warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
         let mut warnings = self.unverified_warnings();
         for waiting in self.waiting(session).await? {
-            let rollback = command("rollback", &waiting.workload);
+            let rollback = command("rollback", &waiting.workload).to_data();
             warnings.push(format!("{waiting}, which this branch does not have; if they were taken out: {rollback}"));
         }
         for deployed in &self.deployed {
@@ -117,7 +120,7 @@ impl Survey {
                 |touched: &Touched| touched.workload == *workload && !touched.source.values.has_changes();
             self.untouched.contains(workload) || self.touched.iter().any(has_no_changes)
         };
-        let mut records = records_in(session).await;
+        let mut records = self.records(session).await;
         records.retain(|workload, record| {
             is_unchanged(workload) && record.all_runs().iter().any(|run| run.started.is_from_git())
         });
@@ -129,7 +132,12 @@ impl Survey {
             for (run, values) in &present.standing.validated {
                 let values: ContainerResources = values.settings().filter(|setting| missing.has(setting)).collect();
                 if !values.is_empty() && present.record.summary_of(*run).is_some_and(|run| run.started.is_from_git()) {
-                    waiting.push(Waiting { workload: present.reference.clone(), run: *run, values });
+                    waiting.push(Waiting {
+                        workload: present.reference.clone(),
+                        label: present.reference.label(self.all_namespaces),
+                        run: *run,
+                        values,
+                    });
                 }
             }
         }

@@ -10,25 +10,29 @@ use tokio::time::Instant;
 
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
 use super::{Options, planned_duration, schedule_slots};
-use crate::cli::args::recommendation::SourceArgs;
+use crate::cli::args::selection::SelectionArgs;
+use crate::cli::environment::Scope;
+use crate::cli::session::Session;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::signals;
+use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
+use crate::core::model::workload::spans_namespaces;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::fleet::overlaps::Overlaps;
-use crate::core::rollout::fleet::promotion::WaveGate;
 use crate::core::rollout::fleet::{
-    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, WorkloadOutcome,
+    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, Reselection, StopRule,
+    WorkloadOutcome,
 };
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::text::{plural, sanitize};
 use crate::render::{Reporter, fleet};
-use crate::workflows::pipeline::execute::{RunEnvironment, execute_run_in};
+use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 use crate::workflows::pipeline::{Preflight, Prepared, recheck};
 
 /// Forwards the events of one run to the fleet's view.
@@ -55,121 +59,217 @@ pub(super) async fn execute(
     options: Options<'_>,
     of_dry_run: CommandOutcome,
 ) -> CommandResult<CommandOutcome> {
-    let (start_event, is_dry_run) = (options.start_event(&workloads), options.is_dry_run);
     let Some(session) = workloads.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
-    let (began, screen) = (session.clock.now(), session.screen(fleet::reporter));
-    let slots = schedule_slots(&workloads.iter().collect::<Vec<_>>(), options.waves);
-    let wave_by_member = slots.iter().map(|slot| slot.wave).collect::<Vec<_>>();
-    let mut scheduler = FleetScheduler::new(slots, start_event.parallel, options.max_failed.resolve(workloads.len()))
-        .growing_as(options.parallel)
-        .counting_idle(options.counts_idle);
-    screen.report_now(&FleetEvent::Started(start_event));
-    let mut outcomes = workloads.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
-    for (member, outcome) in outcomes.iter().enumerate() {
-        if let Some(outcome) = outcome {
-            scheduler.ended(member, outcome.outcome.clone());
-            screen.report_now(&FleetEvent::Ended { member, outcome: Box::new(outcome.clone()) });
+    let began = session.clock.now();
+    let screen = session.screen(if options.is_sequence { fleet::summary_reporter } else { fleet::reporter });
+    let mut fleet = Fleet::start(&workloads, options, &screen);
+    if !options.is_dry_run {
+        let signals = signals::current()?;
+        let scheduling = Box::pin(fleet.schedule(&signals.shutdown));
+        if options.is_sequence {
+            // Each run handles signals with its own view.
+            scheduling.await;
+        } else {
+            let notice = FleetEvent::Notice(signals::STOPPING_NOTICE.to_owned());
+            let exit_message = "stopped at once; run the same command again to resume";
+            screen.during(signals.graceful(&screen, notice, exit_message, scheduling)).await;
         }
     }
-    if !is_dry_run {
-        let (signals, notice) = (signals::current()?, FleetEvent::Notice(signals::STOPPING_NOTICE.to_owned()));
-        let fleet = Fleet { workloads: &workloads, wave_by_member: &wave_by_member, gate: options.gate() };
-        let run = Box::pin(schedule(fleet, &mut scheduler, &screen, &signals.shutdown, &mut outcomes));
-        let exit_message = "stopped at once; run the same command again to resume";
-        screen.during(signals.graceful(&screen, notice, exit_message, run)).await;
-    }
-    let items = workloads.iter().zip(outcomes).map(|(surveyed, outcome)| {
-        if is_dry_run {
-            return surveyed.planned_item();
-        }
-        let outcome = outcome.unwrap_or_else(|| WorkloadOutcome::new(Outcome::NotTried, ""));
-        let requests_delta =
-            if outcome.is_success() { surveyed.member.requests_delta } else { RequestsDelta::default() };
-        FleetItem { member: FleetMember { requests_delta, ..surveyed.member.clone() }, outcome }
-    });
-    let planned_duration = is_dry_run.then(|| planned_duration(&workloads, options.parallel, options.waves));
-    let items = items.collect::<Vec<_>>();
+
+    let items = fleet.items();
+    let planned_duration = options.is_dry_run.then(|| planned_duration(&workloads, options.parallel, options.waves));
     let requests_delta = items.iter().fold(RequestsDelta::default(), |sum, item| sum.plus(item.member.requests_delta));
-    let of_runs = CommandOutcome::Reported(scheduler.exit()).partial_if(options.is_partial);
-    let outcome = if is_dry_run { of_dry_run } else { of_runs };
-    let exit = outcome.exit();
+    let of_runs = CommandOutcome::Reported(fleet.scheduler.exit()).partial_if(options.is_partial);
+    let outcome = if options.is_dry_run { of_dry_run } else { of_runs };
+    let exit = fleet.error.as_ref().map_or_else(|| outcome.exit(), CommandError::exit);
     // The file of a demo is gone when it ends.
-    let files = options.source.filter(|_| !screen.is_embedded()).and_then(SourceArgs::reusable_flags);
-    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, files, requests_delta }));
+    let again = if screen.is_embedded() { Reselection::default() } else { fleet.reselection(session) };
+    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, again, requests_delta }));
     screen.finish()?;
-    Ok(outcome)
+    fleet.error.map_or(Ok(outcome), Err)
 }
 
-/// The workloads and their waves.
-#[derive(Clone, Copy)]
+/// The workloads, and what has become of them.
 struct Fleet<'a> {
     workloads: &'a [Surveyed<'a>],
-    wave_by_member: &'a [usize],
-    gate: WaveGate<'a>,
+    options: Options<'a>,
+    screen: &'a Screen<FleetEvent>,
+    wave_by_member: Vec<usize>,
+    scheduler: FleetScheduler,
+    outcomes: Vec<Option<WorkloadOutcome>>,
+    /// The error that has stopped a sequence.
+    error: Option<CommandError>,
 }
 
-/// Starts workloads as the scheduler allows, until none is running.
-async fn schedule(
-    Fleet { workloads, wave_by_member, gate }: Fleet<'_>,
-    scheduler: &mut FleetScheduler,
-    screen: &Screen<FleetEvent>,
-    shutdown: &Shutdown,
-    outcomes: &mut [Option<WorkloadOutcome>],
-) {
-    let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
-    let mut last_ended = None;
-    let mut overlaps = Overlaps::default();
-    let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
-    loop {
-        if let Some(reason) = shutdown.reason() {
-            scheduler.stop(Outcome::Unfinished(reason).exit());
-        }
-        while let Some(member) = scheduler.start_next() {
-            let wave = wave_by_member[member];
-            let starts_wave = current_wave.replace(wave) != Some(wave);
-            if starts_wave && last_wave > 0 {
-                let size = plural(wave_by_member.iter().filter(|other| **other == wave).count(), "workload");
-                let notice = format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1);
-                screen.report_now(&FleetEvent::Notice(notice));
+impl<'a> Fleet<'a> {
+    /// Reports the workloads, and ends those that the survey has decided on.
+    fn start(workloads: &'a [Surveyed<'a>], options: Options<'a>, screen: &'a Screen<FleetEvent>) -> Self {
+        let start_event = options.start_event(workloads);
+        let mut slots = schedule_slots(&workloads.iter().collect::<Vec<_>>(), options.waves);
+        let mut rule = StopRule::Budget;
+        if options.is_sequence {
+            for slot in &mut slots {
+                slot.awaits_room = false;
             }
-            let reporter = MemberReporter { member, screen: screen.clone() };
-            let fleet = workloads.iter().zip(&*outcomes);
-            let fleet = fleet.map(|(other, ended)| (&other.member, ended.as_ref().map(|ended| &ended.outcome)));
-            let blocker = gate.blocker(&workloads[member].member, &fleet);
-            if blocker.is_none() {
-                overlaps.start(member);
-            }
-            running.push(async move {
-                let outcome = match blocker {
-                    Some(outcome) => Ok(outcome),
-                    None => run_member(&workloads[member], reporter, shutdown).await,
-                };
-                (member, outcome.unwrap_or_else(|error| failed(&error)))
-            });
+            rule = StopRule::FirstFailure { prompts_for_approval: workloads[0].target.prompts_for_approval() };
         }
-        let Some((member, mut outcome)) = running.next().await else { break };
-        let has_run = |other: &usize| outcomes[*other].as_ref().is_none_or(|ended| ended.run.is_some());
-        let others = overlaps.end(member).into_iter().filter(has_run);
-        outcome
-            .name_other_changes(&others.map(|other| workloads[other].member.workload.to_string()).collect::<Vec<_>>());
-        scheduler.ended(member, outcome.outcome.clone());
-        screen.report_now(&FleetEvent::Ended { member, outcome: Box::new(outcome.clone()) });
-        (outcomes[member], last_ended) = (Some(outcome), Some(member));
-        if scheduler.is_budget_exceeded() && !is_budget_reported {
-            is_budget_reported = true;
-            screen.report_now(&FleetEvent::BudgetExceeded);
+        let wave_by_member = slots.iter().map(|slot| slot.wave).collect();
+        let scheduler = FleetScheduler::new(slots, start_event.parallel, options.max_failed.resolve(workloads.len()))
+            .growing_as(options.parallel)
+            .counting_idle(options.counts_idle)
+            .stopping_by(rule);
+        let outcomes = vec![None; workloads.len()];
+        let mut fleet = Self { workloads, options, screen, wave_by_member, scheduler, outcomes, error: None };
+
+        screen.report_now(&FleetEvent::Started(start_event));
+        for (member, surveyed) in workloads.iter().enumerate() {
+            let Some(outcome) = &surveyed.outcome else { continue };
+            if options.is_sequence && !options.is_dry_run {
+                // One that needs no change says so in its turn.
+                if surveyed.error.is_none() {
+                    continue;
+                }
+                warn(&[format!("{} is left out: {}", fleet.label(member), outcome.reason)]);
+            }
+            fleet.end(member, outcome.clone());
+        }
+        fleet
+    }
+
+    fn label(&self, member: usize) -> String {
+        let has_namespaces = spans_namespaces(self.workloads.iter().map(|surveyed| &surveyed.member.workload));
+        self.workloads[member].member.workload.label(has_namespaces)
+    }
+
+    fn end(&mut self, member: usize, outcome: WorkloadOutcome) {
+        self.scheduler.ended(member, outcome.outcome.clone());
+        self.screen.report_now(&FleetEvent::Ended { member, outcome: Box::new(outcome.clone()) });
+        self.outcomes[member] = Some(outcome);
+    }
+
+    /// Starts workloads as the scheduler allows, until none is running.
+    async fn schedule(&mut self, shutdown: &Shutdown) {
+        let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
+        let mut last_ended = None;
+        let mut overlaps = Overlaps::default();
+        let is_sequence = self.options.is_sequence;
+        loop {
+            // The next preflight of a sequence reports the signal itself.
+            if let Some(reason) = shutdown.reason().filter(|_| !is_sequence) {
+                self.scheduler.stop(Outcome::Unfinished(reason).exit());
+            }
+            while let Some(member) = self.scheduler.start_next() {
+                let wave = self.wave_by_member[member];
+                if current_wave.replace(wave) != Some(wave) {
+                    self.announce_wave(wave);
+                }
+                let reporter = MemberReporter { member, screen: self.screen.clone() };
+                let surveyed = &self.workloads[member];
+                let blocker = self.blocker(member);
+                if blocker.is_none() {
+                    overlaps.start(member);
+                }
+                running.push(async move {
+                    let confirmed = surveyed.is_pending().then_some(&surveyed.member.checks);
+                    let result = match blocker {
+                        Some(outcome) => Ok(outcome),
+                        None if is_sequence => Box::pin(surveyed.target.execute_with_approvals(None, confirmed)).await,
+                        None => execute_member(surveyed, reporter, shutdown).await,
+                    };
+                    (member, result)
+                });
+            }
+
+            let Some((member, result)) = running.next().await else { break };
+            let mut outcome = result.unwrap_or_else(|error| self.note_error(error));
+            let has_run = |other: &usize| self.outcomes[*other].as_ref().is_none_or(|ended| ended.run.is_some());
+            let others = overlaps.end(member).into_iter().filter(has_run);
+            outcome.name_other_changes(&others.map(|other| self.label(other)).collect::<Vec<_>>());
+            self.end(member, outcome);
+            last_ended = Some(member);
+            if self.scheduler.is_budget_exceeded() && !is_budget_reported {
+                is_budget_reported = true;
+                self.screen.report_now(&FleetEvent::BudgetExceeded);
+            }
+        }
+        Box::pin(self.check_finished(last_ended)).await;
+    }
+
+    fn announce_wave(&self, wave: usize) {
+        let last_wave = self.wave_by_member.iter().max().copied().unwrap_or_default();
+        if last_wave > 0 {
+            let size = plural(self.wave_by_member.iter().filter(|other| **other == wave).count(), "workload");
+            let notice = format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1);
+            self.screen.report_now(&FleetEvent::Notice(notice));
         }
     }
-    // The last one has just had its own final check.
-    let earlier = outcomes.iter().enumerate().filter(|(member, _)| Some(*member) != last_ended);
-    let earlier =
-        earlier.filter_map(|(member, ended)| Some((member, (&workloads[member].target, &ended.as_ref()?.outcome))));
-    for (member, outcome, problem) in recheck::run(earlier).await {
-        let outcome = WorkloadOutcome::new(outcome, format!("since its run ended: {problem}"));
-        scheduler.stop(Exit::PartiallyDone);
-        outcomes[member] = Some(outcome);
+
+    /// The outcome of a workload that an earlier wave rules out.
+    fn blocker(&self, member: usize) -> Option<WorkloadOutcome> {
+        let fleet = self.workloads.iter().zip(&self.outcomes);
+        let fleet = fleet.map(|(other, ended)| (&other.member, ended.as_ref().map(|ended| &ended.outcome)));
+        self.options.gate().blocker(&self.workloads[member].member, &fleet)
+    }
+
+    /// The workload's outcome. In a sequence, its error becomes that of the command.
+    fn note_error(&mut self, error: CommandError) -> WorkloadOutcome {
+        let outcome = failed(&error);
+        if self.options.is_sequence {
+            let has_changed = self.outcomes.iter().flatten().any(|ended| ended.run.is_some());
+            // Exit code 7 would say that nothing changed.
+            self.error = Some(if has_changed && error.kind == ErrorKind::Refused {
+                CommandError { kind: ErrorKind::PartiallyDone, ..error }.hint("the workloads before it were changed")
+            } else {
+                error
+            });
+        }
+        outcome
+    }
+
+    /// The `last` one has just had its own final check.
+    async fn check_finished(&mut self, last: Option<usize>) {
+        let earlier = self.outcomes.iter().enumerate().filter(|(member, _)| Some(*member) != last);
+        let earlier = earlier
+            .filter_map(|(member, ended)| Some((member, (&self.workloads[member].target, &ended.as_ref()?.outcome))));
+        for (member, outcome, problem) in recheck::check_finished(earlier).await {
+            if self.options.is_sequence {
+                warn(&[format!("since its run ended, {} has changed: {problem}", self.label(member))]);
+                self.scheduler.ended(member, outcome.clone());
+            }
+            self.scheduler.stop(Exit::PartiallyDone);
+            self.outcomes[member] = Some(WorkloadOutcome::new(outcome, format!("since its run ended: {problem}")));
+        }
+    }
+
+    fn items(&self) -> Vec<FleetItem> {
+        let items = self.workloads.iter().zip(&self.outcomes).map(|(surveyed, outcome)| {
+            if self.options.is_dry_run {
+                return surveyed.planned_item();
+            }
+            let outcome = outcome.as_ref().or(surveyed.outcome.as_ref()).cloned();
+            let outcome = outcome.unwrap_or_else(|| WorkloadOutcome::new(Outcome::NotTried, ""));
+            let has_new_values = outcome.is_success() && (surveyed.is_pending() || !self.options.is_sequence);
+            let requests_delta = if has_new_values { surveyed.member.requests_delta } else { RequestsDelta::default() };
+            FleetItem { member: FleetMember { requests_delta, ..surveyed.member.clone() }, outcome }
+        });
+        items.collect()
+    }
+
+    fn reselection(&self, session: &Session) -> Reselection {
+        let selection = self.options.selection;
+        // A sequence would be refused as a whole, or stop at the same workload again.
+        let is_stuck = self.error.as_ref().is_some_and(|error| !matches!(error.kind, ErrorKind::Stopped(_)));
+        let command_line =
+            Scope::current().command_line().map(|line| if is_stuck { line + " --parallel 1" } else { line });
+        let reads_stdin = selection.is_some_and(|selection| selection.filename.iter().any(|file| file == "-"));
+
+        Reselection {
+            files: selection.and_then(SelectionArgs::reusable_flags),
+            labels: selection.and_then(|selection| selection.label_flags(&session.connection.namespace)),
+            command_line: command_line.filter(|_| !reads_stdin),
+        }
     }
 }
 
@@ -180,7 +280,7 @@ const OUTAGE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const QUOTA_UPDATE_TIME: Duration = Duration::from_secs(20);
 
 /// Runs one workload. Preflight is repeated first, because the survey may be hours old.
-async fn run_member(
+async fn execute_member(
     Surveyed { target, member, lacks_room, .. }: &Surveyed<'_>,
     reporter: MemberReporter,
     shutdown: &Shutdown,
@@ -227,7 +327,7 @@ async fn run_member(
         metrics: metrics.as_deref(),
         shutdown: &shutdown.child(target.timeout()),
     };
-    let result = Box::pin(execute_run_in(session, request, &consent, environment)).await;
+    let result = Box::pin(execute_request(session, request, &consent, environment)).await;
     // The run has ended, so it has no resizes in flight.
     session.in_flight.set(target.workload(), BTreeMap::new());
     Ok(WorkloadOutcome::of(&result?))

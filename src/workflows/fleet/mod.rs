@@ -1,19 +1,26 @@
 //! Many workloads at once, with one prompt, one failure budget and one result table.
+//!
+//! Several workloads of a file, a branch or the command line, without a fleet flag, are a *sequence*. That is a fleet with
+//! these settings:
+//!
+//! - The workloads start in their given order, one at a time, each with the output of a single run.
+//! - Nothing is changed if any is refused. Only denied values and those that need new pods are left out (exit code 8).
+//! - The first that does not succeed stops it, and gives it its exit code. A refusal after the first change gives 8.
 
 mod approval;
 mod execute;
-pub(crate) mod sequence;
+mod prompt;
 mod survey;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use self::execute::execute;
+use self::prompt::prompt;
 use self::survey::{Surveyed, await_room, survey};
 use crate::cli::args::fleet::FleetArgs;
-use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
+use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::shared_flags;
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{stderr_columns, write_stderr_verbatim};
@@ -21,22 +28,14 @@ use crate::core::preflight::RunSpec;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::promotion::WaveGate;
-use crate::core::rollout::fleet::{
-    FleetMember, FleetScheduler, FleetStarted, MaxFailed, Parallel, RequestsDelta, ScheduleSlot, Waves,
-};
+use crate::core::rollout::fleet::{FleetScheduler, FleetStarted, MaxFailed, Parallel, ScheduleSlot, Waves};
 use crate::engine::preflight::PreflightDepth;
-use crate::error::CommandResult;
-use crate::render::decreases;
-use crate::render::fleet::{self, PlanTable};
-use crate::render::prompt::Prompt;
+use crate::error::{CommandError, CommandResult};
+use crate::render::fleet::PlanTable;
 use crate::render::term::mode::Progress;
-use crate::render::term::text::plural;
 use crate::workflows::pipeline::control::ControlRequest;
 use crate::workflows::pipeline::dry_run::PlanSummary;
 use crate::workflows::pipeline::{Clusters, Coverage, Operation, Target};
-
-/// The number of refused workloads that the prompt names.
-const MAX_LISTED_REFUSALS: usize = 3;
 
 /// The fleet flags with the defaults of the command.
 #[derive(Clone, Copy)]
@@ -63,10 +62,12 @@ pub(crate) struct Options<'a> {
     has_plan: bool,
     /// No fleet flag was given, so refusing every workload is exit code 7.
     pub is_implied: bool,
+    /// See the module's comment.
+    is_sequence: bool,
     /// The depth of the survey.
     depth: PreflightDepth,
-    /// Where the recommendations of a rollout come from.
-    source: Option<&'a SourceArgs>,
+    /// How the workloads of a rollout were selected.
+    selection: Option<&'a SelectionArgs>,
 }
 
 impl<'a> Options<'a> {
@@ -82,11 +83,12 @@ impl<'a> Options<'a> {
             is_dry_run: args.dry_run != DryRun::None,
             reached: &coverage.reached,
             is_partial: coverage.is_partial,
-            is_unread: args.has_unread_values(coverage),
+            is_unread: coverage.has_unread_values,
             has_plan: true,
             is_implied: false,
+            is_sequence: !args.fleet.is_set(),
             depth: args.survey_depth(),
-            source: Some(&args.recommendation.source),
+            selection: Some(args.selection()),
         }
     }
 
@@ -110,8 +112,9 @@ impl<'a> Options<'a> {
             is_unread: false,
             has_plan: false,
             is_implied: false,
+            is_sequence: false,
             depth: PreflightDepth::Client,
-            source: None,
+            selection: None,
         }
     }
 
@@ -141,7 +144,8 @@ impl<'a> Options<'a> {
     }
 }
 
-pub(crate) async fn run(
+/// Surveys the targets, prompts once, and executes those that may start.
+pub(crate) async fn confirm_and_execute(
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
     options: Options<'_>,
@@ -149,23 +153,26 @@ pub(crate) async fn run(
     // Without a prompt or a check to choose, each workload's own preflight finds the rest, with half the requests.
     let has_checks =
         |target: &Target<'_>| target.spec().is_some_and(|spec| spec.policy.verify || spec.policy.analysis.is_enabled());
-    let is_brief = options.depth == PreflightDepth::Run && options.yes && !targets.iter().any(has_checks);
+    let is_brief =
+        options.depth == PreflightDepth::Run && options.yes && !options.is_sequence && !targets.iter().any(has_checks);
     let mut workloads = survey(targets, clusters, if is_brief { PreflightDepth::Client } else { options.depth }).await;
-    await_room(&mut workloads, false);
+    await_room(&mut workloads, options.is_sequence);
     let options = options.releasing_at_once(&workloads);
     let resume_check = approval::refuse_incomplete(&mut workloads, clusters.sessions[0].mode()).await;
     let is_partial = resume_check.any_rolling_back || options.is_partial;
     refuse_blocked(&mut workloads, options.gate());
-    sort_for_execution(&mut workloads);
+    if !options.is_sequence {
+        sort_for_execution(&mut workloads);
+    }
     if let Some(Waves::Shares(_)) = options.waves {
         // Waves are filled in this order. Workloads with an unfinished or validated run of this revision go first, so
         // that a rerun has the same first waves. Those whose run failed or is rolling back do not go first, so that
         // each wave still tests something.
         workloads.sort_by_key(|surveyed| !surveyed.member.has_unfinished_or_validated_run);
     }
+
     let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);
-    let refusal = workloads.iter_mut().find_map(|surveyed| surveyed.error.take());
-    let refusal = refusal.filter(|_| options.is_implied && !has_work && !options.is_dry_run);
+    let refusal = take_refusal(&mut workloads, options, has_work);
     if has_work || refusal.is_some() {
         show_plan(&workloads, options);
     }
@@ -178,7 +185,20 @@ pub(crate) async fn run(
     execute(workloads, Options { is_partial, ..options }, CommandOutcome::Previewed.partial_if(options.is_unread)).await
 }
 
-/// Prints the plans as one table, highest risk first.
+/// The error that keeps every workload from starting.
+fn take_refusal(workloads: &mut [Surveyed<'_>], options: Options<'_>, has_work: bool) -> Option<CommandError> {
+    if options.is_sequence {
+        let blocks = |error: &mut CommandError| !(has_work && (error.is_denial() || error.needs_new_pods()));
+        let error = workloads.iter_mut().find_map(|surveyed| surveyed.error.take_if(blocks))?;
+        return Some(
+            error.hint("no workload was changed; to roll out the others, name only them, or add --parallel 1"),
+        );
+    }
+    let refuses_all = options.is_implied && !has_work && !options.is_dry_run;
+    workloads.iter_mut().find_map(|surveyed| surveyed.error.take()).filter(|_| refuses_all)
+}
+
+/// Prints the plans as one table: those of a sequence in order, and otherwise the highest risk first.
 pub(crate) async fn plan(
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
@@ -186,15 +206,24 @@ pub(crate) async fn plan(
     exit_code: bool,
 ) -> CommandResult<PlanSummary> {
     let mut workloads = survey(targets, clusters, options.depth).await;
-    await_room(&mut workloads, false);
+    await_room(&mut workloads, options.is_sequence);
     refuse_blocked(&mut workloads, options.gate());
-    workloads.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
+    if !options.is_sequence {
+        workloads.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
+    }
+
+    let is_incomplete = options.is_partial && !options.is_sequence;
+    let has_change =
+        |surveyed: &Surveyed<'_>| if options.is_sequence { surveyed.member.pods > 0 } else { surveyed.is_pending() };
     let summary = PlanSummary {
-        is_refused: options.is_partial || workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
-        has_changes: workloads.iter().any(Surveyed::is_pending),
+        is_refused: is_incomplete || workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
+        has_changes: workloads.iter().any(has_change),
     };
+    // As for one workload, a plan of a sequence that cannot be made is an error, unlike one that would be refused.
+    let mut unplanned = workloads.iter_mut().filter(|surveyed| options.is_sequence && !surveyed.has_plan());
+    let failure = unplanned.find_map(|surveyed| surveyed.error.take());
     execute(workloads, options, CommandOutcome::Reported(summary.exit(exit_code, options.is_unread))).await?;
-    Ok(summary)
+    failure.map_or(Ok(summary), Err)
 }
 
 /// The specs of the runs that would change something, in execution order, and a warning for each refused workload.
@@ -271,45 +300,4 @@ fn refuse_blocked(workloads: &mut [Surveyed<'_>], gate: WaveGate<'_>) {
 /// Puts the pending workloads first, lowest risk first.
 fn sort_for_execution(workloads: &mut [Surveyed<'_>]) {
     workloads.sort_by(|a, b| (!a.is_pending(), a.member.sort_key()).cmp(&(!b.is_pending(), b.member.sort_key())));
-}
-
-fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
-    let pending =
-        workloads.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
-    let distinct_names = |name_of: fn(&FleetMember) -> Option<&str>| {
-        let names = pending.iter().filter_map(|member| name_of(member)).collect::<BTreeSet<_>>();
-        names.into_iter().collect::<Vec<_>>().join(", ")
-    };
-    let refused =
-        workloads.iter().filter_map(|surveyed| Some(format!("{}: {}", surveyed.member.workload, surveyed.refusal()?)));
-    let refused = refused.collect::<Vec<_>>();
-    let unchanged = workloads.len() - pending.len() - refused.len();
-    let failure_budget = match options.max_failed {
-        MaxFailed::Percent(100) => String::new(),
-        MaxFailed::Count(0) | MaxFailed::Percent(0) => "; no further workload starts after a failure".to_owned(),
-        max_failed => format!("; no further workload starts once more than {max_failed} have failed"),
-    };
-    let delta = pending.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta));
-    let title = format!(
-        "{} {} of {} in {} of context {}{}.",
-        options.action,
-        plural(pending.iter().map(|member| member.pods).sum(), "pod"),
-        plural(pending.len(), "workload"),
-        distinct_names(|member| Some(&member.workload.namespace)),
-        distinct_names(|member| member.context.as_deref()),
-        fleet::requests_delta_text(delta),
-    );
-    let skipped = (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged_label));
-    let more =
-        (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
-    let changes = pending.iter().filter(|member| !options.has_plan && !member.changes.is_empty());
-    let other_decreases = workloads.iter().flat_map(|Surveyed { member, target, .. }| {
-        decreases::fields(&member.other_decreases, &format!("{}: ", member.workload), &target.session.connection_flags)
-    });
-    Prompt::new(title)
-        .fields("change", changes.map(|member| format!("{}: {}", member.workload, member.changes.join("; "))))
-        .labeled(other_decreases)
-        .field("parallel", fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget)
-        .fields("skipped", skipped)
-        .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))
 }

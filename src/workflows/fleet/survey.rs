@@ -22,7 +22,9 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::mode::OutputFlag;
 use crate::render::{control, plan as plan_view};
 use crate::workflows::pipeline::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
+use crate::workflows::pipeline::credentials::CredentialGuard;
 use crate::workflows::pipeline::dry_run::{HistoryResult, read_histories, read_only_preflight};
+use crate::workflows::pipeline::rollout::early_deploy_note;
 use crate::workflows::pipeline::{Clusters, Operation, Target};
 
 /// A workload of the fleet, with what the survey found out about it.
@@ -171,9 +173,9 @@ async fn survey_rollout(
     *member = FleetMember::planned(&report, spec, changes, member.context.take());
     if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
         // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.
-        args.credential_guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
+        CredentialGuard::of_rollout(session, args, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
-    if let Some(reason) = report.idle_reason(spec).filter(|_| args.selects_by_file()) {
+    if let Some(reason) = report.idle_reason(spec).filter(|_| args.selection().is_implicit()) {
         member.doubt = Some("no pod could validate the values");
         let unready = report.safety.unready.as_ref().filter(|_| !session.is_read_only);
         return Ok(SurveyResult::NothingToDo(Box::new(
@@ -187,7 +189,7 @@ async fn survey_rollout(
             // A plan only tells whether there is something to change.
             Some(problem) if !session.is_read_only => unhealthy(problem),
             _ => {
-                let note = args.early_deploy_note(spec, &report);
+                let note = early_deploy_note(args, spec, &report);
                 WorkloadOutcome::new(Outcome::Unchanged, note.unwrap_or_default())
             }
         }))),
@@ -216,7 +218,7 @@ async fn survey_control(
         };
     if request.action == ControlAction::RollBack && !request.args.yes {
         // These belong before the prompt too.
-        let named = warnings.into_iter().map(|warning| format!("{}: {warning}", member.workload));
+        let named = warnings.into_iter().map(|warning| format!("{}: {warning}", member.workload.label(true)));
         session.warn(&named.collect::<Vec<_>>());
     }
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();

@@ -180,9 +180,12 @@ impl<'a> ControlRequest<'a> {
     ) -> CommandError {
         let hints = control::undo_hints(undo);
         // A fleet shows no hints.
-        if self.args.is_fleet() || self.branch.is_some() {
+        if self.args.is_fleet() {
             for hint in &hints {
-                session.suggest(hint![format!("{}: ", workload.reference), hint.clone()]);
+                session.suggest(hint![
+                    format!("{}: ", workload.reference.label(self.args.selection.all_namespaces)),
+                    hint.clone()
+                ]);
             }
         }
         hints.into_iter().fold(self.refusal(workload, error), CommandError::hint)

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use futures::future::BoxFuture;
+use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 
 use super::{Prepared, Target};
@@ -17,7 +17,6 @@ use crate::core::model::suggestion::{command, hint};
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::rollout::event::Event;
-use crate::core::rollout::outcome::Outcome;
 use crate::core::rollout::run_result::RunResult;
 use crate::engine::eviction::EvictionTasks;
 use crate::engine::{DeployGate, InFlightByNode, RunRequest, Runner, Shutdown};
@@ -28,7 +27,7 @@ use crate::render::rollout::workload_event::WorkloadEvent;
 use crate::render::{eviction, reporter};
 
 /// A background task that is cancelled when the run ends.
-pub(crate) type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> BoxFuture<'a, ()> + Send + 'a>;
+pub(crate) type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> LocalBoxFuture<'a, ()> + 'a>;
 
 /// A background task's handle to its run.
 pub(crate) struct RunHandle {
@@ -58,14 +57,14 @@ pub(crate) struct RunEnvironment<'a> {
     pub shutdown: &'a Shutdown,
 }
 
-/// Executes a single run with its own view, and returns its outcome. A second signal exits at once, which is safe
+/// Executes a single run with its own view. A second signal exits at once, which is safe
 /// because the record and the lease are in the cluster.
-pub(crate) async fn execute_run(
+pub(crate) async fn execute_with_view(
     target: &Target<'_>,
     Prepared { request, metrics, .. }: Prepared,
     consent: &ConsentDecision,
     background: Option<BackgroundTask<'_>>,
-) -> CommandResult<Outcome> {
+) -> CommandResult<RunResult> {
     let (signals, screen) = (signals::current()?, target.session.screen(reporter));
     let shutdown = signals.shutdown.child(target.timeout());
     let environment = RunEnvironment {
@@ -80,16 +79,16 @@ pub(crate) async fn execute_run(
             background(RunHandle { shutdown: shutdown.clone(), screen: screen.clone() }).await;
         }
     };
-    let run = signals::alongside(background, Box::pin(execute_run_in(target.session, request, consent, environment)));
+    let run = signals::alongside(background, Box::pin(execute_request(target.session, request, consent, environment)));
     let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.to_owned() };
     let (resume, rollback) = (command("resume", target.workload()), command("rollback", target.workload()));
     let exit_message = hint!["stopped at once; resume with `", resume, "`, or undo with `", rollback, "`"];
     let exit_message = target.session.connection_flags.show(exit_message);
-    Ok(signals.graceful(&screen, notice, &exit_message, run).await?.outcome)
+    signals.graceful(&screen, notice, &exit_message, run).await
 }
 
 /// Executes a run in the caller's environment and returns its full result.
-pub(crate) async fn execute_run_in(
+pub(crate) async fn execute_request(
     session: &Session,
     request: RunRequest,
     consent: &ConsentDecision,

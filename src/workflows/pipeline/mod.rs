@@ -1,8 +1,9 @@
 //! The stages that `rollout`, `resume`, `rollback` and `abort` share: connect, preflight, confirm, execute.
 //!
-//! A command resolves its arguments to targets. They run one after another, or `fleet` schedules them; either way, each
-//! passes through [`Target::preflight`] just before it starts.
+//! A command resolves its arguments to targets. One target has its own prompt, and `fleet` schedules several. Either
+//! way, each passes through [`Target::preflight`] just before it starts.
 
+mod confirm;
 pub(crate) mod control;
 pub(crate) mod credentials;
 pub(crate) mod dry_run;
@@ -17,35 +18,25 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use self::control::{ControlRequest, ControlTarget};
-use self::execute::{BackgroundTask, execute_run};
-use self::takeover::confirm_takeover;
-use crate::cli::args::control::ControlArgs;
 use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::rollout::RolloutArgs;
-use crate::cli::environment::is_env_set;
 use crate::cli::session::Session;
-use crate::cli::ui::confirm::can_prompt;
-use crate::cli::ui::streams::{warn, write_stderr};
-use crate::cli::ui::{progress, signals};
-use crate::core::model::suggestion::{command, hint};
+use crate::cli::ui::progress;
+use crate::cli::ui::streams::warn;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
-use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::core::preflight::consent::ConsentFlags;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::scope::PlannedChecks;
 use crate::core::record::run::outcome::StopReason;
-use crate::core::rollout::command_outcome::CommandOutcome;
-use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::Waves;
 use crate::core::rollout::intent::RunIntent;
-use crate::core::rollout::outcome::Outcome;
 use crate::engine::{RunRequest, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::review::BranchReview;
-use crate::render::term::mode::OutputFlag;
 
 /// How much longer than `--timeout` a preflight may take, so that a short timeout still lets the run start.
 const PREFLIGHT_GRACE: Duration = Duration::from_secs(30);
@@ -74,14 +65,21 @@ pub(crate) struct Coverage {
     pub reached: Vec<String>,
     /// For a plan of a branch, its decisions in each of them.
     pub reviews: Vec<BranchReview>,
-    /// Whether a requested cluster was skipped.
+    /// Whether a requested cluster, namespace or workload was skipped.
     pub is_partial: bool,
+    /// The source may have values for which there is no target, which even a plan reports.
+    pub has_unread_values: bool,
 }
 
 impl Clusters {
     pub(crate) fn coverage(&self) -> Coverage {
         let reached = self.sessions.iter().filter_map(|session| session.connection.context.clone());
-        Coverage { reached: reached.collect(), reviews: Vec::new(), is_partial: self.is_partial }
+        Coverage {
+            reached: reached.collect(),
+            reviews: Vec::new(),
+            is_partial: self.is_partial,
+            has_unread_values: false,
+        }
     }
 
     /// Connects to the contexts of a fleet, or else to the current context. Skips clusters without in-place resize.
@@ -220,6 +218,10 @@ impl<'a> Target<'a> {
         Self { session, operation, survey_time: Duration::ZERO }
     }
 
+    pub(crate) fn rollout(session: &'a Session, args: &'a RolloutArgs, spec: RunSpec) -> Self {
+        Self::new(session, Operation::Rollout(args, Box::new(spec)))
+    }
+
     pub(crate) fn spec(&self) -> Option<&RunSpec> {
         match &self.operation {
             Operation::Rollout(_, spec) => Some(spec),
@@ -267,119 +269,4 @@ impl<'a> Target<'a> {
             Operation::Control(request, target) => Box::pin(request.preflight(self.session, target, warn)).await,
         }
     }
-
-    /// Runs the target with its own prompt and live view. On a terminal, also prompts for each manual approval.
-    pub(crate) async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Outcome> {
-        self.run_planned(background, None).await
-    }
-
-    /// `confirmed` has the checks of a plan that the user has already agreed to.
-    async fn run_planned(
-        &self,
-        background: Option<BackgroundTask<'_>>,
-        confirmed: Option<&PlannedChecks>,
-    ) -> CommandResult<Outcome> {
-        let Some(mut outcome) = Box::pin(self.run_once(background, confirmed)).await? else {
-            return Ok(Outcome::NothingToDo);
-        };
-        let prometheus = match &self.operation {
-            Operation::Rollout(args, _) => Some(&args.recommendation.policy.analysis.prometheus),
-            Operation::Control(request, _) => request.prometheus,
-        };
-        let args = ControlArgs { timeout: self.timeout(), ..ControlArgs::default() };
-        let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
-        let resume = Target::new(self.session, Operation::Control(request, self.workload().clone().into()));
-        while outcome.awaits_approval() && self.prompts_for_approval() {
-            write_stderr("\n");
-            let Some(next) = Box::pin(resume.run_once(None, None)).await? else { break };
-            outcome = next;
-        }
-        Ok(outcome)
-    }
-
-    /// No prompt with JSON output, which must end with its result, or in CI, where a terminal may be unattended.
-    fn prompts_for_approval(&self) -> bool {
-        can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI")
-    }
-
-    /// Runs preflight, confirmation and execution. Returns `None` if the user declined.
-    async fn run_once(
-        &self,
-        background: Option<BackgroundTask<'_>>,
-        confirmed: Option<&PlannedChecks>,
-    ) -> CommandResult<Option<Outcome>> {
-        let (session, consent) = (self.session, self.consent());
-        let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
-        let warn = |warnings: &[String]| session.warn(warnings);
-        let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
-        let stopped = |reason| self.stopped_in_preflight(reason);
-        let prepared = match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
-            Preflight::Ready(prepared) => prepared.into_planned(confirmed.unwrap_or(&PlannedChecks::default()))?,
-            Preflight::NothingToDo(reason) => return Err(reason),
-            Preflight::Unhealthy(problem) => {
-                session.print_notice(&format!("{} unchanged, but {problem}", self.workload()))?;
-                session.suggest(hint!["to inspect: ", command("status", self.workload())]);
-                return Ok(Some(Outcome::Unhealthy));
-            }
-            Preflight::LeftOut(reason) => {
-                session.print_notice(&format!("{} is left out: {reason}", self.workload()))?;
-                return Ok(Some(Outcome::Unchanged));
-            }
-            Preflight::Unchanged => {
-                let name = self.workload();
-                session.print_notice(&format!("{name} unchanged: every eligible pod has these values"))?;
-                return Ok(Some(Outcome::Unchanged));
-            }
-        };
-        if consent.yes || confirmed.is_some() {
-            session.warn(&prepared.warnings);
-        }
-        let prompt = prepared.prompt.clone().warnings(prepared.warnings.clone());
-        match confirm_takeover(session, &prepared.request.workload, prompt, consent, confirmed.is_some()).await? {
-            ConsentDecision::No => Ok(None),
-            consent => execute_run(self, prepared, &consent, background).await.map(Some),
-        }
-    }
-}
-
-/// Runs the targets one after another, and stops at the first that does not succeed. Without an approval prompt,
-/// a paused target does not block the others, so that one `resume -f` approves a step of each.
-pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult<CommandOutcome> {
-    run_confirmed_in_sequence(targets.iter().map(|target| (target, None)).collect()).await
-}
-
-/// Like [`run_in_sequence`]. A target with planned checks needs no further prompt.
-pub(crate) async fn run_confirmed_in_sequence(
-    targets: Vec<(&Target<'_>, Option<&PlannedChecks>)>,
-) -> CommandResult<CommandOutcome> {
-    let (mut worst, mut has_changed, mut finished) = (CommandOutcome::NothingToDo, false, Vec::new());
-    for (target, confirmed) in targets {
-        let outcome = match Box::pin(target.run_planned(None, confirmed)).await {
-            // Exit code 7 would say that nothing changed.
-            Err(error) if has_changed && error.kind == ErrorKind::Refused => {
-                return Err(CommandError { kind: ErrorKind::PartiallyDone, ..error }
-                    .hint("the workloads before it were changed"));
-            }
-            outcome => outcome?,
-        };
-        has_changed |=
-            confirmed.is_some() && !matches!(outcome, Outcome::Unchanged | Outcome::NothingToDo | Outcome::Unhealthy);
-        worst = worst.with(&outcome);
-        let may_continue = outcome.is_success()
-            || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy | Outcome::Outgrown)
-            || outcome.awaits_approval() && !target.prompts_for_approval();
-        finished.push((target, outcome));
-        if !may_continue {
-            break;
-        }
-    }
-    // The last one has just had its own final check.
-    finished.pop();
-    for (index, outcome, problem) in
-        recheck::run(finished.iter().map(|(target, outcome)| (*target, outcome)).enumerate()).await
-    {
-        warn(&[format!("since its run ended, {} has changed: {problem}", finished[index].0.workload())]);
-        worst = worst.with(&outcome);
-    }
-    Ok(worst)
 }

@@ -21,7 +21,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the index, the new outcome and the problem of each workload whose success no longer holds. A signal or a failed
 /// read ends the check, and leaves the other outcomes as their own final checks found them.
-pub(crate) async fn run<'a>(
+pub(crate) async fn check_finished<'a>(
     finished: impl Iterator<Item = (usize, (&'a Target<'a>, &'a Outcome))>,
 ) -> Vec<(usize, Outcome, String)> {
     let (mut changed, Ok(signals)) = (Vec::new(), signals::current()) else { return Vec::new() };

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::credentials::CredentialGuard;
-use super::{Coverage, Operation, Preflight, Prepared, Target, Warn};
+use super::{Preflight, Prepared, Warn};
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::environment;
 use crate::cli::session::Session;
@@ -26,49 +26,24 @@ use crate::render::prompt::Prompt;
 use crate::source::is_url;
 use crate::store::StoredRecord;
 
-impl RolloutArgs {
-    /// Whether a branch may have changes for which there is no target.
-    pub(crate) fn has_unread_values(&self, coverage: &Coverage) -> bool {
-        self.recommendation.source.is_git() && coverage.is_partial
-    }
-
+impl<'a> CredentialGuard<'a> {
     /// The guard for the Prometheus credentials of `spec`. Flags and local files are trusted; downloads are not.
-    pub(crate) fn credential_guard<'a>(
-        &self,
-        session: &'a Session,
-        spec: &'a RunSpec,
-        warn: Warn<'a>,
-    ) -> CredentialGuard<'a> {
+    pub(crate) fn of_rollout(session: &'a Session, args: &RolloutArgs, spec: &'a RunSpec, warn: Warn<'a>) -> Self {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
         let is_trusted = !is_url(&spec.origin)
             || spec.policy.analysis.prometheus.is_from_environment
-            || self.recommendation.policy.analysis.prometheus.source().is_some();
-        CredentialGuard {
-            session,
-            trusted_source: is_trusted.then_some(&spec.policy.analysis.prometheus),
-            yes: self.yes,
-            warn,
-        }
+            || args.recommendation.policy.analysis.prometheus.source().is_some();
+        Self { session, trusted_source: is_trusted.then_some(&spec.policy.analysis.prometheus), yes: args.yes, warn }
     }
+}
 
-    /// Whether a file or a branch chooses the workloads, and no argument names them.
-    pub(crate) fn selects_by_file(&self) -> bool {
-        let source = &self.recommendation.source;
-        source.workload.is_empty() && (!source.filename.is_empty() || source.is_git())
+/// Says so if the values of a file were deployed before this rollout could validate them.
+pub(crate) fn early_deploy_note(args: &RolloutArgs, spec: &RunSpec, report: &PreflightReport) -> Option<String> {
+    if args.selection().filename.is_empty() {
+        return None;
     }
-
-    /// Says so if the values of a file were deployed before this rollout could validate them.
-    pub(crate) fn early_deploy_note(&self, spec: &RunSpec, report: &PreflightReport) -> Option<String> {
-        if self.recommendation.source.filename.is_empty() {
-            return None;
-        }
-        let values = spec.recommendation.containers();
-        Some(EarlyDeploy::find(&report.workload, &report.record, values)?.to_string())
-    }
-
-    pub(crate) fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
-        Target::new(session, Operation::Rollout(self, Box::new(spec)))
-    }
+    let values = spec.recommendation.containers();
+    Some(EarlyDeploy::find(&report.workload, &report.record, values)?.to_string())
 }
 
 pub(crate) async fn preflight(
@@ -85,18 +60,18 @@ pub(crate) async fn preflight(
         inform(&session.caveats(&report));
     }
     warn(&report.input_warnings);
-    if let Some(reason) = report.idle_reason(spec).filter(|_| args.selects_by_file()) {
+    if let Some(reason) = report.idle_reason(spec).filter(|_| args.selection().is_implicit()) {
         return Ok(report.safety.unready.map_or(Preflight::LeftOut(reason), Preflight::Unhealthy));
     }
     if let Some(first) = report.errors(spec).into_iter().next() {
         return Err(first.into());
     }
-    if let Some(note) = args.early_deploy_note(spec, &report) {
+    if let Some(note) = early_deploy_note(args, spec, &report) {
         warn(&[format!("{}: {note}", spec.recommendation.workload)]);
     }
     if !report.has_work(spec) {
         if spec.policy.verify_startup.is_some() {
-            let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload);
+            let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload).to_data();
             warn(&[format!(
                 "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
             )]);
@@ -105,7 +80,7 @@ pub(crate) async fn preflight(
         return Ok(report.safety.unready.map_or(Preflight::Unchanged, Preflight::Unhealthy));
     }
     let reference = spec.recommendation.workload.clone();
-    let metrics = args.credential_guard(session, spec, warn).metrics(&report.analysis(spec), &reference)?;
+    let metrics = CredentialGuard::of_rollout(session, args, spec, warn).metrics(&report.analysis(spec), &reference)?;
     if let StartDecision::Resume(run) = report.start_decision(spec)
         && run.started.policy != report.policy(spec).for_record()
     {

@@ -7,8 +7,10 @@ const CLI: &[&str] = &["environment", "args", "ui", "session"];
 const WORKFLOWS: &[&str] = &[
     "manifest_input",
     "named_pods",
+    "selection",
     "records",
     "fitting",
+    "vpas",
     "recommendations",
     "validated_values",
     "deny_list",
@@ -31,8 +33,21 @@ const WORKFLOWS: &[&str] = &[
 const ABOVE_COMMANDS: &[&str] = &["demo", "sandbox", "help", "completion"];
 
 /// What may name the exit code of a success, because it changes no workload and no repository.
-const READ_ONLY: &[&str] =
-    &["session", "contexts", "check", "export", "inject", "job", "plan", "recommend", "report", "revision", "status"];
+const READ_ONLY: &[&str] = &[
+    "session",
+    "contexts",
+    "check",
+    "denied",
+    "export",
+    "history",
+    "inject",
+    "job",
+    "plan",
+    "recommend",
+    "report",
+    "revision",
+    "status",
+];
 
 /// The file or folder in one of the three layers that `source` belongs to.
 fn module_of(source: &Source) -> Option<&str> {

@@ -42,7 +42,7 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     assert_eq!(run(&["plan", "-f", "vpa.yaml", "-o", "json"]).stdout, planned.stdout);
     run(&["plan", "--from", "vpa/api"])
         .assert_error(7, &["VerticalPodAutoscaler \"api\" not found in namespace \"shop\""]);
-    run(&["plan", "--from", "web"]).assert_error(2, &["expected vpa/NAME"]);
+    run(&["plan", "--from", "web"]).assert_error(2, &["expected git, vpa or vpa/NAME"]);
     run(&["revision", "--from", "vpa/web"]).assert_error(2, &["this command does not read the cluster"]);
     let set = ["--set", "app=requests.cpu=1"];
     run(&[&["rollout", "deploy/web", "--follow"], &set[..]].concat()).assert_error(2, &["--follow requires a source"]);

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use super::CommitArgs;
 use super::output::CommitItem;
-use crate::cli::args::recommendation::SourceArgs;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::{Program, Suggestion, from_git};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::spans_namespaces;
 use crate::core::rollout::undo::Undo;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::shell::Shell;
@@ -108,12 +108,6 @@ enum DeployStep {
 
 impl Checkout {
     pub(super) async fn read(git: &Git, flags: ConnectionFlags, args: &CommitArgs, items: &[CommitItem]) -> Self {
-        let source = SourceArgs {
-            workload: args.workloads.clone(),
-            filename: args.filename.clone(),
-            recursive: args.recursive,
-            ..SourceArgs::default()
-        };
         let remote = git.main_remote(&BTreeSet::new()).await.unwrap_or_default();
         let mut checkout = Self {
             root: git.root.clone(),
@@ -125,7 +119,7 @@ impl Checkout {
             has_remote: !git.remotes().await.is_empty(),
             can_be_github: git.remotes().await.iter().any(|url| can_be_github(url)),
             flags,
-            files: source.reusable_flags(),
+            files: args.selection.reusable_flags(),
             git_flags: None,
         };
         // `--from git` has no `--file`.
@@ -181,7 +175,7 @@ impl Checkout {
     fn canary(&self, items: &[Committed<'_>]) -> Vec<String> {
         let proposals = items.iter().filter_map(|item| Some((item.workload, item.proposed?)));
         let rollouts = proposals.map(|(workload, values)| match (&self.git_flags, &self.files) {
-            (Some(flags), _) => from_git("rollout", &workload.namespace).with_flags(flags),
+            (Some(flags), _) => on_branch("rollout", workload, items).with_flags(flags),
             (None, Some(files)) => Suggestion::kapr("rollout").with_flags(files),
             (None, None) => Suggestion::kapr("rollout").on(workload).with_flags(&format_set_flags(values)),
         });
@@ -189,11 +183,9 @@ impl Checkout {
         lines.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// The `adopt` that holds whatever the branch changes, if one command can: it covers one namespace.
+    /// The `adopt` that holds whatever the branch changes, if it can read the branch.
     fn adopt_branch(&self, items: &[Committed<'_>]) -> Option<String> {
-        let namespace = &items.first()?.workload.namespace;
-        let adopt = from_git("adopt", namespace).with_flags(self.git_flags.as_ref()?);
-        items.iter().all(|item| item.workload.namespace == *namespace).then(|| self.flags.show(adopt))
+        Some(self.flags.show(on_branch("adopt", items.first()?.workload, items).with_flags(self.git_flags.as_ref()?)))
     }
 
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
@@ -389,6 +381,12 @@ pub(super) fn other_evictions(selected: &[WorkloadState], items: &[CommitItem], 
         selected.iter().filter(|present| present.standing.restored.is_none() && !listed.contains(&&present.reference));
     let steps = others.filter_map(|present| Some(flags.show(present.undo.as_ref()?.eviction()?))).collect::<Vec<_>>();
     if steps.is_empty() { String::new() } else { format_steps(&steps) }
+}
+
+/// A command that reads the branch for one of the `items`, and with `-A` for those of other namespaces too.
+fn on_branch(verb: &str, workload: &WorkloadRef, items: &[Committed<'_>]) -> Suggestion {
+    let command = from_git(verb, &workload.namespace);
+    if spans_namespaces(items.iter().map(|item| item.workload)) { command.in_all_namespaces() } else { command }
 }
 
 /// `branch` is already quoted.

@@ -1,7 +1,7 @@
 //! Suggested commands, and the hints that contain them.
 //!
-//! They have no connection flags, which only the command layer knows. `Display` and JSON omit them, and
-//! `render::connection_flags` supplies them when text is written for a person.
+//! They have no connection flags, which only the command layer knows. They therefore do not implement `Display`:
+//! `render::connection_flags` formats them for a person. Only data, such as JSON and records, omits the flags.
 
 pub mod keeping;
 pub(crate) mod template_change;
@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::verb::Verb;
 use crate::core::model::managed_by::{Deployer, ManagedBy};
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, spans_namespaces};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Program {
@@ -98,6 +98,11 @@ impl Suggestion {
         Self { namespace: Some(namespace.to_owned()), ..self }
     }
 
+    #[must_use]
+    pub(crate) fn in_all_namespaces(self) -> Self {
+        Self { namespace: None, flags: format!(" -A{}", self.flags), ..self }
+    }
+
     /// Names a workload and its namespace.
     #[must_use]
     pub fn on(self, workload: &WorkloadRef) -> Self {
@@ -170,6 +175,11 @@ impl Suggestion {
         self.managed_by == Some(ManagedBy::Helm) && matches!(self.verb, Verb::Adopt | Verb::Commit)
     }
 
+    /// Whether the branch selects its workloads.
+    pub(crate) fn reads_branch(&self) -> bool {
+        self.flags.contains(FROM_GIT) && !self.has_operands()
+    }
+
     pub(crate) const fn deploys(&self) -> bool {
         self.deploys_with.is_some()
     }
@@ -211,6 +221,11 @@ impl Suggestion {
         can_merge
     }
 
+    /// For JSON, and for the messages of records and events. Those get their flags where they are printed.
+    pub fn to_data(&self) -> String {
+        self.format(&|_| String::new())
+    }
+
     /// The command line. `connection` gives a program's connection flags, each with a leading space.
     pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
         let (verb, flags) = (&self.verb, connection(self.program));
@@ -240,6 +255,16 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
     // The default format of `export` would replace the whole container list of a custom resource.
     let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
     Suggestion::kapr(verb).on(workload).with_flags(if needs_json_patch { " --format json6902" } else { flags })
+}
+
+/// The one command that continues the runs of these workloads. Names reach only one namespace.
+pub(crate) fn resume_all(workloads: &[WorkloadRef]) -> Option<Suggestion> {
+    let resume = (!workloads.is_empty()).then(|| Suggestion::kapr("resume"))?;
+    Some(if spans_namespaces(workloads) {
+        resume.with_flags(" --all -A")
+    } else {
+        workloads.iter().fold(resume, Suggestion::on)
+    })
 }
 
 /// Gives the upgrade to the `adopt` among a workload's commands, or else to the `commit`.
@@ -325,6 +350,23 @@ impl Hint {
         self
     }
 
+    /// Gives `-A` to each command that reads the branch.
+    pub(crate) fn for_whole_branch(mut self) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(command @ Suggestion { program: Program::Kapr, namespace: Some(_), .. }) = part
+                && command.reads_branch()
+            {
+                *command = command.clone().in_all_namespaces();
+            }
+        }
+        self
+    }
+
+    /// For JSON, and for the messages of records and events. Those get their flags where they are printed.
+    pub fn to_data(&self) -> String {
+        self.format(&|_| String::new())
+    }
+
     /// See [`Suggestion::format`].
     pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
         let format = |part: &Part| match part {
@@ -359,6 +401,18 @@ impl From<Suggestion> for Hint {
     }
 }
 
+impl Serialize for Suggestion {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.to_data())
+    }
+}
+
+impl Serialize for Hint {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.to_data())
+    }
+}
+
 impl fmt::Display for Suggestion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.format(&|_| String::new()))
@@ -368,17 +422,5 @@ impl fmt::Display for Suggestion {
 impl fmt::Display for Hint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.format(&|_| String::new()))
-    }
-}
-
-impl Serialize for Suggestion {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl Serialize for Hint {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
     }
 }

@@ -447,6 +447,17 @@ impl WorkloadOutcome {
     }
 }
 
+/// How a suggested command selects the same workloads.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(crate) struct Reselection {
+    /// The flags that select them by their files.
+    pub files: Option<String>,
+    /// The flags that select them by their labels.
+    pub labels: Option<String>,
+    /// The command that continues with the unfinished ones.
+    pub command_line: Option<String>,
+}
+
 /// The fleet result: the last line of `-o json`, and the summary table.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -458,9 +469,8 @@ pub(crate) struct FleetTotals {
     /// Only for a plan: how long the run would take at least.
     #[serde(skip)]
     pub planned_duration: Option<Duration>,
-    /// The flags that select the same workloads by their files.
     #[serde(skip)]
-    pub files: Option<String>,
+    pub again: Reselection,
     /// Summed over the workloads that have the new values.
     #[serde(rename = "asks")]
     pub requests_delta: RequestsDelta,

@@ -10,7 +10,7 @@ pub(crate) mod promotion;
 mod waves;
 
 pub use event::RequestsDelta;
-pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, WorkloadOutcome};
+pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, Reselection, WorkloadOutcome};
 pub use waves::Waves;
 
 use std::cmp::Reverse;
@@ -104,6 +104,25 @@ impl fmt::Display for MaxFailed {
     }
 }
 
+/// When a fleet stops starting workloads, and what it exits with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum StopRule {
+    /// Once the failure budget is exceeded. A tolerated failure makes the fleet partly done.
+    Budget,
+    /// At the first workload that does not succeed, whose exit code is that of the command. A paused workload stops the
+    /// others only if the user has declined to approve it, so that one `resume` approves a step of each.
+    FirstFailure { prompts_for_approval: bool },
+}
+
+impl StopRule {
+    const fn stops_after(self, outcome: &Outcome) -> bool {
+        let Self::FirstFailure { prompts_for_approval } = self else { return false };
+        let keeps_values = outcome.is_success()
+            || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy | Outcome::Outgrown);
+        !keeps_values && (prompts_for_approval || !outcome.awaits_approval())
+    }
+}
+
 /// The scheduling state of a workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum MemberState {
@@ -149,14 +168,15 @@ pub struct FleetScheduler {
     max_failed: usize,
     /// Whether a workload that is held for lack of load counts as a failure.
     counts_idle: bool,
-    /// The exit code set by a signal.
+    rule: StopRule,
+    /// The exit code set by a signal or by the rule.
     stopped: Option<Exit>,
 }
 
 impl FleetScheduler {
     pub fn new(slots: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
         let members = slots.into_iter().map(|slot| (slot, MemberState::Pending)).collect();
-        Self { members, parallel, passed: None, max_failed, counts_idle: true, stopped: None }
+        Self { members, parallel, passed: None, max_failed, counts_idle: true, rule: StopRule::Budget, stopped: None }
     }
 
     /// Lets the concurrency grow, if `parallel` does.
@@ -168,6 +188,11 @@ impl FleetScheduler {
     #[must_use]
     pub(crate) fn counting_idle(self, counts_idle: bool) -> Self {
         Self { counts_idle, ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn stopping_by(self, rule: StopRule) -> Self {
+        Self { rule, ..self }
     }
 
     /// How many workloads may run in the cluster. A raise passes without an analysis, so it is no evidence for cuts.
@@ -231,6 +256,9 @@ impl FleetScheduler {
         if let (Some(passed), Outcome::Done(Goal::Validated | Goal::Persisted)) = (&mut self.passed, &outcome) {
             passed.entry(slot.cluster).or_default().count(*slot);
         }
+        if *state == MemberState::Running && self.rule.stops_after(&outcome) {
+            self.stopped.get_or_insert(outcome.exit());
+        }
         *state = MemberState::Finished(outcome);
     }
 
@@ -242,7 +270,7 @@ impl FleetScheduler {
     /// Whether the failure budget is exceeded.
     pub(crate) fn is_budget_exceeded(&self) -> bool {
         let counts = |outcome: &&Outcome| outcome.counts_as_failure() && (self.counts_idle || !outcome.lacks_load());
-        self.outcomes().flatten().filter(counts).count() > self.max_failed
+        self.rule == StopRule::Budget && self.outcomes().flatten().filter(counts).count() > self.max_failed
     }
 
     /// The exit code once no workload is running.
@@ -255,7 +283,11 @@ impl FleetScheduler {
                 | Outcome::Unfinished(StopReason::TimedOut | StopReason::AwaitingApproval { .. })
                 | Outcome::StoppedWhilePersisting(StopReason::TimedOut)),
             ) => outcome.exit(),
-            Some(_) | None => Exit::PartiallyDone,
+            Some(_) | None if self.rule == StopRule::Budget => Exit::PartiallyDone,
+            // It was left out before the prompt.
+            Some(Outcome::Refused) => Exit::PartiallyDone,
+            Some(outcome) => outcome.exit(),
+            None => Exit::Done,
         });
         let budget = self.is_budget_exceeded().then_some(Exit::RolledBack);
         exits.chain(budget).chain(self.stopped).max().unwrap_or(Exit::Done)

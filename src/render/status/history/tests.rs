@@ -57,7 +57,7 @@ fn the_runs_of_a_namespace_name_their_workload() {
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held_lease(), now);
     let runs = entries.into_iter().rev().map(|entry| (record_fixtures::reference(), entry)).collect::<Vec<_>>();
-    let text = table_of_all(&runs, false, 80, now);
+    let text = table_of_all(&runs, false, false, 80, now);
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!("history_all_80", text);
 }

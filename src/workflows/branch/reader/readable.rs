@@ -8,6 +8,7 @@ use crate::error::CommandResult;
 use crate::repository::committed::SourceQuery;
 use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
+use crate::workflows::branch::deployed::Deployed;
 use crate::workflows::live_source::workloads_in;
 
 impl BranchReader {
@@ -25,6 +26,17 @@ impl BranchReader {
 
         self.with(&self.head, move |head| queries.iter().find_map(|query| head.check_readable(query, &edits).err()))
             .await
+    }
+
+    /// Whether the workload is unreadable only because its deployed branch is unknown, and the branch changes none of its
+    /// files.
+    pub(crate) async fn only_syncs_elsewhere(&self, workload: &WorkloadRef, default: &Deployed) -> CommandResult<bool> {
+        let Ok(query) = self.query(workload).await? else { return Ok(false) };
+        if self.deployed(&query).await?.is_ok() || !default.submodules.is_empty() {
+            return Ok(false);
+        }
+        let at_base = self.footprint(&default.base, &query).await?;
+        Ok(!self.footprint(&self.head, &query).await?.differs_from(&at_base, &default.changed))
     }
 
     async fn neighbors(&self, namespace: &str) -> CommandResult<Vec<Arc<SourceQuery>>> {

@@ -1,0 +1,116 @@
+//! Which workloads a branch is read for. With `-A`, the branch decides which namespaces matter.
+
+use std::collections::BTreeSet;
+use std::sync::PoisonError;
+
+use super::{BranchReader, Survey};
+use crate::cli::args::selection::SelectionArgs;
+use crate::cli::session::{Session, read_concurrently};
+use crate::cluster::resources::workloads;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::error::{CommandError, CommandResult};
+use crate::repository::git::Git;
+use crate::workflows::selection::{self, Listed, Unread, scope_name};
+
+/// The namespaces that the changed manifests name.
+pub(super) struct NamedNamespaces {
+    pub names: BTreeSet<String>,
+    /// No change is left to a chart, an owner or a deploy command to place.
+    is_complete: bool,
+}
+
+impl BranchReader {
+    pub(super) async fn named_namespaces(&self) -> CommandResult<NamedNamespaces> {
+        let Some(deployed) = self.default_deployed().await? else {
+            return Ok(NamedNamespaces { names: BTreeSet::new(), is_complete: false });
+        };
+        let changed = self.changed_objects(&deployed).await?;
+
+        let has_objects = |file: &String| changed.keys().any(|object| object.source == *file);
+        let is_complete =
+            changed.keys().all(|object| object.namespace.is_some()) && deployed.with_resources.iter().all(has_objects);
+        Ok(NamedNamespaces { names: changed.into_keys().filter_map(|object| object.namespace).collect(), is_complete })
+    }
+
+    /// Drops the unreadable namespaces that the branch is known to leave alone.
+    pub(super) async fn retain_involved(&self, unread: &mut Unread) -> CommandResult<()> {
+        if unread.is_empty() {
+            return Ok(());
+        }
+        let named = self.named_namespaces().await?;
+        if named.is_complete {
+            unread.namespaces.retain(|name, _| named.names.contains(name));
+            unread.has_unknown_namespaces = false;
+        }
+        Ok(())
+    }
+}
+
+impl Survey {
+    /// Reads the branch once for all selected workloads, and names what could not be read.
+    pub(super) async fn read_selection(
+        &mut self,
+        args: &SelectionArgs,
+        session: &Session,
+        git: &Git,
+        reader: &BranchReader,
+    ) -> CommandResult<()> {
+        let candidates = async || Ok(reader.named_namespaces().await?.names);
+        let Listed { items, mut unread } = selection::workloads_with_candidates(args, session, candidates).await?;
+        if !args.names().is_empty() {
+            read_concurrently(items.iter().map(|workload| session.workload(workload))).await?;
+        }
+        reader.retain_involved(&mut unread).await?;
+
+        self.all_namespaces = args.all_namespaces;
+        if args.names().is_empty() && args.selector.is_none() {
+            self.whole_namespaces = whole_namespaces(args, session, &items).await;
+        }
+        *self.unread.get_mut().unwrap_or_else(PoisonError::into_inner) = unread;
+        Box::pin(self.read_all(session, reader, items)).await?;
+
+        self.is_partial = self.unread.get_mut().unwrap_or_else(PoisonError::into_inner).report(session);
+        if self.deployed.is_empty() && self.unreadable.is_empty() {
+            let scope = scope_name(args, session).replace('"', "");
+            let message = format!("{} has no source of these workloads in {scope}", git.root.display());
+            return Err(CommandError::refused(message).hint("check -n and --repo, or pass the values with -f FILE"));
+        }
+        Ok(())
+    }
+
+    /// Another team's workload may sync a revision that this clone lacks. That must not block a branch which changes
+    /// nothing in its namespace.
+    pub(super) async fn drop_uninvolved(&mut self, reader: &BranchReader) -> CommandResult<()> {
+        let Some(deployed) = reader.default_deployed().await? else { return Ok(()) };
+        let involved = self.touched.iter().map(|touched| touched.workload.namespace.clone()).collect::<BTreeSet<_>>();
+
+        for (workload, problem) in std::mem::take(&mut self.unreadable) {
+            if involved.contains(&workload.namespace) || !reader.only_syncs_elsewhere(&workload, &deployed).await? {
+                self.unreadable.push((workload, problem));
+            }
+        }
+        Ok(())
+    }
+
+    /// Those whose records can matter: the selected one, or with `-A`, those that the repository has a source for.
+    pub(super) fn namespaces_with_sources<'a>(&'a self, session: &'a Session) -> BTreeSet<&'a str> {
+        if !self.all_namespaces {
+            return BTreeSet::from([session.connection.namespace.as_str()]);
+        }
+        let touched = self.touched.iter().map(|touched| &touched.workload);
+        let unreadable = self.unreadable.iter().map(|(workload, _)| workload);
+        let all = touched.chain(unreadable).chain(&self.untouched).chain(&self.removed);
+        all.map(|workload| workload.namespace.as_str()).collect()
+    }
+}
+
+/// The namespaces whose objects of other kinds are selected too.
+async fn whole_namespaces(args: &SelectionArgs, session: &Session, listed: &[WorkloadRef]) -> BTreeSet<String> {
+    if !args.all_namespaces {
+        return BTreeSet::from([session.connection.namespace.clone()]);
+    }
+    // A CronJob that is not listed remains among the objects that are not checked.
+    let cron_jobs =
+        workloads::list(&session.connection.read, WorkloadKind::CronJob, None, "").await.unwrap_or_default();
+    listed.iter().chain(&cron_jobs).map(|workload| workload.namespace.clone()).collect()
+}

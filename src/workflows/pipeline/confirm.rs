@@ -1,0 +1,92 @@
+//! Takes one target through its stages with its own prompt and live view.
+
+use super::control::ControlRequest;
+use super::execute::{BackgroundTask, execute_with_view};
+use super::takeover::confirm_takeover;
+use super::{Operation, Preflight, Target};
+use crate::cli::args::control::ControlArgs;
+use crate::cli::environment::is_env_set;
+use crate::cli::ui::confirm::can_prompt;
+use crate::cli::ui::streams::write_stderr;
+use crate::cli::ui::{progress, signals};
+use crate::core::model::suggestion::{command, hint};
+use crate::core::preflight::consent::ConsentDecision;
+use crate::core::record::evidence::scope::PlannedChecks;
+use crate::core::rollout::control::ControlAction;
+use crate::core::rollout::fleet::WorkloadOutcome;
+use crate::core::rollout::outcome::Outcome;
+use crate::error::CommandResult;
+use crate::render::term::mode::OutputFlag;
+
+impl Target<'_> {
+    /// On a terminal, also prompts for each manual approval. `confirmed` has the checks of a plan that the user has
+    /// already agreed to.
+    pub(crate) async fn execute_with_approvals(
+        &self,
+        background: Option<BackgroundTask<'_>>,
+        confirmed: Option<&PlannedChecks>,
+    ) -> CommandResult<WorkloadOutcome> {
+        let Some(mut ended) = Box::pin(self.preflight_and_confirm(background, confirmed)).await? else {
+            return Ok(WorkloadOutcome::new(Outcome::NothingToDo, "not confirmed"));
+        };
+
+        let prometheus = match &self.operation {
+            Operation::Rollout(args, _) => Some(&args.recommendation.policy.analysis.prometheus),
+            Operation::Control(request, _) => request.prometheus,
+        };
+        let args = ControlArgs { timeout: self.timeout(), ..ControlArgs::default() };
+        let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
+        let resume = Target::new(self.session, Operation::Control(request, self.workload().clone().into()));
+        while ended.outcome.awaits_approval() && self.prompts_for_approval() {
+            write_stderr("\n");
+            let Some(next) = Box::pin(resume.preflight_and_confirm(None, None)).await? else { break };
+            ended = next;
+        }
+        Ok(ended)
+    }
+
+    /// No prompt with JSON output, which must end with its result, or in CI, where a terminal may be unattended.
+    pub(crate) fn prompts_for_approval(&self) -> bool {
+        can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI")
+    }
+
+    /// Executes the target if both stages allow it. Returns `None` if the user declined.
+    async fn preflight_and_confirm(
+        &self,
+        background: Option<BackgroundTask<'_>>,
+        confirmed: Option<&PlannedChecks>,
+    ) -> CommandResult<Option<WorkloadOutcome>> {
+        let (session, consent) = (self.session, self.consent());
+        let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
+        let warn = |warnings: &[String]| session.warn(warnings);
+        let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
+        let stopped = |reason| self.stopped_in_preflight(reason);
+        let name = self.workload();
+        let prepared = match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
+            Preflight::Ready(prepared) => prepared.into_planned(confirmed.unwrap_or(&PlannedChecks::default()))?,
+            Preflight::NothingToDo(reason) => return Err(reason),
+            Preflight::Unhealthy(problem) => {
+                session.print_notice(&format!("{name} unchanged, but {problem}"))?;
+                session.suggest(hint!["to inspect: ", command("status", self.workload())]);
+                return Ok(Some(WorkloadOutcome::new(Outcome::Unhealthy, problem.to_string())));
+            }
+            Preflight::LeftOut(reason) => {
+                session.print_notice(&format!("{name} is left out: {reason}"))?;
+                return Ok(Some(WorkloadOutcome::new(Outcome::NothingToDo, reason)));
+            }
+            Preflight::Unchanged => {
+                session.print_notice(&format!("{name} unchanged: every eligible pod has these values"))?;
+                return Ok(Some(WorkloadOutcome::new(Outcome::Unchanged, "")));
+            }
+        };
+
+        if consent.yes || confirmed.is_some() {
+            session.warn(&prepared.warnings);
+        }
+        let prompt = prepared.prompt.clone().warnings(prepared.warnings.clone());
+        match confirm_takeover(session, &prepared.request.workload, prompt, consent, confirmed.is_some()).await? {
+            ConsentDecision::No => Ok(None),
+            consent => Ok(Some(WorkloadOutcome::of(&execute_with_view(self, prepared, &consent, background).await?))),
+        }
+    }
+}
