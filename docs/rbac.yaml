@@ -1,6 +1,7 @@
 # The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.
 # Bind kapr-rollout in each namespace where pods are resized:
 #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE
+# For -A, bind it and the other roles with a ClusterRoleBinding instead; `kubectl kapr check -A` checks that.
 # kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, and lets runs detect pending persistence
 # policies.
 # Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is
@@ -80,6 +81,9 @@ rules:
 - apiGroups: [""]
   resources: ["nodes"]
   verbs: ["get", "list", "watch"]
+- apiGroups: [""]
+  resources: ["namespaces"]
+  verbs: ["list"]
 - apiGroups: [""]
   resources: ["events", "pods"]
   verbs: ["list", "watch"]

@@ -151,6 +151,7 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("cronjobs.batch", &["get", "list"], "recommend and commit values for CronJobs"),
     optional("replicasets.apps", &["watch"], "share one watch across a fleet"),
     optional("configmaps", &["watch"], "share one watch across a fleet"),
+    optional("namespaces", LIST, "name the namespaces that -A may not read").cluster_wide(),
     optional("nodes", &["get"], "check that the target fits the pod's node").cluster_wide(),
     optional("pods", LIST, "compute free node capacity and predict preemptions").cluster_wide(),
     optional("events", LIST, "detect pods preempted by a resize").cluster_wide(),
@@ -332,6 +333,7 @@ pub(crate) fn reference_yaml() -> String {
         "# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.\n\
          # Bind kapr-rollout in each namespace where pods are resized:\n\
          #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE\n\
+         # For -A, bind it and the other roles with a ClusterRoleBinding instead; `kubectl kapr check -A` checks that.\n\
          # kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, and lets runs detect pending persistence\n\
          # policies.\n\
          # Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is\n\

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::metrics::metrics_group;
-use self::permissions::{AccessReviews, feature_name, namespace_check};
+use self::permissions::{AccessReviews, Scope, feature_name, namespace_check};
 use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::environment;
@@ -45,6 +45,9 @@ pub struct CheckArgs {
     /// Print only the RBAC manifests that grant the permissions a feature is missing
     #[arg(long, value_name = "FEATURE", value_parser = grant_parser(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
     pub grant: Option<RbacFeature>,
+    /// Check the permissions in all namespaces, as -A of other commands needs them
+    #[arg(short = 'A', long)]
+    pub all_namespaces: bool,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
 }
@@ -151,12 +154,13 @@ pub(crate) async fn run(
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), hooks, ..Invocation::default() };
     let open = Connection::open(kube.connect_options(), environment::for_connections(), invocation);
     let connection = progress::during(mode, "connecting", None, open).await?;
+    let scope = if args.all_namespaces { Scope::Cluster } else { Scope::Namespace(&connection.namespace) };
     if let Some(feature) = args.grant {
-        return print_grant(&connection, feature, mode, &kube.connection_flags(), out).await;
+        return print_grant(&connection, scope, feature, mode, &kube.connection_flags(), out).await;
     }
     let metrics =
         progress::during(mode, "checking Prometheus", None, metrics_group(&connection, &args.prometheus)).await;
-    let report = progress::during(mode, "checking the cluster", None, build_report(&connection, metrics)).await;
+    let report = progress::during(mode, "checking the cluster", None, build_report(&connection, scope, metrics)).await;
     if output.output == OutputFormat::Json {
         let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
         writeln!(out, "{}", sanitize_json(&text))?;
@@ -170,67 +174,71 @@ pub(crate) async fn run(
 
 async fn print_grant(
     connection: &Connection,
+    scope: Scope<'_>,
     feature: RbacFeature,
     mode: Mode,
     flags: &ConnectionFlags,
     out: &mut dyn Write,
 ) -> CommandResult {
     let (manifests, exit) =
-        progress::during(mode, "checking permissions", None, review_feature(connection, feature)).await?;
+        progress::during(mode, "checking permissions", None, review_feature(connection, scope, feature)).await?;
     if let Some(manifests) = manifests {
         out.write_all(manifests.as_bytes())?;
     } else {
-        let (name, namespace) = (feature_name(feature), sanitize(&connection.namespace));
-        write_stderr(&format!("No permissions are missing for {name} in namespace {namespace}.\n"));
+        let name = feature_name(feature);
+        write_stderr(&format!("No permissions are missing for {name} in {}.\n", sanitize(&scope.to_string())));
         if exit != Exit::Done {
-            write_stderr(&format!("Another check failed; {}.\n", flags.show(details_hint(connection))));
+            write_stderr(&format!("Another check failed; {}.\n", flags.show(details_hint(scope))));
         }
     }
     Ok(exit)
 }
 
-fn details_hint(connection: &Connection) -> Hint {
-    hint!["run `", Suggestion::kapr("check").in_namespace(&connection.namespace), "` for details"]
+fn details_hint(scope: Scope<'_>) -> Hint {
+    hint!["run `", scope.check_command(), "` for details"]
 }
 
 /// The RBAC manifests for the permissions that `feature` is missing, and the exit code of a full `check`. The metrics
 /// and machine checks are skipped: they only warn, so they cannot change the exit code.
-async fn review_feature(connection: &Connection, feature: RbacFeature) -> CommandResult<(Option<String>, Exit)> {
+async fn review_feature(
+    connection: &Connection,
+    scope: Scope<'_>,
+    feature: RbacFeature,
+) -> CommandResult<(Option<String>, Exit)> {
     let unknown = |reason: &str| {
-        CommandError::refused(format!("cannot determine the missing permissions: {reason}"))
-            .hint(details_hint(connection))
+        CommandError::refused(format!("cannot determine the missing permissions: {reason}")).hint(details_hint(scope))
     };
-    let (server, version) = server_group(connection).await;
+    let (server, version) = server_group(connection, scope).await;
     let Some(version) = version else { return Err(unknown("the API server is not reachable")) };
-    let reviews = AccessReviews::run(connection, supports_policies(version.minor)).await;
+    let reviews = AccessReviews::run(connection, scope, supports_policies(version.minor)).await;
     let missing = reviews.missing(feature).map_err(|reason| unknown(&reason))?;
-    let manifests = grant_manifests(connection, missing).await;
-    Ok((manifests, exit_for(Report::new(vec![server, reviews.group(&connection.namespace)], None).success)))
+    let manifests = grant_manifests(connection, scope, missing).await;
+    Ok((manifests, exit_for(Report::new(vec![server, reviews.group(scope)], None).success)))
 }
 
 /// Checks the cluster, the permissions and this machine. Includes `metrics` only if the API server is reachable.
-async fn build_report(connection: &Connection, metrics: Group) -> Report {
-    let (server, version) = server_group(connection).await;
+async fn build_report(connection: &Connection, scope: Scope<'_>, metrics: Group) -> Report {
+    let (server, version) = server_group(connection, scope).await;
     let Some(version) = version else { return Report::new(vec![server, machine_group(connection)], None) };
-    let reviews = AccessReviews::run(connection, supports_policies(version.minor)).await;
-    let groups = vec![server, reviews.group(&connection.namespace), metrics, machine_group(connection)];
+    let reviews = AccessReviews::run(connection, scope, supports_policies(version.minor)).await;
+    let groups = vec![server, reviews.group(scope), metrics, machine_group(connection)];
     // A failed review is already a warning in the permissions group.
     let missing = reviews.missing(RbacFeature::Rollout).unwrap_or_default();
-    Report::new(groups, grant_manifests(connection, missing).await)
+    Report::new(groups, grant_manifests(connection, scope, missing).await)
 }
 
 /// The RBAC manifests that grant the missing permissions to the current user. `None` if none are missing.
-async fn grant_manifests(connection: &Connection, missing: &[Permission]) -> Option<String> {
+async fn grant_manifests(connection: &Connection, scope: Scope<'_>, missing: &[Permission]) -> Option<String> {
     if missing.is_empty() {
         return None;
     }
     // If the user name is unknown, the manifests get a placeholder.
     let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
-    Some(grant_yaml(missing, &connection.namespace, &user))
+    Some(grant_yaml(missing, scope.namespace(), &user))
 }
 
 /// Checks the API server. Also returns its version if it is reachable.
-async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>) {
+async fn server_group(connection: &Connection, scope: Scope<'_>) -> (Group, Option<ServerVersion>) {
     let group = |checks| Group { name: "cluster", checks };
     let version = match server_version(&connection.read).await {
         Ok(version) => version,
@@ -249,7 +257,9 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
     } else {
         Check::fail("server-version", text, "resizing running pods needs Kubernetes 1.33 or newer")
     });
-    checks.extend(namespace_check(connection).await);
+    if let Scope::Namespace(_) = scope {
+        checks.extend(namespace_check(connection).await);
+    }
     checks.push(resize_check(serves_resize(&connection.read).await));
     if !supports_policies(version.minor) {
         let text = "persisting with admission policies needs Kubernetes 1.36 or newer";

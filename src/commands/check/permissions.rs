@@ -9,6 +9,36 @@ use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::preflight::error::PreflightError;
 use crate::render::preflight;
 
+/// Where the permissions are checked.
+#[derive(Clone, Copy)]
+pub(super) enum Scope<'a> {
+    Namespace(&'a str),
+    Cluster,
+}
+
+impl<'a> Scope<'a> {
+    /// As in an access review, the empty name stands for all.
+    pub(super) const fn namespace(self) -> &'a str {
+        if let Self::Namespace(name) = self { name } else { "" }
+    }
+
+    pub(super) fn check_command(self) -> Suggestion {
+        match self {
+            Self::Namespace(name) => Suggestion::kapr("check").in_namespace(name),
+            Self::Cluster => Suggestion::kapr("check").in_all_namespaces(),
+        }
+    }
+}
+
+impl std::fmt::Display for Scope<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Namespace(name) => write!(f, "namespace {name}"),
+            Self::Cluster => f.write_str("all namespaces"),
+        }
+    }
+}
+
 /// Checks that the namespace exists. With cluster-wide permissions, the permission checks pass even if it does not.
 ///
 /// Skipped if the user cannot read namespaces: such a user's permissions come from a Role in the namespace, which then
@@ -31,7 +61,7 @@ pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
 pub(super) struct AccessReviews(Vec<(RbacFeature, Result<Vec<Permission>, OperationError>)>);
 
 impl AccessReviews {
-    pub(super) async fn run(connection: &Connection, supports_persistence: bool) -> Self {
+    pub(super) async fn run(connection: &Connection, scope: Scope<'_>, supports_persistence: bool) -> Self {
         let mut features = vec![
             RbacFeature::Rollout,
             RbacFeature::Adopt,
@@ -52,7 +82,7 @@ impl AccessReviews {
             if permissions.is_empty() {
                 continue;
             }
-            let missing = missing_permissions(&connection.read, &connection.namespace, &permissions).await;
+            let missing = missing_permissions(&connection.read, scope.namespace(), &permissions).await;
             reviews.push((feature, missing));
         }
         Self(reviews)
@@ -68,9 +98,9 @@ impl AccessReviews {
     }
 
     /// The permissions section of the report.
-    pub(super) fn group(&self, namespace: &str) -> Group {
+    pub(super) fn group(&self, scope: Scope<'_>) -> Group {
         let checks = self.0.iter().flat_map(|(feature, missing)| match missing {
-            Ok(missing) => feature_checks(*feature, missing, namespace),
+            Ok(missing) => feature_checks(*feature, missing, scope),
             Err(error) => {
                 let hint = "any missing permission is reported by the first request that needs it";
                 vec![Check::warn(format!("rights-{}", feature_name(*feature)), error.to_string(), hint)]
@@ -112,17 +142,17 @@ pub(super) fn feature_name(feature: RbacFeature) -> &'static str {
 }
 
 /// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
-fn feature_checks(feature: RbacFeature, missing: &[Permission], namespace: &str) -> Vec<Check> {
+fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>) -> Vec<Check> {
     let name = feature_name(feature);
     let id = format!("rights-{name}");
     let missing_required: Vec<Permission> = missing.iter().copied().filter(|permission| permission.required).collect();
     if feature == RbacFeature::Rollout {
-        let text = format!("you have every permission that a rollout in namespace {namespace} needs");
+        let text = format!("you have every permission that a rollout in {scope} needs");
         let mut checks: Vec<Check> = missing_required.is_empty().then(|| Check::pass(id, text)).into_iter().collect();
         checks.extend(by_resource(missing).into_iter().map(|(text, first)| missing_permission_check(&text, first)));
         return checks;
     }
-    let grant = Suggestion::kapr("check").in_namespace(namespace).with_flags(&format!(" --grant={name}"));
+    let grant = scope.check_command().with_flags(&format!(" --grant={name}"));
     let hint = hint!["`", grant, "` prints the RBAC manifests"];
     let describe = |permissions: &[Permission]| {
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
@@ -136,7 +166,7 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], namespace: &str)
             Check::warn(id, limitation, hint)
         }];
     }
-    let action = format!("{name} in namespace {namespace}");
+    let action = format!("{name} in {scope}");
     let check = if !missing_required.is_empty() {
         Check::warn(id, format!("you may not {action}: no permission to {}", describe(&missing_required)), hint)
     } else if let (RbacFeature::Surge, [only]) = (feature, missing) {
@@ -193,7 +223,7 @@ mod tests {
     fn a_missing_required_permission_fails_and_an_optional_one_warns() {
         let missing =
             permissions_named(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
-        let checks = feature_checks(RbacFeature::Rollout, &missing, "shop");
+        let checks = feature_checks(RbacFeature::Rollout, &missing, Scope::Namespace("shop"));
         let statuses: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
             statuses,
@@ -213,7 +243,7 @@ mod tests {
         for (feature, permission) in
             [(RbacFeature::Evict, "create pods/eviction"), (RbacFeature::Persist, "patch deployments.apps")]
         {
-            let checks = feature_checks(feature, &permissions_named(feature, &[permission]), "shop");
+            let checks = feature_checks(feature, &permissions_named(feature, &[permission]), Scope::Namespace("shop"));
             assert_eq!(checks.len(), 1);
             assert_eq!(checks[0].status, Status::Warn);
             assert!(checks[0].text.contains(permission), "{}", checks[0].text);
@@ -226,12 +256,12 @@ mod tests {
             RbacFeature::Evict,
             &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"],
         );
-        let checks = feature_checks(RbacFeature::Evict, &missing, "shop");
+        let checks = feature_checks(RbacFeature::Evict, &missing, Scope::Namespace("shop"));
         assert_eq!(
             checks[0].text,
             "you may evict in namespace shop, but with limitations: \
              no permission to get evictions.lifecycle.k8s.io; patch evictions.lifecycle.k8s.io/status"
         );
-        assert!(checks[0].hint.as_ref().unwrap().to_string().contains("kubectl kapr check -n shop --grant=evict"));
+        assert!(checks[0].hint.as_ref().unwrap().to_data().contains("kubectl kapr check -n shop --grant=evict"));
     }
 }
