@@ -179,8 +179,9 @@ fn obstacle_message(obstacle: &Obstacle, workload: &WorkloadRef) -> String {
             let changed = changed.iter().map(|slot| format!("{} of {}", slot.key, slot.container)).collect::<Vec<_>>();
             format!(
                 "the last change of {workload} was made outside kapr: {}. To undo it, put the old amount back where it \
-                 was changed, in git or on the pods. To lower what {increase_by} had raised before: {lower}",
-                changed.join(", ")
+                 was changed, in git or on the pods. To lower what {increase_by} had raised before: {}",
+                changed.join(", "),
+                lower.to_data()
             )
         }
     }
@@ -220,7 +221,10 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
             (format!("{workload} is already rolled back, but its undo is not finished"), Vec::new())
         }
         ControlError::Overtaken { undo } => (
-            format!("a release has changed {workload} since its last run, and a cut stays; to undo that: {undo}"),
+            format!(
+                "a release has changed {workload} since its last run, and a cut stays; to undo that: {}",
+                undo.to_data()
+            ),
             Vec::new(),
         ),
         ControlError::Blocked(obstacle) => (obstacle_message(obstacle, workload), Vec::new()),

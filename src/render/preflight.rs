@@ -443,7 +443,7 @@ mod tests {
             revision: run_started().revision,
             denial,
         });
-        assert!(hints.last().unwrap().to_string().starts_with(expected), "{hints:?}");
+        assert!(hints.last().unwrap().to_data().starts_with(expected), "{hints:?}");
     }
 
     #[rstest]
@@ -456,7 +456,7 @@ mod tests {
             workload: workload("").reference,
             reason,
         });
-        assert_eq!(hints(&error)[0].to_string().contains("=replace"), suggests);
+        assert_eq!(hints(&error)[0].to_data().contains("=replace"), suggests);
     }
 
     #[test]
@@ -469,6 +469,6 @@ mod tests {
         assert_eq!(error.to_string(), "run 2 of deployment/api has not finished");
         let (status, resume) =
             ("kubectl kapr status deployment/api -n shop", "kubectl kapr resume deployment/api -n shop");
-        assert_eq!(hints(&error).iter().map(Hint::to_string).collect::<Vec<_>>(), [OMIT_ADOPT, status, resume]);
+        assert_eq!(hints(&error).iter().map(Hint::to_data).collect::<Vec<_>>(), [OMIT_ADOPT, status, resume]);
     }
 }

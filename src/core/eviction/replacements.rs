@@ -115,7 +115,7 @@ pub(crate) fn warnings(
     let consequence = match (record.active(), lease_holder.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {
-            let resume = command("resume", reference);
+            let resume = command("resume", reference).to_data();
             format!(
                 "replacement pods lose the values of run {}, which was interrupted; `{resume}` reapplies them.",
                 started.run
@@ -125,7 +125,7 @@ pub(crate) fn warnings(
             format!("replacement pods lose the values of run {}, to which admission has objected.", started.run)
         }
         (None, _) => {
-            let persist = command(persist_subcommand(reference, workload.managed_by), reference);
+            let persist = command(persist_subcommand(reference, workload.managed_by), reference).to_data();
             let advice = workload
                 .owner()
                 .map_or_else(|| format!("`{persist}` keeps them"), |owner| format!("Only {owner} keeps them"));

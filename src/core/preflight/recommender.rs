@@ -252,7 +252,7 @@ impl FitInputs<'_> {
         if recommended.is_empty() {
             return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });
         }
-        notices.push(format!("skipped from {}: values of {reference}: {reason}; {hint}", self.origin));
+        notices.push(format!("skipped from {}: values of {reference}: {reason}; {}", self.origin, hint.to_data()));
         Ok(())
     }
 
@@ -284,7 +284,7 @@ impl FitInputs<'_> {
             if recommended.is_empty() {
                 return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });
             }
-            notices.push(format!("skipped from {}: values of {reference}: {reason}; {hint}", self.origin));
+            notices.push(format!("skipped from {}: values of {reference}: {reason}; {}", self.origin, hint.to_data()));
         }
         Ok(())
     }
@@ -307,7 +307,10 @@ impl FitInputs<'_> {
             let message = format!("{by} scales {reference} on every value that {origin} recommends: {values}");
             return Err(FitError { message, hint: Some(hint) });
         }
-        notices.push(format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {hint}"));
+        notices.push(format!(
+            "skipped from {origin}: {values}, because {by} scales {reference} on it; {}",
+            hint.to_data()
+        ));
         Ok(())
     }
 }

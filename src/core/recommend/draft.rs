@@ -332,8 +332,7 @@ impl Candidate {
             _ if max.is_some_and(|max| max <= limit) => "first raise its kapr.dev/max".to_owned(),
             _ if !self.template.contains_key(name) => "change the settings of its injector".to_owned(),
             Some(workload) => {
-                command("plan", &workload.reference).to_string()
-                    + &format_set_flags(&[(name.to_owned(), raised)].into())
+                command("plan", &workload.reference).to_data() + &format_set_flags(&[(name.to_owned(), raised)].into())
             }
             None => self.set_with(name, &raised),
         };

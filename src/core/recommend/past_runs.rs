@@ -32,7 +32,7 @@ pub(super) enum HoldKind {
 pub(super) fn holds(timelines: &ValueTimelines, workload: &WorkloadRef, now: Timestamp) -> Vec<HeldValue> {
     let mut holds = Vec::new();
     for (slot, hold) in timelines.holds(now) {
-        let allow = command("allow", workload).operand(&hold.run.revision).to_string();
+        let allow = command("allow", workload).operand(&hold.run.revision).to_data();
         let kind = if hold.follows_cut() { HoldKind::FailedCut { allow } } else { HoldKind::Raise };
         holds.push(HeldValue { slot: slot.clone(), kind, reason: reason(hold.until(), &hold.event(slot.key)) });
     }

@@ -50,7 +50,7 @@ impl AdoptionExecutor<'_> {
             PolicyAction::KeepSuspended => Ok(()),
             PolicyAction::Remove => {
                 let removed = retry(|| persist::remove_policies(self.cluster, workload)).await;
-                let clear = command("persist clear", workload);
+                let clear = command("persist clear", workload).to_data();
                 removed
                     .map(drop)
                     .map_err(|error| format!("an unused admission policy remains: {error}; to remove it: {clear}"))
@@ -61,7 +61,7 @@ impl AdoptionExecutor<'_> {
                     Ok(Err(AdmissionRejection(why))) => why,
                     Err(error) => error.to_string(),
                 };
-                let status = command("persist status", workload);
+                let status = command("persist status", workload).to_data();
                 Err(format!(
                     "the admission policy of {workload} may no longer keep its values: {why}; to check: {status}"
                 ))

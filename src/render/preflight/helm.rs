@@ -44,7 +44,7 @@ mod tests {
             Deployer { tool: ManagedBy::Helm, kind: "release", name: Some("shop".to_owned()), namespace: None };
         let slot = Slot { container: "app".to_owned(), key: ResourceKey::LimitsMemory };
         let keys = [(slot, "resources.limits.memory".to_owned())].into();
-        hints(&workload("").reference, &release, &containers(values), &keys).iter().map(ToString::to_string).collect()
+        hints(&workload("").reference, &release, &containers(values), &keys).iter().map(Hint::to_data).collect()
     }
 
     #[test]

@@ -69,7 +69,7 @@ pub(super) fn markdown(view: &RecommendView) -> Section {
     let mut section = Section::table("To free more", &["Command"]);
     for holding in Holding::all(&view.workloads) {
         for command in commands(view, &holding) {
-            section.row(&[&code(&command.to_string())]);
+            section.row(&[&code(&view.flags.only_context().show(command))]);
         }
     }
     section

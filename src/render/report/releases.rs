@@ -2,6 +2,7 @@
 
 use super::section::verdict_text;
 use super::wording::{Format, count_with_verb};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::status::report::ReleaseReport;
 
 pub(super) struct ReleaseSection {
@@ -16,7 +17,7 @@ pub(super) fn sections(releases: &[ReleaseReport], format: Format) -> Vec<Releas
     let sections = troubled.into_iter().chain(others).map(|ReleaseReport { workload, follow_up }| ReleaseSection {
         name: format!("{} in {}", format.quote(&workload.to_string()), format.quote(&workload.namespace)),
         verdicts: follow_up.values.iter().map(|value| verdict_text(value, format)).collect(),
-        undo: follow_up.undo.as_ref().map(ToString::to_string),
+        undo: follow_up.undo.as_ref().map(Suggestion::to_data),
     });
     sections.collect()
 }

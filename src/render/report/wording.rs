@@ -354,7 +354,7 @@ pub(crate) fn undo_advice(run: &RunReport) -> Advice {
     if let Some(undo) = run.follow_up.as_ref().and_then(|follow_up| follow_up.undo.as_ref())
         && run.needs_attention()
     {
-        return Advice::new("To restore the values that need attention:", Some(&undo.to_string()));
+        return Advice::new("To restore the values that need attention:", Some(&undo.to_data()));
     }
     let text = match &run.undo {
         RollbackOption::Command(command) if run.history_entry.summary.started.policy.allow_one_way => {

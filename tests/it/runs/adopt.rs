@@ -235,7 +235,7 @@ async fn a_rollback_reports_a_template_that_it_cannot_restore() {
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
     assert_eq!(deployment(&harness)["spec"]["paused"], true, "paused by the user");
     let next = "kubectl set resources deployment/web -n shop -c app --requests=cpu=100m";
-    assert!(result.next.iter().any(|line| line.to_string() == next), "{:?}", result.next);
+    assert!(result.next.iter().any(|line| line.to_data() == next), "{:?}", result.next);
 }
 
 #[tokio::test(start_paused = true)]

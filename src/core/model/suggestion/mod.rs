@@ -412,15 +412,3 @@ impl Serialize for Hint {
         serializer.serialize_str(&self.to_data())
     }
 }
-
-impl fmt::Display for Suggestion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.format(&|_| String::new()))
-    }
-}
-
-impl fmt::Display for Hint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.format(&|_| String::new()))
-    }
-}

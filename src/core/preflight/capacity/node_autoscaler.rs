@@ -36,7 +36,9 @@ impl NodeAutoscaler {
         let advice = match (workload.owner(), workload.managed_by) {
             (Some(owner), _) => owner_advice(&owner),
             _ if !reference.kind.rolls_out_template() => "set them in the template to keep them".to_owned(),
-            (None, Some(tool)) => format!("`{}` writes them into {}", command("commit", reference), tool.source()),
+            (None, Some(tool)) => {
+                format!("`{}` writes them into {}", command("commit", reference).to_data(), tool.source())
+            }
             (None, None) => "--persist=adopt keeps them".to_owned(),
         };
         Some(format!(

@@ -109,7 +109,7 @@ fn a_recommendation_of_only_autoscaled_values_is_refused() {
         "HorizontalPodAutoscaler \"api\" scales deployment/api on every value that vpa.yaml recommends: app: requests.cpu 250m"
     );
     let hint = "to change it anyway: kubectl kapr plan deployment/api -n shop --set app=requests.cpu=250m";
-    assert_eq!(error.hint.unwrap().to_string(), hint);
+    assert_eq!(error.hint.unwrap().to_data(), hint);
 }
 
 #[test]

@@ -54,8 +54,8 @@ fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<String> {
         "{reference} is managed by {managed_by}: with --persist={} its template permanently drifts from {source}. \
              Instead, `{}` writes the validated values to {source}, and `{} -- COMMAND` deploys them without a restart",
         persist.name(),
-        command("commit", reference),
-        command("adopt", reference)
+        command("commit", reference).to_data(),
+        command("adopt", reference).to_data()
     ))
 }
 

@@ -385,6 +385,6 @@ mod tests {
         let observation = Observation::new(START, &pods, &observed);
         let inspection = inspect_run(workload, &run, &Record::default(), SERVER_MINOR, &observation, &BTreeMap::new());
         let next = inspection.result.unwrap().next;
-        assert!(next[0].to_string().ends_with(" -n shop --format json6902 --set app=requests.cpu=25m"), "{next:?}");
+        assert!(next[0].to_data().ends_with(" -n shop --format json6902 --set app=requests.cpu=25m"), "{next:?}");
     }
 }

@@ -154,7 +154,7 @@ fn a_second_cut_does_not_hide_the_regression_of_the_first() {
     let first_limit = Cut { slot: limit, old: Some(3000), new: 600, ..first.clone() };
     week.workload.cuts = vec![first, week.workload.cuts[0].clone(), first_limit];
     assert!(week.verdict().ends_with("against 2% before run 3"), "{}", week.verdict());
-    let undo = week.follow_up().undo.unwrap().to_string();
+    let undo = week.follow_up().undo.unwrap().to_data();
     assert!(undo.ends_with("rollout deployment/api -n shop --set app=requests.cpu=2,limits.cpu=3"), "{undo}");
 }
 
@@ -166,9 +166,9 @@ fn a_regression_names_its_run_figures_and_time() {
         week.verdict(),
         "Regressed: throttling reached 80% around 1970-01-09 12:00 UTC, against 1% before run 4"
     );
-    assert_eq!(week.follow_up().undo.unwrap().to_string(), "kubectl kapr rollback deployment/api -n shop");
+    assert_eq!(week.follow_up().undo.unwrap().to_data(), "kubectl kapr rollback deployment/api -n shop");
     week.workload.undo = Week::after_cut(ResourceKey::RequestsMemory, 0).workload.undo;
-    let undo = week.follow_up().undo.unwrap().to_string();
+    let undo = week.follow_up().undo.unwrap().to_data();
     assert_eq!(undo, "kubectl kapr rollout deployment/api -n shop --set app=limits.cpu=1");
 }
 

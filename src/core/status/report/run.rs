@@ -241,7 +241,7 @@ impl RunReport {
                 .first_ended()
                 .or(detailed.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
-            resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload).to_string()),
+            resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload).to_data()),
             other_runs: entries.into_iter().rev().map(|entry| (entry.clone(), RunEffect::at_end(&entry))).collect(),
             history_entry,
             status,
@@ -399,7 +399,7 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
             Suggestion::kubectl("edit").operand(&object).in_namespace(&inputs.workload.namespace)
         };
         let persist = controlling_operator(workload).map_or_else(|| command(verb, inputs.workload), edit);
-        NewPodValues::OnThesePodsOnly { template_values, persist_command: persist.to_string() }
+        NewPodValues::OnThesePodsOnly { template_values, persist_command: persist.to_data() }
     }
 }
 
@@ -419,7 +419,7 @@ fn rollback_option(
     let next_step = undo.as_ref().and_then(|undo| undo.commands().into_iter().next());
 
     if let Some(step) = next_step.filter(|_| check.is_some_and(FinalCheck::keeps_values)) {
-        RollbackOption::Command(step.to_string())
+        RollbackOption::Command(step.to_data())
     } else if check.is_some_and(FinalCheck::template_keeps_values) {
         RollbackOption::InTemplate
     } else if *inputs.live == LiveWorkload::Gone {
@@ -429,7 +429,7 @@ fn rollback_option(
     } else if let Some(later) = later {
         RollbackOption::LaterRun(later)
     } else if undo.map_or_else(|| last.is_some_and(can_roll_back), |undo| undo.can_roll_back()) {
-        RollbackOption::Command(command("rollback", inputs.workload).to_string())
+        RollbackOption::Command(command("rollback", inputs.workload).to_data())
     } else {
         RollbackOption::InTemplate
     }

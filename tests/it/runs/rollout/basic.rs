@@ -268,7 +268,7 @@ async fn an_abort_skips_deferred_pods() {
     let aborted = harness.process("ann").execute(TestCommand::Abort).await.unwrap();
     let states = aborted.pods.iter().map(|pod| pod.state).collect::<std::collections::BTreeSet<_>>();
     assert_eq!(states, [PodState::Applied, PodState::Skipped].into());
-    assert_eq!(aborted.next.last().unwrap().to_string(), "kubectl kapr rollback deployment/web -n shop");
+    assert_eq!(aborted.next.last().unwrap().to_data(), "kubectl kapr rollback deployment/web -n shop");
     let _ = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }
@@ -285,7 +285,7 @@ async fn a_rollback_lists_restored_values_that_differ_from_the_template() {
     let (_, _, summary) = kapr::render::rollout::wording::outcome(&rollback);
     let expected = "rolled back: every pod is back at its old values (app: requests.cpu 150m, as run 1 left it)";
     assert_eq!(summary, expected);
-    let takes_back_run_1 = rollback.next.iter().any(|next| next.to_string().contains("requests.cpu=100m"));
+    let takes_back_run_1 = rollback.next.iter().any(|next| next.to_data().contains("requests.cpu=100m"));
     assert!(!takes_back_run_1, "its values stand: {:?}", rollback.next);
 }
 

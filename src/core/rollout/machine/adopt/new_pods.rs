@@ -300,7 +300,7 @@ impl Rollout {
             }
             let is_new = pod.created_at.is_some_and(|created| created.as_second() >= self.run.at.as_second());
             let origin = if is_new { "was created during the adoption" } else { "could not be resized" };
-            let remedy = command("evict --off-target", &self.workload);
+            let remedy = command("evict --off-target", &self.workload).to_data();
             out.warn(format!("pod {} {origin} and does not have the values; to replace it: {remedy}", pod.name));
         }
         self.adopting.has_outdated_pods = !outdated.is_empty();
