@@ -59,6 +59,8 @@ mod remedies;
 #[cfg(test)]
 mod scenario;
 #[cfg(test)]
+mod selection;
+#[cfg(test)]
 mod sequence;
 #[cfg(test)]
 mod shared_prometheus;

@@ -31,7 +31,7 @@ pub const ACTOR_PREFIX: &str = "actor-";
 pub const CONTEXTS: [&str; 2] = ["live", "staging"];
 pub const SIGTERM: u8 = 15;
 
-const KUBECONFIG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/kubeconfig.yaml");
+pub const KUBECONFIG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/kubeconfig.yaml");
 
 /// A wall clock that can jump.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use kapr::sandbox::{Sandbox, SandboxConfig};
 use serde_json::{Value, json};
 
 use crate::environment::{NAMESPACE, START};
-use crate::process::{Launch, Process, WallClock};
+use crate::process::{CONTEXTS, KUBECONFIG, Launch, Process, WallClock};
 
 pub struct Shop {
     clock: WallClock,
@@ -18,6 +18,19 @@ pub fn deployment(name: &str, replicas: usize, resources: &Value) -> Value {
     let metadata = json!({"name": name, "namespace": NAMESPACE, "labels": {"app": name}});
     let spec = json!({"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template});
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec})
+}
+
+fn assert_commands_have(text: &str, flags: &str) {
+    const VERBS: [&str; 13] = [
+        "kapr", "annotate", "apply", "argo", "delete", "describe", "get", "label", "logs", "patch", "rollout", "set",
+        "top",
+    ];
+    for line in text.lines() {
+        for command in line.split("kubectl ").skip(1) {
+            let has_arguments = VERBS.iter().any(|verb| command.starts_with(&format!("{verb} ")));
+            assert!(!has_arguments || command.contains(flags), "a command lacks the connection flags: {line}");
+        }
+    }
 }
 
 impl Shop {
@@ -39,11 +52,28 @@ impl Shop {
 
     /// The command line and its output.
     pub async fn screen(&self, line: &str, expected_code: u8) -> String {
-        let (code, output) = self.start(line).finish().await;
-        assert_eq!(code, expected_code, "{line}: {output:#?}");
+        let (code, screen) = self.any_screen(line).await;
+        assert_eq!(code, expected_code, "{screen}");
+        screen
+    }
+
+    /// Runs the line under a context that is not the current one, and asserts that each printed command repeats the flags.
+    /// The screen is shown without them.
+    pub async fn any_screen(&self, line: &str) -> (u8, String) {
+        let [current, other] = CONTEXTS;
+        let flags = format!(" --context {other} --kubeconfig {KUBECONFIG}");
+        let clusters = [self.sandbox.clone(), self.sandbox.clone()];
+        let (code, output) = Launch::new(1, &self.clock, &clusters).start(&format!("{flags} {line}")).finish().await;
+
         // The tests may run outside a git work tree.
         let stdout = output.stdout.split_inclusive('\n').filter(|line| !line.contains("without git"));
-        format!("$ kubectl kapr {line}\n{}{}", output.stderr, stdout.collect::<String>())
+        let text = output.stderr + &stdout.collect::<String>();
+        if !line.contains("-o json") && !line.starts_with("job") {
+            assert_commands_have(&text, &flags);
+        }
+
+        let text = text.replace(&flags, "").replace(&flags.replace("--context", "--kube-context"), "");
+        (code, format!("$ kubectl kapr {line}\n{}", text.replace(other, current)))
     }
 
     pub async fn document(&self, line: &str) -> Value {

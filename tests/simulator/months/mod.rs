@@ -20,10 +20,11 @@ use tokio::time::{Instant, sleep};
 
 use self::intent::{Intent, Values};
 use self::review::Review;
+use self::review::actions::Action;
 pub use self::steps::Months;
 use self::steps::{NAMES, SLOTS, Step, Verb, quantity};
 pub use self::undo::UNDO_COVERAGE;
-use self::world::{HOSTNAME, NODE, State, World, kind, paused_runtime, reference, set};
+use self::world::{HOSTNAME, NODE, OTHER_NAMESPACE, State, World, kind, paused_runtime, reference, set};
 use crate::command_line::{items, recommendation, text};
 use crate::invariants::{Invariant, Violation};
 use crate::process::{ACTOR_PREFIX, Launch, Output, Program, WallClock};
@@ -45,6 +46,8 @@ struct Simulation {
     intents: Vec<Intent>,
     /// `None` until the first step of the review path.
     review: Option<Review>,
+    /// The commands that read a branch get `-A`. No branch of such a scenario changes a twin.
+    uses_all_namespaces: bool,
     verdict: Verdict,
 }
 
@@ -92,7 +95,19 @@ impl Simulation {
     async fn start(months: &Months) -> Self {
         let (clock, intents) = (WallClock::new(), months.replicas.iter().map(|_| Intent::default()).collect());
         let (world, verdict) = (World::start(months, clock.clone()).await, Verdict::default());
-        Self { world, clock, started: Instant::now(), processes: 0, file: Vec::new(), intents, review: None, verdict }
+        let edits_twin = months.steps.iter().any(|step| matches!(step, Step::Review(Action::EditTwin { .. })));
+        let uses_all_namespaces = months.layout.has_twins && !edits_twin;
+        Self {
+            world,
+            clock,
+            started: Instant::now(),
+            processes: 0,
+            file: Vec::new(),
+            intents,
+            review: None,
+            uses_all_namespaces,
+            verdict,
+        }
     }
 
     fn log(&mut self, message: String) {
@@ -199,7 +214,16 @@ impl Simulation {
         ran
     }
 
+    fn in_scope(&mut self, line: &str) -> String {
+        if !self.uses_all_namespaces || !line.contains("--from git") || line.contains(" -A") {
+            return line.to_owned();
+        }
+        self.verdict.coverage.insert("months: a branch is read for all namespaces".to_owned());
+        line.replacen("--from git", "-A --from git", 1)
+    }
+
     async fn run_with(&mut self, line: &str, kill: Option<usize>, deploy: Program) -> Ran {
+        let line = &self.in_scope(line);
         let has_deployed = Arc::new(AtomicBool::new(false));
         let flag = has_deployed.clone();
         let program = Arc::new(move || {
@@ -212,12 +236,20 @@ impl Simulation {
         let killed = Arc::new(Notify::new());
         let kill_now = killed.clone();
         let writes = AtomicUsize::new(0);
+        let has_written_twin = Arc::new(AtomicBool::new(false));
+        let wrote_twin = has_written_twin.clone();
         self.world.sandbox.intercept(Some(Arc::new(move |phase, request| {
             if let Some(restart) = &stopped_for_branch
                 && (request.is_watch() || request.is_write())
             {
                 // Only the first message has a receiver.
                 let _ = restart.send(());
+            }
+            if request.is_write()
+                && request.user_agent.starts_with(ACTOR_PREFIX)
+                && request.path.contains(OTHER_NAMESPACE)
+            {
+                wrote_twin.store(true, Ordering::Relaxed);
             }
             let counts = phase == Phase::Before && request.is_write() && request.user_agent.starts_with(ACTOR_PREFIX);
             if counts && kill.is_some_and(|kill| writes.fetch_add(1, Ordering::Relaxed) + 1 >= kill) {
@@ -235,6 +267,9 @@ impl Simulation {
             sleep(LEASE_EXPIRY).await;
         }
         self.log(format!("$ {line}: {exit_code:?}\n{}", output.stderr.trim_end()));
+        if has_written_twin.load(Ordering::Relaxed) {
+            self.violate(Invariant::OtherNamespaceNamed, 0, "a command writes in the namespace of the twins");
+        }
         Ran { exit_code, output, has_deployed: has_deployed.load(Ordering::Relaxed) }
     }
 

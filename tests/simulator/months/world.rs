@@ -28,7 +28,7 @@ const SPARE_NODE: &str = "node-2";
 pub const NODE_CORES: u32 = 16;
 pub const NODE_GIBIBYTES: u32 = 64;
 
-/// The namespace of the twins. The sync leaves it out.
+/// The namespace of the twins.
 pub const OTHER_NAMESPACE: &str = "billing";
 
 /// For every repository, so that the user's settings do not apply.
@@ -142,7 +142,9 @@ impl World {
         let nodes =
             names.map(|name| NodeConfig::new(name, &NODE_CORES.to_string(), &format!("{NODE_GIBIBYTES}Gi"))).collect();
         let sandbox = Sandbox::start(sandbox_config(months.seed, 37, nodes)).await;
-        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
+        for name in std::iter::once(NAMESPACE).chain(months.layout.has_twins.then_some(OTHER_NAMESPACE)) {
+            sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})).await.unwrap();
+        }
         let world = Self {
             sandbox,
             repository: Arc::new(tempfile::tempdir().unwrap()),
@@ -272,6 +274,9 @@ impl World {
             // The sandbox's apply removes only the fields that are null.
             proxy_resources(&mut manifest).as_object_mut().unwrap().entry("limits").or_insert(Value::Null);
             self.sandbox.apply(manifest).await.unwrap();
+            if self.layout.has_twins {
+                self.sandbox.apply(self.twin_in(self.repository.path(), workload)).await.unwrap();
+            }
         }
     }
 
