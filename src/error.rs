@@ -1,5 +1,6 @@
 //! The top-level command error: a kind, a cause and hints. Errors from other layers get their hints here.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
@@ -189,8 +190,10 @@ impl CommandError {
             printed.push_str(&cause);
         }
         text.push('\n');
-        for hint in &self.hints {
-            let _ = writeln!(text, "hint: {}", flags.show(hint.clone()));
+        // With -A, the hints for several namespaces become the same.
+        let mut shown = BTreeSet::new();
+        for hint in self.hints.iter().map(|hint| flags.show(hint.clone())).filter(|hint| shown.insert(hint.clone())) {
+            let _ = writeln!(text, "hint: {hint}");
         }
         // Wrapping would misalign a source snippet.
         if !has_snippet {

@@ -1,5 +1,6 @@
 //! Loads the recommendations that `-f`, `--set` or `--from` name.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::PoisonError;
 
@@ -58,7 +59,8 @@ impl SourceArgs {
     ) -> CommandResult<Loaded<LoadedRecommendation>> {
         let parse = if self.selection.filename.is_empty() { parse_all } else { parse_in_file };
         let named = parse(self.selection.names(), &scope.namespace)?;
-        let matched = match session.filter(|_| self.selection.selector.is_some()) {
+        let has_files = !self.selection.filename.is_empty();
+        let mut matched = match session.filter(|_| self.selection.selector.is_some() && !has_files) {
             Some(session) => selection::workloads(&self.selection, session).await?,
             None => Listed::whole(Vec::new()),
         };
@@ -71,6 +73,11 @@ impl SourceArgs {
 
         loaded.is_partial |= matched.unread.report(session);
         if let Some(selector) = &self.selection.selector {
+            // A file names its own namespaces.
+            let in_files = loaded.items.iter().filter(|_| has_files).map(|one| &one.recommendation.workload.namespace);
+            for namespace in in_files.collect::<BTreeSet<_>>() {
+                matched.items.extend(selection::matching(&self.selection, session, Some(namespace)).await?);
+            }
             loaded.items.retain(|one| matched.items.contains(&one.recommendation.workload));
             if loaded.items.is_empty() {
                 return Err(CommandError::refused(format!("no workload that matches {selector} has a recommendation")));
@@ -169,7 +176,7 @@ impl SourceArgs {
         chosen: &[WorkloadRef],
         session: Option<&Session>,
     ) -> CommandResult<Loaded<LoadedRecommendation>> {
-        let SelectionArgs { filename, from, recursive, selector, .. } = &self.selection;
+        let SelectionArgs { filename, from, recursive, .. } = &self.selection;
         let namespace = &scope.namespace;
         match (filename.as_slice(), self.set.as_slice(), from) {
             ([], [], None) if self.resources.is_set() => {
@@ -196,7 +203,7 @@ impl SourceArgs {
                     scope,
                     validates_containers: self.validates_containers || session.is_some(),
                     strict: self.strict,
-                    named: if selector.is_some() { &[] } else { chosen },
+                    named: chosen,
                 };
                 Ok(Loaded::whole(load(&sources, &mut ReplayedStdin::default()).await?))
             }

@@ -19,7 +19,7 @@ use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::Record;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::store::{ListedRecord, Store as _};
 
 /// The most namespaces that one warning names.
@@ -133,8 +133,7 @@ pub(crate) async fn workloads_with_candidates(
     let list = async |namespace: Option<&str>| matching(args, session, namespace).await;
     let listed = list_with_candidates(session, args.all_namespaces, candidates, list).await?;
     if listed.items.is_empty() && args.selector.is_some() {
-        listed.unread.report(session);
-        return Err(no_match(args, session));
+        return Err(if listed.unread.report(session) { none_readable() } else { no_match(args, session) });
     }
     Ok(listed)
 }
@@ -200,6 +199,11 @@ pub(crate) fn scope_name(args: &SelectionArgs, session: &Session) -> String {
     } else {
         format!("namespace {:?}", session.connection.namespace)
     }
+}
+
+/// For an empty selection of which a part was not checked.
+pub(crate) fn none_readable() -> CommandError {
+    CommandError::from_message(ErrorKind::PartiallyDone, "nothing is selected in the namespaces that could be read")
 }
 
 pub(crate) fn no_match(args: &SelectionArgs, session: &Session) -> CommandError {

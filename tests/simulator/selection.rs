@@ -11,7 +11,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::command_line::text;
+use crate::command_line::{recommendation, text};
 use crate::process::SIGTERM;
 use crate::shop::{Shop, deployment};
 
@@ -214,6 +214,22 @@ async fn a_namespace_that_may_not_be_read_is_named(#[case] line: &str) {
     let screen = shop.screen(&format!("{line} -A"), 8).await;
     assert!(screen.lines().any(|line| line.contains("not checked: namespace") && line.contains("pay")), "{screen}");
     assert_eq!(shop.start(line).finish().await.0, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn labels_select_from_every_namespace_of_a_file() {
+    let shop = Shop::with_two_namespaces().await;
+    let documents = ["shop", "pay"].into_iter().flat_map(|namespace| {
+        ["web", "api"].map(|name| {
+            let document = recommendation("Deployment", name, &["app=requests.cpu=150m"]);
+            document.replace(r#""kind":"Deployment""#, &format!(r#""kind":"Deployment","namespace":"{namespace}""#))
+        })
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, documents.collect::<String>()).unwrap();
+
+    shop.screen(&format!("rollout -f {} -l app=web {FAST}", file.path().display()), 0).await;
+    assert_eq!(shop.raised_pods(), "pay/web shop/web");
 }
 
 #[rstest]

@@ -18,7 +18,6 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::warn;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Suggestion, hint, resume_all};
 use crate::core::model::workload::WorkloadRef;
@@ -27,7 +26,9 @@ use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
 use crate::workflows::branch::{BranchReader, merge};
 use crate::workflows::live_source::read_sources_ahead;
-use crate::workflows::selection::{Listed, list_in_scope, matching, no_match, recorded, scope_name, workloads};
+use crate::workflows::selection::{
+    Listed, list_in_scope, matching, no_match, none_readable, recorded, scope_name, workloads,
+};
 
 #[derive(Default)]
 pub(super) struct Selection<'a> {
@@ -101,7 +102,9 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
         selection.is_partial |= unread.report(session);
         let snapshot = Snapshot::of(session, &workloads);
         if how_selected(args, sessions) != Selected::ByName {
-            exists |= retain_with_a_run(args, &snapshot.session, &mut workloads).await?;
+            let found = retain_with_a_run(args, &snapshot.session, &mut workloads).await?;
+            exists |= found.exists;
+            selection.is_partial |= found.has_unreadable;
         }
         selection.workloads.extend(snapshot.select(session, workloads));
     }
@@ -111,6 +114,7 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
 
     // A misspelled label or namespace must not let a deploy through without its holds.
     let message = match &args.selection.selector {
+        _ if selection.is_partial => return Err(none_readable()),
         Some(_) => return Err(no_match(&args.selection, session)),
         None if args.selection.all => format!("no workload in {} has a run", scope_name(&args.selection, session)),
         None => "none of these workloads exists".to_owned(),
@@ -126,7 +130,7 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
         let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
         let snapshot = Snapshot::of(session, &merge.to_hold);
         // Without a run, the template has the values already.
-        retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?;
+        selection.is_partial |= retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?.has_unreadable;
         selection.workloads.extend(snapshot.clone().select(session, merge.to_hold));
         selection.waiting.extend(merge.waiting);
         selection.is_partial |= merge.is_partial;
@@ -185,37 +189,43 @@ async fn listed(args: &AdoptArgs, session: &Session, has_other_clusters: bool) -
     Ok(Listed::whole(loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()))
 }
 
-/// Leaves out and names the workloads without a run in this cluster. Returns whether any of all exists.
+/// What became of the listed workloads.
+#[derive(Default)]
+struct Found {
+    exists: bool,
+    has_unreadable: bool,
+}
+
+/// Leaves out and names the workloads without a run in this cluster. A list also leaves out one whose record is unreadable.
 async fn retain_with_a_run(
     args: &AdoptArgs,
     session: &Session,
     workloads: &mut Vec<WorkloadRef>,
-) -> CommandResult<bool> {
-    let has_run = |reference: WorkloadRef| async move {
+) -> CommandResult<Found> {
+    let read = |reference: WorkloadRef| async move {
         let Some(workload) = session.find_workload(&reference).await? else { return Ok((reference, None)) };
-        let has_run = match session.record(&workload).await {
-            Err(error @ StoreError::Unreadable { .. }) if args.selection.is_listed() => {
-                warn(&[error.to_string()]);
-                false
-            }
-            record => record?.run.is_some(),
-        };
-        Ok::<_, CommandError>((reference, Some(has_run)))
+        Ok::<_, CommandError>((reference, Some(session.record(&workload).await)))
     };
-    let mut checks = iter(std::mem::take(workloads)).map(has_run).buffered(PREFLIGHT_CONCURRENCY);
-    let (mut exists, mut without_run) = (false, Vec::new());
-    while let Some((reference, has_run)) = checks.next().await.transpose()? {
-        exists |= has_run.is_some();
-        if has_run == Some(true) {
-            workloads.push(reference);
-        } else {
-            without_run.push(label(args, session, &reference));
+    let mut reads = iter(std::mem::take(workloads)).map(read).buffered(PREFLIGHT_CONCURRENCY);
+
+    let mut found = Found::default();
+    let mut without_run = Vec::new();
+    while let Some((reference, record)) = reads.next().await.transpose()? {
+        found.exists |= record.is_some();
+        match record.transpose() {
+            Err(error @ StoreError::Unreadable { .. }) if args.selection.is_listed() => {
+                warn_left_out(args, session, &error.to_string(), &label(args, session, &reference));
+                found.has_unreadable = true;
+            }
+            Err(error) => return Err(error.into()),
+            Ok(Some(record)) if record.run.is_some() => workloads.push(reference),
+            Ok(_) => without_run.push(label(args, session, &reference)),
         }
     }
     if !without_run.is_empty() {
         warn_left_out(args, session, "no validated run", &without_run.join(", "));
     }
-    Ok(exists)
+    Ok(found)
 }
 
 pub(super) fn warn_still_held(args: &AdoptArgs, session: &Session, workloads: &[WorkloadRef]) {

@@ -282,6 +282,10 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             }
         }
         let files = shared_selection(&merged, totals, matches).filter(|_| default_verb != Verb::Rollout);
+        // The gate refuses a merge until the whole branch is validated.
+        merged.retain(|(_, next)| {
+            !(next.verb == Verb::Adopt && next.reads_branch() && first_with(needs_rerun).is_some())
+        });
         for (item, suggestion) in merged {
             let export = flags.without_git(&suggestion);
             let label = if suggestion.purpose == Purpose::IfCommitted { command_label(&suggestion) } else { label };
@@ -334,7 +338,11 @@ fn covers_all(command: &Suggestion, totals: &FleetTotals, matches: OutcomeFilter
         && totals.items.iter().all(|item| {
             // `commit -f` also takes the values of a failed workload out of a pull request.
             let is_taken_out = item.outcome.outcome == Outcome::Failed && command.verb == Verb::Commit;
-            is_taken_out || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && has_next_step(item))
+            // An earlier command may have validated it.
+            let may_be_validated = item.outcome.outcome == Outcome::Unchanged && command.verb == Verb::Adopt;
+            is_taken_out
+                || may_be_validated
+                || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && has_next_step(item))
         })
 }
 

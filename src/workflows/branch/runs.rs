@@ -30,6 +30,7 @@ struct Finding {
     present: WorkloadState,
     steps: Vec<Undo>,
     has_own_run: bool,
+    has_source: bool,
     /// The branch changes CPU or memory, of this workload or another.
     changes_values: bool,
 }
@@ -57,7 +58,9 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, all_namespaces: bool, session:
     read_sources_ahead(session, records.keys()).await;
     let mut findings = Vec::new();
     for present in WorkloadState::read_all(session, records).await? {
-        findings.extend(Box::pin(examine(&reader, present)).await?);
+        let finding = Box::pin(examine(&reader, present)).await?;
+        // Other namespaces may be deployed from other repositories.
+        findings.extend(finding.filter(|finding| !all_namespaces || finding.has_source || finding.has_own_run));
     }
 
     // Without a run of the branch, the user may be on the wrong branch or in the wrong namespace.
@@ -93,8 +96,8 @@ impl Cuts {
                 Undo::Stays { run, cut } | Undo::Foreign { run, cut } => {
                     let old = format_set_flags(&restrict_to_keys(&live.template, cut));
                     let restore = command("rollout", workload).with_flags(&old);
-                    present.warn([format!(
-                        "the cut of run {run} stays, because it is not the last run, or may be of another branch; to undo it: {}",
+                    session.warn(&[format!(
+                        "{name}: the cut of run {run} stays, because it is not the last run, or may be of another branch; to undo it: {}",
                         session.connection_flags.show(restore)
                     )]);
                     self.is_partial = true;
@@ -113,7 +116,9 @@ async fn examine(reader: &BranchReader, present: WorkloadState) -> CommandResult
     }
     let Some(live) = &present.workload else { return Ok(None) };
 
-    let (deployed, values) = match Box::pin(read_for_rollback(reader, workload)).await? {
+    let reading = Box::pin(read_for_rollback(reader, workload)).await?;
+    let has_source = !matches!(reading, Reading::Absent);
+    let (deployed, values) = match reading {
         Reading::Read(source) => (Some(source.deployed), Some(source.values)),
         Reading::Untouched(deployed) | Reading::Removed(deployed) => (Some(deployed), None),
         Reading::Absent | Reading::Unreadable(_) => (reader.default_deployed().await?, None),
@@ -126,7 +131,7 @@ async fn examine(reader: &BranchReader, present: WorkloadState) -> CommandResult
     let own = OwnRuns { commits: &deployed.own_commits, values: values.as_ref() };
     let steps = own.undo(deployed.checkout, &present.record, &present.standing, &live.template, &present.pods);
     let has_own_run = present.record.all_runs().iter().any(|run| own.contains(&run.started));
-    Ok(Some(Finding { present, steps, has_own_run, changes_values: !deployed.with_resources.is_empty() }))
+    Ok(Some(Finding { present, steps, has_own_run, has_source, changes_values: !deployed.with_resources.is_empty() }))
 }
 
 /// The namespaces, besides the selected one, in which the command would roll something back.
