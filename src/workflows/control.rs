@@ -89,7 +89,9 @@ impl ControlRequest<'_> {
             (Some(_), false) => "nothing to roll back".to_owned(),
             (None, true) => "no run is unfinished, as far as kapr could read".to_owned(),
             (None, false) => {
-                format!("no run is unfinished in {}", scope_name(&self.args.selection, session))
+                let selection = &self.args.selection;
+                let of_type = selection.workload.first().map(|types| format!(" of type {types}")).unwrap_or_default();
+                format!("no workload{of_type} has an unfinished run in {}", scope_name(selection, session))
             }
         }
     }
