@@ -253,6 +253,10 @@ fn adoption_message(error: &AdoptionError) -> String {
             let reason = reason.as_ref().map_or("does not have them".to_owned(), ToString::to_string);
             format!("not every pod of {workload} has the values: pod {pod} {reason}{}", and_more(*count))
         }
+        E::PodNotReady { workload, pod, count, has_values } => {
+            let consequence = if *has_values { "although it has the values" } else { "so it cannot get the values" };
+            format!("pod {pod} of {workload} is not ready, {consequence}{}", and_more(*count))
+        }
         E::ManagedByTool { workload, deployer, .. } => {
             let managed_by = deployer.tool;
             let (next, source) = (managed_by.next_sync(), managed_by.source());
@@ -272,6 +276,13 @@ fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
             vec![command("status", workload).into(), command("resume", workload).into()]
         }
         E::RunNotValidated { workload, .. } => vec![command("status", workload).into()],
+        E::PodNotReady { workload, pod, has_values, .. } => {
+            let delete = Suggestion::kubectl("delete").operand("pod").operand(pod).in_namespace(&workload.namespace);
+            let accept = has_values.then(|| "if the values are not the cause, add --allow-unhealthy".into());
+            let others =
+                [hint!["to see why: ", command("status", workload)], hint!["to replace the pod first: ", delete]];
+            accept.into_iter().chain(others).collect()
+        }
         E::PodsLackValues { workload, values, is_managed: true, .. } => {
             vec![hint![
                 "to resize the pods first: ",

@@ -135,3 +135,29 @@ async fn an_increase_is_not_undone_over_an_added_container() {
     assert!(shop.screen(ROLL_BACK, 7).await.contains("limits.memory of proxy"));
     shop.assert_pods_have(&resources("300m", "1Gi"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn adopt_names_an_unready_pod_and_a_flag_that_works() {
+    let shop = Shop::with_web().await;
+    shop.screen("rollout deployment/web --requests cpu=100m --yes", 0).await;
+    let pod = text(&shop.sandbox.view().list("pods", NAMESPACE)[0]["metadata"]["name"]).to_owned();
+    shop.sandbox.set_pod_ready(NAMESPACE, &pod, false);
+
+    let refusal = shop.screen("adopt deployment/web --yes", 7).await;
+    assert!(refusal.contains("is not ready, although it has the values") && refusal.contains("--allow-unhealthy"));
+    shop.screen("adopt deployment/web --allow-unhealthy --yes", 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undo_restores_new_pods_without_a_canary() {
+    let shop = Shop::with_web().await;
+    shop.deploy_web(&resources("100m", "512Mi")).await;
+    shop.screen(ROLL_BACK, 0).await;
+    shop.sandbox.apply(deployment("web", 6, &resources("100m", "512Mi"))).await.unwrap();
+    sleep(Duration::from_mins(1)).await;
+
+    let began = tokio::time::Instant::now();
+    shop.screen("adopt deployment/web --yes", 0).await;
+    assert!(began.elapsed() < Duration::from_mins(1), "{:?}", began.elapsed());
+    shop.assert_pods_have(&resources("300m", "512Mi"));
+}

@@ -180,6 +180,13 @@ pub(crate) fn describe_uncovered(steps: &[Share], eligible: usize) -> Option<Str
     (uncovered > 0).then(|| format!("{covered} of {eligible} pods; {uncovered} {verb} not part of any step"))
 }
 
+impl Steps {
+    /// One step for all pods.
+    pub(crate) fn at_once() -> Self {
+        Self(vec![Share::Percent(100)])
+    }
+}
+
 impl Default for Steps {
     fn default() -> Self {
         Self(vec![Share::Percent(10), Share::Percent(25), Share::Percent(50), Share::Percent(100)])

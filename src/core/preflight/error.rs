@@ -108,6 +108,8 @@ pub enum AdoptionError {
     RunUnfinished { workload: WorkloadRef, run: u32 },
     /// The run ended with `outcome` instead of passing every step.
     RunNotValidated { workload: WorkloadRef, run: u32, outcome: &'static str },
+    /// `count` pods are not ready. `pod` is the first.
+    PodNotReady { workload: WorkloadRef, pod: Box<str>, count: usize, has_values: bool },
     /// `count` pods lack the values. `pod` is the first, with its reason if it is ineligible.
     PodsLackValues {
         workload: WorkloadRef,

@@ -52,6 +52,7 @@ impl Adoptable {
         }
         // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.
         let healthy = owned.filter(|pod| unhealthy.iter().all(|entry| entry.pod != pod.name));
+        let healthy = healthy.filter(|pod| pod.is_ready() || !options.allow_unhealthy || !validated.is_on(pod));
         let new_pods = validated.count_pods_to_resize(record, &workload, healthy, server_minor)?;
         let startup_warning = startup::warning(options.verify_startup, &workload, target, pods).and_then(|warning| {
             if options.verify_startup.is_some() {

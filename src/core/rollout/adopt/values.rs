@@ -1,6 +1,7 @@
 //! The run by which an adoption writes the values that stand, and the pods that it must resize first.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use jiff::Timestamp;
 
@@ -9,6 +10,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resize::reports_values;
 use crate::core::model::resources::{ContainerResources, Setting, contains_values};
 use crate::core::model::revision::Revision;
+use crate::core::model::steps::Steps;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::plan::plan;
@@ -109,7 +111,12 @@ impl AdoptableValues {
             return Ok(reopened);
         }
 
-        let new_run = record.start_of(RunTask::Adoption { stuck_pods }, workload, &recommendation, origin(run));
+        let mut new_run = record.start_of(RunTask::Adoption { stuck_pods }, workload, &recommendation, origin(run));
+        if finishes_undo {
+            // Like a rollback, it needs no canary.
+            new_run.policy.steps = Steps::at_once();
+            new_run.policy.pause = Duration::ZERO.into();
+        }
         Ok(reopened.by_new_run(new_run, record, standing))
     }
 
@@ -127,6 +134,10 @@ impl AdoptableValues {
     /// Whether no command has changed the record since the values were chosen.
     pub(crate) fn is_current(&self, record: &Record) -> bool {
         record.run.as_ref().and_then(ending) == Some(self.last_run)
+    }
+
+    pub(crate) fn is_on(&self, pod: &PodView) -> bool {
+        contains_values(&pod.desired_of(self.values.keys()), &self.values)
     }
 
     /// The number of pods that were created since the run and have to be resized first. Any other pod without the values
@@ -158,6 +169,17 @@ impl AdoptableValues {
         let outdated = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.is_pending);
         let (resizable, blocking): (Vec<_>, Vec<_>) =
             outdated.partition(|(pod, eligible)| new.contains(&pod.uid) && !eligible.is_pending);
+        let unready = pods.iter().filter(|pod| !pod.is_ready() && plan.ineligible().any(|(own, _)| own.uid == pod.uid));
+        let unready = unready.collect::<Vec<_>>();
+        if let Some(pod) = unready.first() {
+            return Err(PreflightError::Adoption(Box::new(AdoptionError::PodNotReady {
+                workload: workload.reference.clone(),
+                pod: pod.name.clone(),
+                count: unready.len(),
+                has_values: unready.iter().all(|pod| self.is_on(pod)),
+            })));
+        }
+
         let ineligible = plan.ineligible().map(|(pod, reason)| (pod, Some(reason)));
         let mut lacking = blocking.iter().map(|(pod, _)| (*pod, None)).chain(ineligible);
         let Some((pod, reason)) = lacking.next() else { return Ok(resizable.len()) };

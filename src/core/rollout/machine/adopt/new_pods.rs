@@ -12,6 +12,7 @@ use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
+use crate::core::record::standing::raised;
 use crate::core::record::standing::{Lapse, LapseReason};
 use crate::core::rollout::machine::health::readiness;
 use crate::core::rollout::machine::persist::restore_removed_policy;
@@ -186,7 +187,8 @@ impl Rollout {
         }
     }
 
-    /// Begins to end a failed adoption, whose workload is not held: restores the pods that it has resized.
+    /// Begins to end a failed adoption, whose workload is not held: restores the pods that it has resized, unless
+    /// that would lower them.
     pub(in crate::core::rollout::machine) fn give_up_adoption(
         &mut self,
         observation: &Observation<'_>,
@@ -194,11 +196,18 @@ impl Rollout {
     ) -> Progress {
         let restores_all = self.is_adopt_command();
         let pods = self.adoption_pods().filter(|(_, pod)| pod.is_selected_and_present());
-        let pods = pods.filter(|(_, pod)| restores_all || !is_ready_at_target(pod)).map(|(uid, _)| uid.clone());
+        let pods = pods.filter(|(_, pod)| restores_all || !is_ready_at_target(pod));
+        let pods = pods.filter(|(uid, pod)| !self.needs_its_raise(uid, pod)).map(|(uid, _)| uid.clone());
         self.restore_pods(pods.collect(), observation, out);
         (self.adopting.new_pods, self.adopting.has_failed) =
             (NewPods::Restoring { since: observation.connected_now }, true);
         Progress::Changed
+    }
+
+    /// Whether the pod has got a higher value than it had. A resize that has failed is cancelled all the same.
+    fn needs_its_raise(&self, uid: &PodUid, pod: &TrackedRunPod) -> bool {
+        let is_raised = !raised(&self.run.started.target, [&*self.run.pods[uid].baseline]).is_empty();
+        is_raised && matches!(pod.progress, PodProgress::AtTarget { .. })
     }
 
     /// Ends the run of a failed adoption once everything is restored.
