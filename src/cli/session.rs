@@ -142,6 +142,11 @@ impl Session {
         Self { connection, cluster, store: self.store.without_informers(), ..self.clone() }
     }
 
+    /// Like [`Self::snapshot`], for workloads that the command only looks at.
+    pub(crate) fn read_only_snapshot(&self) -> Self {
+        Self { is_read_only: true, ..self.snapshot() }
+    }
+
     pub(crate) fn server_clock(&self) -> ServerClock {
         ServerClock { local: Arc::clone(&self.clock.local), connection: self.connection.clone() }
     }

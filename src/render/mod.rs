@@ -10,6 +10,7 @@ pub(crate) mod commit_message;
 pub mod connection_flags;
 pub(crate) mod control;
 pub(crate) mod decreases;
+pub(crate) mod deploy;
 pub(crate) mod eviction;
 pub(crate) mod fleet;
 pub(crate) mod followup;

@@ -12,7 +12,7 @@ use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::review::deploy::Proposal;
+use crate::core::review::proposal::Proposal;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::files::{Edits, Files};

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::cli::args::workload::parse_with;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
-use crate::core::review::deploy::Proposal;
+use crate::core::review::proposal::Proposal;
 use crate::render::term::text::sanitize;
 use crate::repository::git::{Git, GitError};
 use crate::source::{LoadedRecommendation, from_set};

@@ -1,193 +1,314 @@
-//! The final check of each workload after the deploy command, whether it was held or not.
+//! Waits for the templates that the deploy should change, and compares every workload in its reach with what it ran with.
 //!
-//! The check waits if no pod is ready, or if only pods that the deploy is replacing are unhealthy. Its limit is the
-//! run's `--resize-timeout`, and at most `--hold-timeout`. It only warns about a workload that you have not named, and
-//! whose values the deploy has not changed.
+//! | the workload | kapr waits for its template | otherwise |
+//! |---|---|---|
+//! | is not held, and the branch or its undo is the reason for the command | for `--hold-timeout` | exit code 8 |
+//! | is changed by the checkout, and Argo CD or Flux syncs it | for [`SYNC_TIME`] | a warning |
+//! | is any other | not at all, because the command need not deploy it | |
+//!
+//! Pods are then checked if the workload has validated values. That waits if no pod is ready, or if only pods that the
+//! deploy is replacing are unhealthy. Its limit is the run's `--resize-timeout`, and at most `--hold-timeout`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::stream::{StreamExt as _, iter};
 use tokio::time::{Instant, sleep};
 
-use super::{AdoptArgs, PREFLIGHT_CONCURRENCY};
-use crate::cli::session::Session;
+use super::before_deploy::Outlook;
+use super::{AdoptArgs, label};
+use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
-use crate::core::model::resources::{ContainerResources, Setting, format_values};
+use crate::core::base::name_list::name_list;
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::branch::comparison::Lowering;
 use crate::core::rollout::final_check::Live;
-use crate::core::rollout::final_check::deploy::{AfterDeploy, Concern, Expectation};
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
-use crate::engine::final_check::read_live;
+use crate::engine::final_check::{read_cached, read_live};
 use crate::error::CommandResult;
 use crate::render::rollout::wording::changes;
 use crate::store::RecordOwner;
+use crate::workflows::branch::forecast::{Watched, harm};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A selected workload, and the values that it should have after the deploy.
-pub(super) struct Expected<'a> {
-    session: &'a Session,
-    pub label: String,
-    /// As it was before the deploy.
-    workload: WorkloadView,
-    values: ContainerResources,
-    /// See [`Expectation::keeps_pods`].
-    keeps_pods: bool,
-    /// No hold has waited for its manifest, which must bring the values.
-    awaits_manifest: bool,
-    is_bystander: bool,
-    unpassed: Vec<Setting>,
-    in_git: ContainerResources,
+/// The default interval at which Argo CD looks for new commits.
+const SYNC_TIME: Duration = Duration::from_mins(3);
+
+/// The most workloads that a line names.
+const MAX_NAMES: usize = 20;
+
+/// What the selection expects of a workload.
+pub(super) struct Expected {
+    /// The values that it should have after the deploy.
+    pub values: ContainerResources,
+    pub role: Role,
 }
 
-/// Corrects the `results`, which are by label. A workload that was left out gets one if it fails.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It is held, or its template has the values, so other values are a failure.
+    KeepsPods,
+    /// No hold has waited for its manifest, which must bring the values.
+    AwaitsManifest,
+}
+
+/// What the deploy has done besides the adoptions.
+#[derive(Default)]
+pub(super) struct Aftermath {
+    /// By label.
+    pub failures: BTreeMap<String, CommandResult<Outcome>>,
+    /// Some workload's pods were replaced, or may still be.
+    pub has_restarts: bool,
+}
+
+/// A workload and its pods.
+struct Present {
+    workload: WorkloadView,
+    pods: Vec<PodView>,
+}
+
+struct Subject<'a> {
+    args: &'a AdoptArgs,
+    outlook: &'a Outlook<'a>,
+    before: &'a Watched,
+    label: String,
+    expected: Option<&'a Expected>,
+    shutdown: &'a Shutdown,
+}
+
+/// `expected` is by label. `failed` are the labels of the adoptions that have said what became of their workloads.
 pub(super) async fn check(
     args: &AdoptArgs,
+    outlooks: &[Outlook<'_>],
+    expected: &BTreeMap<String, Expected>,
+    failed: &[&String],
     shutdown: &Shutdown,
-    mut all: Vec<Expected<'_>>,
-    results: &mut Vec<(String, CommandResult<Outcome>)>,
-) {
-    // A failed adoption has said what became of its workload.
-    all.retain(|one| {
-        !results.iter().any(|(label, result)| *label == one.label && !result.as_ref().is_ok_and(Outcome::is_success))
-    });
-    let failures =
-        iter(&all).map(|one| one.failure(args, shutdown)).buffered(PREFLIGHT_CONCURRENCY).collect::<Vec<_>>().await;
+) -> Aftermath {
+    let mut subjects = Vec::new();
+    for outlook in outlooks {
+        subjects.extend(outlook.workloads.iter().filter_map(|before| {
+            let label = label(args, outlook.session, &before.live.reference);
+            let expected = expected.get(&label);
+            (!failed.contains(&&label)).then_some(Subject { args, outlook, before, label, expected, shutdown })
+        }));
+    }
+    let late = await_templates(&subjects, shutdown).await;
 
-    for (one, failure) in all.into_iter().zip(failures) {
-        if let Some(result) = failure.transpose() {
-            results.retain(|(label, _)| *label != one.label);
-            results.push((one.label, result));
+    let mut aftermath = Aftermath::default();
+    let mut restarted = Vec::new();
+    for outlook in outlooks {
+        let snapshot = &outlook.session.read_only_snapshot();
+        let own = subjects.iter().filter(|subject| std::ptr::eq(subject.outlook, outlook)).collect::<Vec<_>>();
+        snapshot.start_pod_informers(own.iter().map(|subject| &subject.before.live.reference));
+        let verdicts =
+            own.iter().map(async |subject| Ok(Box::pin(subject.judge(snapshot, late.contains(&&subject.label))).await));
+
+        for (subject, verdict) in own.iter().zip(read_concurrently(verdicts).await.unwrap_or_default()) {
+            let is_restarted = verdict.as_ref().is_ok_and(|verdict| verdict.is_restarted);
+            restarted.extend(is_restarted.then_some(&subject.label));
+            aftermath.has_restarts |= is_restarted || verdict.as_ref().is_ok_and(|verdict| verdict.is_pending);
+            if !verdict.as_ref().is_ok_and(|verdict| !verdict.has_failed) {
+                aftermath.failures.insert(subject.label.clone(), verdict.map(|_| Outcome::Unconfirmed));
+            }
         }
+    }
+    if !restarted.is_empty() {
+        inform(&[format!("the deploy replaces the pods of {}", name_list(&restarted, MAX_NAMES))]);
+    }
+    aftermath
+}
+
+/// Returns the labels of those whose templates have not changed in time.
+async fn await_templates<'a>(subjects: &'a [Subject<'a>], shutdown: &Shutdown) -> Vec<&'a String> {
+    let began = Instant::now();
+    let mut waiting = subjects.iter().filter_map(|subject| Some((subject, subject.patience()?))).collect::<Vec<_>>();
+    let mut late = Vec::new();
+    let mut has_said_so = false;
+    loop {
+        let arrivals =
+            read_concurrently(waiting.iter().map(async |(subject, _)| Ok(subject.has_arrived().await))).await;
+        let mut arrivals = arrivals.unwrap_or_default().into_iter();
+        waiting.retain(|_| arrivals.next() != Some(true));
+        let is_over = |(_, patience): &mut (_, Duration)| began.elapsed() >= *patience || shutdown.reason().is_some();
+        late.extend(waiting.extract_if(.., is_over).map(|(subject, _)| &subject.label));
+        if waiting.is_empty() {
+            return late;
+        }
+
+        if !std::mem::replace(&mut has_said_so, true) {
+            let names = name_list(waiting.iter().map(|(subject, _)| &subject.label), MAX_NAMES);
+            inform(&[format!("waiting until the manifest of {names} is applied")]);
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-impl<'a> Expected<'a> {
-    pub(super) fn new(session: &'a Session, label: &str, workload: &WorkloadView, values: &ContainerResources) -> Self {
-        // New pods get the injector's values for an injected container.
-        let values = values.settings().filter(|value| workload.template.contains_key(&value.slot.container)).collect();
-        Self {
-            session,
-            label: label.to_owned(),
-            workload: workload.clone(),
-            values,
-            keeps_pods: true,
-            awaits_manifest: false,
-            is_bystander: false,
-            unpassed: Vec::new(),
-            in_git: ContainerResources::new(),
+#[derive(Default)]
+struct Verdict {
+    has_failed: bool,
+    is_restarted: bool,
+    /// The checkout changes its template, and no deploy has done so yet.
+    is_pending: bool,
+}
+
+impl Subject<'_> {
+    /// The values that must arrive.
+    fn required_values(&self) -> Option<&ContainerResources> {
+        self.expected.filter(|expected| expected.role == Role::AwaitsManifest).map(|expected| &expected.values)
+    }
+
+    fn is_changed_by_checkout(&self) -> bool {
+        self.before.forecast.as_ref().is_some_and(|forecast| forecast.changes_template)
+    }
+
+    /// How long to wait for its template.
+    fn patience(&self) -> Option<Duration> {
+        if self.required_values().is_some() {
+            return Some(self.args.hold_timeout);
+        }
+        let is_synced = matches!(self.before.live.managed_by, Some(ManagedBy::ArgoCd | ManagedBy::Flux));
+        (is_synced && self.expected.is_none() && self.is_changed_by_checkout())
+            .then(|| SYNC_TIME.min(self.args.hold_timeout))
+    }
+
+    async fn has_arrived(&self) -> bool {
+        match self.outlook.session.cluster.workload(&self.before.live.reference).await {
+            Ok(Some(live)) => match self.required_values() {
+                Some(values) => live.template.gives_all(values),
+                None => live.has_other_template_than(&self.before.live),
+            },
+            Ok(None) => true,
+            Err(_) => false,
         }
     }
 
-    /// The deploy fails if the template gets one of `unpassed`, or if a later sync would bring one from `in_git`.
-    pub(super) fn without(self, unpassed: Vec<Setting>, in_git: ContainerResources) -> Self {
-        Self { unpassed, in_git, ..self }
-    }
+    /// Names what is wrong.
+    async fn judge(&self, snapshot: &Session, is_late: bool) -> CommandResult<Verdict> {
+        let owner = RecordOwner::of(&self.before.live);
+        let Some((workload, pods)) = read_cached(&snapshot.cluster, &owner).await? else {
+            return Ok(Verdict::default());
+        };
+        let present = Present { workload, pods };
+        let is_changed = present.workload.has_other_template_than(&self.before.live);
+        let live = Live::of(&present.workload, present.pods.iter(), snapshot.clock.now());
+        let is_restarted = is_changed && live.is_replacing(&self.before.state.pods);
+        let is_pending = !is_changed && self.is_changed_by_checkout() && self.expected.is_none();
 
-    /// See [`Concern::Bystander`].
-    pub(super) fn bystander(self, unpassed: Vec<Setting>) -> Self {
-        Self { is_bystander: true, unpassed, ..self }
-    }
-
-    fn concern(&self, args: &AdoptArgs) -> Concern {
-        if self.is_bystander {
-            Concern::Bystander
-        } else if args.selection.names().is_empty() {
-            Concern::Selected
-        } else {
-            Concern::Named
+        let has_failed = if is_changed { self.is_harmed(&present.workload).await? } else { self.will_be_harmed() };
+        if is_late && let Some(values) = self.required_values() {
+            self.report(&format!("its manifest was not applied: the template lacks {}", format_values(values)));
+            return Ok(Verdict { has_failed: true, is_restarted, is_pending });
         }
+        if is_late {
+            self.outlook.session.warn(&[format!("{}: the checkout changes it, but no sync has come yet", self.label)]);
+        }
+        let has_failed = has_failed || Box::pin(self.has_pod_trouble(present)).await?;
+        Ok(Verdict { has_failed, is_restarted, is_pending })
     }
 
-    /// It is judged at whatever values the deploy brings, which may be a fix.
-    pub(super) fn not_held(self) -> Self {
-        Self { keeps_pods: false, ..self }
+    /// Only `--hold` gets here with a harmful checkout. A later sync would bring its values.
+    fn will_be_harmed(&self) -> bool {
+        let is_harmful = self.before.forecast.as_ref().is_some_and(|forecast| forecast.findings.is_harmful());
+        if is_harmful {
+            self.report(&"the checkout still has a manifest that would harm it");
+        }
+        is_harmful
     }
 
-    /// Its undo is deployed without a hold.
-    pub(super) fn restarted(self) -> Self {
-        Self { awaits_manifest: true, ..self.not_held() }
-    }
-
-    /// Returns whether the template has got the values within `--hold-timeout`.
-    async fn await_manifest(&self, args: &AdoptArgs, shutdown: &Shutdown) -> CommandResult<bool> {
-        let deadline = Instant::now() + args.hold_timeout;
-        let mut has_waited = false;
-        let reference = &self.workload.reference;
-        while !self.session.cluster.workload(reference).await?.is_some_and(|live| live.template.gives_all(&self.values))
+    async fn is_harmed(&self, after: &WorkloadView) -> CommandResult<bool> {
+        let Watched { running, forecast, live, .. } = self.before;
+        let session = self.outlook.session;
+        let mut findings = running.compare(&after.template, None);
+        if let Some(checkout) =
+            self.outlook.checkout.filter(|_| findings.is_harmful() || !findings.decreases.is_empty())
         {
-            if Instant::now() >= deadline || shutdown.reason().is_some() {
-                return Ok(false);
+            let reader = &checkout.reader;
+            let deployed = match forecast {
+                Some(forecast) => Some(forecast.deployed.clone()),
+                None => Box::pin(reader.values_at(&live.reference, &reader.head)).await?,
+            };
+            if let Some(deployed) = deployed {
+                findings =
+                    Box::pin(reader.compare_deploy(&live.reference, running, &deployed, &after.template)).await?;
             }
-            if !std::mem::replace(&mut has_waited, true) {
-                inform(&[format!("waiting until the manifest of {} is applied", self.label)]);
-            }
-            sleep(POLL_INTERVAL).await;
         }
+
+        let is_announced =
+            |one: &Lowering| forecast.as_ref().is_some_and(|known| known.findings.decreases.contains(one));
+        findings.decreases.retain(|decrease| !is_announced(decrease));
+        if !findings.decreases.is_empty() {
+            let decreases = Lowering::list(&findings.decreases);
+            session.warn(&[format!("{}: the deploy has lowered {decreases}, without a canary", self.label)]);
+        }
+        let Some(error) = harm(self.before, &self.label, &findings, false) else { return Ok(false) };
+        session.warn(&[error.error.to_string()]);
+        session.suggest(hint!["for its pods, and the command that helps: ", command("status", &live.reference)]);
         Ok(true)
     }
 
-    /// Names what is wrong, and returns the outcome if that fails the command.
-    async fn failure(&self, args: &AdoptArgs, shutdown: &Shutdown) -> CommandResult<Option<Outcome>> {
-        let Self { session, label, workload: before, values, .. } = self;
-        if self.awaits_manifest && !self.await_manifest(args, shutdown).await? {
-            self.report(&"the template still has the rolled-back values");
-            return Ok(Some(Outcome::Unconfirmed));
+    /// Whether a workload with validated values has lost them, or is unhealthy with them.
+    async fn has_pod_trouble(&self, first: Present) -> CommandResult<bool> {
+        let Self { args, before, outlook: Outlook { session, .. }, .. } = self;
+        let has_new_values = first.workload.template != before.live.template;
+        let standing = before.state.standing.values();
+        let Some(values) =
+            self.expected.map(|expected| &expected.values).or_else(|| has_new_values.then_some(&standing))
+        else {
+            return Ok(false);
+        };
+        // New pods get the injector's values for an injected container.
+        let values: ContainerResources =
+            values.settings().filter(|value| before.live.template.contains_key(&value.slot.container)).collect();
+        if values.is_empty() {
+            return Ok(false);
         }
 
-        let record = session.journal(before).await?.record;
+        let record = session.journal(&before.live).await?.record;
         let time_to_start = record.run.as_ref().map_or(Duration::ZERO, |run| run.started.policy.resize_timeout);
         let deadline = Instant::now() + time_to_start.min(args.hold_timeout);
-
-        let expectation = Expectation {
-            before,
-            values,
-            keeps_pods: self.keeps_pods,
-            unpassed: &self.unpassed,
-            in_git: &self.in_git,
-            concern: self.concern(args),
-            allow_unhealthy: args.allow_unhealthy,
-        };
-
         let mut has_waited = false;
-        while let Some((workload, pods)) = read_live(&session.cluster, &RecordOwner::of(before)).await? {
-            let has_time = Instant::now() < deadline && shutdown.reason().is_none();
-            match expectation.judge(Live::of(&workload, pods.iter(), session.clock.now()), &record, has_time) {
-                AfterDeploy::Succeeded => break,
-                AfterDeploy::OtherValues(deployed) => {
-                    let changes = changes(&deployed, std::slice::from_ref(values), "→").join("; ");
-                    session.warn(&[format!(
-                        "the deploy changed the resources of {label} ({changes}): a normal rollout replaces the pods"
-                    )]);
-                    return Ok(Some(Outcome::Unconfirmed));
-                }
-                AfterDeploy::Unpassed(values) => {
-                    self.report(&format!("its manifest has {}, whose run has not passed", format_values(&values)));
-                    return Ok(Some(Outcome::Unconfirmed));
-                }
-                AfterDeploy::Failed(problem) => {
-                    self.report(&problem);
-                    return Ok(Some(Outcome::Unconfirmed));
-                }
-                AfterDeploy::OldTrouble(problem) => {
-                    self.report(&problem);
-                    break;
-                }
-                AfterDeploy::Wait(_) if has_waited => {}
-                AfterDeploy::Wait(problem) => inform(&[format!("waiting for new pods of {label}: {problem}")]),
+        let mut next = Some(first);
+        while let Some(Present { workload, pods }) = next {
+            let has_other_values = has_new_values && !workload.template.gives_all(&values);
+            let deployed =
+                if has_other_values { restrict_to_keys(&workload.template, &values) } else { values.clone() };
+            if has_other_values && self.expected.is_some_and(|expected| expected.role == Role::KeepsPods) {
+                let changes = changes(&deployed, std::slice::from_ref(&values), "→").join("; ");
+                session.warn(&[format!(
+                    "the deploy changed the resources of {} ({changes}): a normal rollout replaces the pods",
+                    self.label
+                )]);
+                return Ok(true);
             }
-            has_waited = true;
+
+            let live = Live::of(&workload, pods.iter(), session.clock.now());
+            let Some(problem) = live.after_deploy(&record, &deployed, args.allow_unhealthy) else { break };
+            // Old trouble must not fail a pipeline for the other workloads.
+            let is_old = !has_new_values && args.selection.names().is_empty();
+            let has_time = Instant::now() < deadline && self.shutdown.reason().is_none();
+            if is_old || !has_time || !live.may_recover(&before.live, &record, &deployed, args.allow_unhealthy) {
+                self.report(&problem);
+                return Ok(!is_old);
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                inform(&[format!("waiting for new pods of {}: {problem}", self.label)]);
+            }
             sleep(POLL_INTERVAL).await;
+            let read = read_live(&session.cluster, &RecordOwner::of(&before.live)).await?;
+            next = read.map(|(workload, pods)| Present { workload, pods });
         }
-        Ok(None)
+        Ok(false)
     }
 
     fn report(&self, problem: &dyn std::fmt::Display) {
-        let status = command("status", &self.workload.reference);
-        self.session.warn(&[format!("{}: {problem}", self.label)]);
-        self.session.suggest(hint!["for its pods, and the command that helps: ", status]);
+        let status = command("status", &self.before.live.reference);
+        self.outlook.session.warn(&[format!("{}: {problem}", self.label)]);
+        self.outlook.session.suggest(hint!["for its pods, and the command that helps: ", status]);
     }
 }

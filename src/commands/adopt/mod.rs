@@ -1,23 +1,26 @@
 //! `kubectl kapr adopt`: writes validated values into pod templates without replacing pods.
 
 mod after_deploy;
+mod before_deploy;
 pub(crate) mod deploy_command;
-mod guard;
 mod hold_progress;
 mod preflight;
+mod prompt;
 mod selection;
 mod summary;
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
 use futures::future::{FutureExt as _, join_all};
 use tokio::sync::Semaphore;
 
+use self::after_deploy::{Expected, Role};
+use self::before_deploy::Outlook;
 use self::deploy_command::DeployCommand;
 use self::preflight::{Checked, check_all};
+use self::prompt::confirm_deploy;
 use self::selection::{Selection, how_selected, select};
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
@@ -26,13 +29,11 @@ use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::policy::startup_mode;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::session::{Session, shared_flags};
-use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::stderr_columns;
 use crate::cli::ui::{progress, signals};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
-use crate::core::preflight::startup::description;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::adopt::options::AdoptOptions;
@@ -44,16 +45,13 @@ use crate::engine::{DeployGate, RunRequest, Shutdown};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{AdoptReporter, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::prompt::Prompt;
-use crate::render::rollout::wording::changes;
 use crate::render::term::mode::{OutputFlag, Progress};
-use crate::render::term::text::plural;
 use crate::workflows::pipeline::Clusters;
 use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 
 const FILE_HELP: &str = "The workloads of these recommendations: a file, directory, URL or -";
 const FILE_DETAILS: &str = "May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current \
-    checkout proposes values that are not validated, on a branch or through `commit -f`.";
+    checkout has a cut on a branch, or a value of `commit -f`, that is not validated.";
 const FROM_HELP: &str = "With git: the workloads whose requests or limits the checked-out branch changes";
 const FROM_DETAILS: &str = "COMMAND is run only if HEAD is pushed, and its values are validated and not stale. kapr does not \
     fetch, so let the merge check the commit, as `gh pr merge --match-head-commit` does.";
@@ -153,44 +151,46 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let Selection { workloads: selected, waiting, not_held, bystanders, is_partial: has_unchecked } =
+    let Selection { workloads: selected, waiting, not_held, clusters, is_partial: has_unchecked } =
         select(args, &sessions).await?;
-    let (mode, total) = (Session::mode_of(output), Some(selected.len()));
+    let mode = Session::mode_of(output);
+    let mut outlooks = Vec::new();
+    for cluster in clusters.iter().filter(|_| args.waits_for_manifest()) {
+        let checking =
+            Box::pin(Outlook::check(args, cluster.session, cluster.snapshot.checkout.as_ref(), &cluster.reach));
+        outlooks.push(progress::during(mode, "checking the deploy", None, checking).await?);
+    }
+    let total = Some(selected.len());
     let mut checked =
         progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
             .await?;
-    let restarted = not_held.iter().map(|one| one.label.clone()).chain(checked.restarted.clone()).collect();
-    checked.expected.extend(not_held);
-    checked.expected.extend(bystanders);
-
-    let flags = shared_flags(&sessions);
-    // The command runs even if no workload has to be held.
-    let proceeds = if checked.targets.is_empty() {
-        let waiting = if args.hold { Vec::new() } else { waiting };
-        args.waits_for_manifest() && confirm_without_holds(waiting, restarted, args.yes)?
-    } else {
-        confirm(prompt(args, &checked.targets, restarted).with_flags(&flags), args.yes)?
-    };
-    let has_left_out = is_partial || has_unchecked || checked.has_skipped;
-    if !proceeds {
-        return Ok(CommandOutcome::NothingToDo.partial_if(has_left_out));
+    for (label, values) in not_held {
+        checked.expected.insert(label.clone(), Expected { values, role: Role::AwaitsManifest });
+        checked.restarted.push(label);
     }
 
+    let flags = shared_flags(&sessions);
+    checked.has_skipped |= is_partial || has_unchecked;
+    if !confirm_deploy(args, &checked, &outlooks, waiting, &flags)? {
+        return Ok(CommandOutcome::NothingToDo.partial_if(checked.has_skipped));
+    }
     for session in &sessions {
         let own = checked.targets.iter().filter(|target| std::ptr::eq(target.session, session));
         session.start_hold_informers(own.map(|target| &target.adoptable.workload.reference));
     }
-    Ok(execute(args, checked, mode.output, &flags).await?.partial_if(has_left_out))
+    let has_left_out = checked.has_skipped;
+    Ok(Box::pin(execute(args, checked, &outlooks, mode.output, &flags)).await?.partial_if(has_left_out))
 }
 
 /// Holds the targets, runs the deploy command, and checks what that has left.
 async fn execute(
     args: &AdoptArgs,
     checked: Checked<'_>,
+    outlooks: &[Outlook<'_>],
     output: OutputFlag,
     flags: &ConnectionFlags,
 ) -> CommandResult<CommandOutcome> {
-    let Checked { targets, unchanged, restarted, expected, .. } = checked;
+    let Checked { targets, unchanged, restarted, expected, has_skipped } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command, flags.clone(), output);
     let notes = SharedNotes::default();
@@ -202,27 +202,18 @@ async fn execute(
     let mut results = labels.into_iter().zip(outcomes).chain(unchanged).collect::<Vec<_>>();
     if args.waits_for_manifest() && !was_command_skipped && matches!(deployed, Ok(CommandOutcome::Written)) {
         results.extend(restarted.into_iter().map(|label| (label, Ok(Outcome::Done(Goal::Persisted)))));
-        after_deploy::check(args, &deploy.shutdown, expected, &mut results).await;
+        let failed = results.iter().filter(|(_, result)| !result.as_ref().is_ok_and(Outcome::is_success));
+        let failed = failed.map(|(label, _)| label).collect::<Vec<_>>();
+        let aftermath = Box::pin(after_deploy::check(args, outlooks, &expected, &failed, &deploy.shutdown)).await;
+        if aftermath.has_restarts || has_skipped {
+            notes.note_other_restarts();
+        }
+        results.retain(|(label, _)| !aftermath.failures.contains_key(label));
+        results.extend(aftermath.failures);
     }
 
     let notes = (output == OutputFlag::Text).then_some(&notes);
     summary::finish(results, deployed, was_command_skipped, notes, flags)
-}
-
-/// On the deployed branch, the command may merge the branch of the `waiting` values.
-fn confirm_without_holds(waiting: Vec<String>, not_held: Vec<String>, yes: bool) -> CommandResult<bool> {
-    if !not_held.is_empty() {
-        return confirm(Prompt::new("Go on without a hold: no workload can be held.").fields("restart", not_held), yes);
-    }
-    if waiting.is_empty() {
-        return Ok(true);
-    }
-    let prompt = Prompt::new("Run the command on the deployed branch, without holding any workload.")
-        .fields("waiting", waiting)
-        .warnings(
-            ["if it merges these values, the pods are replaced; to keep them, switch to their branch".to_owned()],
-        );
-    confirm(prompt, yes)
 }
 
 /// Adopts the targets alongside the deploy command. Returns their outcomes, and whether the command was run.
@@ -283,34 +274,6 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
         .then(|| format!("namespace {}", workload.namespace));
     let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
     if scope.is_empty() { workload.to_string() } else { format!("{workload} ({scope})") }
-}
-
-fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], not_held: Vec<String>) -> Prompt {
-    let describe = |target: &AdoptTarget<'_>| {
-        let Adoptable { workload, validated, new_pods, .. } = &target.adoptable;
-        let changes = changes(&validated.values, std::slice::from_ref(&workload.template), "→").join("; ");
-        let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
-        format!("{}: {changes}{}", target.label, if *new_pods == 0 { "" } else { &resizes })
-    };
-    let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
-    let namespace =
-        distinct(targets.iter().map(|target| target.adoptable.workload.reference.namespace.as_str()).collect());
-    let context = distinct(targets.iter().map(|target| context_name(target.session)).collect());
-    let hold_timeout = humantime::format_duration(args.hold_timeout);
-    let hold = if args.hold {
-        Some(format!("until the manifests are applied, for at most {hold_timeout}"))
-    } else {
-        let name = args.command.first().map(|program| deploy_command::program_name(program));
-        name.map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
-    };
-    let effect = if not_held.is_empty() { "without replacing a pod" } else { "and restart what cannot be held" };
-    let title =
-        format!("Write validated values into the templates in namespace {namespace} of context {context}, {effect}.");
-    Prompt::new(title)
-        .fields("change", targets.iter().map(describe))
-        .fields("restart", not_held)
-        .fields("hold", hold)
-        .fields("startup", args.verify_startup.map(|mode| description(mode).to_owned()))
 }
 
 async fn adopt(

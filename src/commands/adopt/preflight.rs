@@ -6,13 +6,15 @@
 //! | a workload has resized pods and cannot be held | no, because the deploy would replace them. `--from git` makes an exception for one that can never be held |
 //! | the template already has values at which pods crash | yes, because it may carry the fix |
 //! | a workload's template already matches its pods | yes, but that workload is not held. If the command deploys other values for it, its pods are replaced (exit code 8) |
-//! | with `-f` or `-l`, a workload's run has not finished, and it has no validated values | yes. That workload is left out with a warning, so a changed template replaces its pods. The values of that run give exit code 8 |
+//! | with `-f` or `-l`, a workload's run has not finished, and it has no validated values | yes. That workload is left out with a warning, so a changed template replaces its pods |
 //! | a killed `adopt` still holds a workload whose template has got the values | yes, but that workload stays held until you run `resume` (exit code 8) |
 //! | with `--from git`, a workload that the unmerged branch does not change is still held | yes, with a warning |
 
+use std::collections::BTreeMap;
+
 use futures::stream::{StreamExt as _, iter};
 
-use super::after_deploy::Expected;
+use super::after_deploy::{Expected, Role};
 use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_held};
 use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::session::Session;
@@ -33,10 +35,10 @@ pub(super) struct Checked<'a> {
     pub targets: Vec<AdoptTarget<'a>>,
     /// The labels of those whose templates already have the values.
     pub unchanged: Vec<String>,
-    /// The labels of those whose undo is deployed without a hold.
+    /// The labels of those that get their values without a hold.
     pub restarted: Vec<String>,
-    /// All that have values or a run that has not passed, held or not.
-    pub expected: Vec<Expected<'a>>,
+    /// By label, for all that must have their values after the deploy.
+    pub expected: BTreeMap<String, Expected>,
     /// A workload that is left out has values that its template lacks, or is still held.
     pub has_skipped: bool,
 }
@@ -78,34 +80,15 @@ async fn check_one(
 ) -> Result<AdoptionCheck, PreflightFailure> {
     let preflight = snapshot.session.preflight();
     let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
-    let AdoptionCheck::Ready { adoptable, .. } = &check else { return Ok(check) };
+    let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
     let cuts = &adoptable.validated.unmerged_cuts;
     if cuts.is_empty() || !args.waits_for_manifest() {
         return Ok(check);
     }
 
-    let Some(in_git) = Box::pin(snapshot.values_at_head(&args.git, workload)).await else { return Ok(check) };
+    let Some(in_git) = Box::pin(snapshot.values_at_head(workload)).await else { return Ok(check) };
     let lacking = cuts.settings().filter(|cut| !in_git.gives(cut)).collect();
     Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
-}
-
-/// The checkout's values for a workload that has unpassed values, and no hold that waits for the sync. Otherwise empty.
-async fn values_to_sync(
-    args: &AdoptArgs,
-    snapshot: &Snapshot,
-    workload: &WorkloadRef,
-    check: &AdoptionCheck,
-) -> ContainerResources {
-    let is_exposed = match check {
-        AdoptionCheck::Ready { adoptable, unpassed } => !unpassed.is_empty() && adoptable.is_in_template(),
-        AdoptionCheck::LeftOut { at_stake, .. } => at_stake.as_ref().is_some_and(|one| !one.unpassed.is_empty()),
-        AdoptionCheck::Restarted { .. } | AdoptionCheck::StillHeld => false,
-    };
-    if !is_exposed || !args.waits_for_manifest() {
-        return ContainerResources::new();
-    }
-
-    Box::pin(snapshot.values_at_head(&args.git, workload)).await.unwrap_or_default()
 }
 
 /// A killed `adopt -A` holds workloads in many namespaces.
@@ -121,7 +104,6 @@ struct CheckedWorkload<'a> {
     session: &'a Session,
     reference: WorkloadRef,
     check: AdoptionCheck,
-    in_git: ContainerResources,
 }
 
 pub(super) async fn check_all<'a>(
@@ -142,7 +124,7 @@ pub(super) async fn check_all<'a>(
                     && reference.kind.is_argo_rollout()
                     && !matches!(error, PreflightError::NotAdmitted { .. }) =>
             {
-                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true, at_stake: None }
+                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true }
             }
             Err(error) if args.contexts_arg.is_set() || args.selection.all_namespaces => {
                 let label = label(args, session, &reference);
@@ -150,31 +132,26 @@ pub(super) async fn check_all<'a>(
             }
             result => result?,
         };
-        let in_git = values_to_sync(args, &snapshot, &reference, &checked).await;
-        Ok(CheckedWorkload { session, reference, check: checked, in_git })
+        Ok(CheckedWorkload { session, reference, check: checked })
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let mut checked = Checked::default();
-    while let Some(CheckedWorkload { session, reference, check, in_git }) = checks.next().await.transpose()? {
+    while let Some(CheckedWorkload { session, reference, check }) = checks.next().await.transpose()? {
         progress::advance();
         let label = label(args, session, &reference);
         match check {
-            AdoptionCheck::Ready { adoptable, unpassed } => {
-                let expected = Expected::new(session, &label, &adoptable.workload, &adoptable.validated.values);
-                checked.expected.push(expected.without(unpassed, in_git));
+            AdoptionCheck::Ready(adoptable) => {
+                let expected = Expected { values: adoptable.validated.values.clone(), role: Role::KeepsPods };
+                checked.expected.insert(label.clone(), expected);
                 checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
             }
-            AdoptionCheck::LeftOut { reason, lacks_values, at_stake } => {
+            AdoptionCheck::LeftOut { reason, lacks_values } => {
                 warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
                 checked.has_skipped |= lacks_values;
-                if let Some(at_stake) = at_stake {
-                    let expected = Expected::new(session, &label, &at_stake.workload, &at_stake.values);
-                    checked.expected.push(expected.not_held().without(at_stake.unpassed, in_git));
-                }
             }
-            AdoptionCheck::Restarted { reason, workload, values } => {
+            AdoptionCheck::Restarted { reason, values } => {
                 warn_left_out(args, session, &reason, &label);
-                checked.expected.push(Expected::new(session, &label, &workload, &values).restarted());
+                checked.expected.insert(label.clone(), Expected { values, role: Role::AwaitsManifest });
                 checked.restarted.push(label);
             }
             AdoptionCheck::StillHeld => {

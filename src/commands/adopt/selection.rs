@@ -6,26 +6,25 @@
 //! - An unreachable cluster is skipped (exit code 8), or refused with `--hold` or a command.
 //! - An empty selection is refused.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures::stream::{StreamExt as _, iter};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::Mutex;
 
-use super::after_deploy::Expected;
-use super::guard::check_deploy;
+use super::before_deploy::{Checkout, Reach};
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
-use crate::cli::args::git::GitArgs;
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Suggestion, hint, resume_all};
 use crate::core::model::workload::WorkloadRef;
-use crate::engine::adopt::preflight::{AtStake, Selected};
+use crate::core::review::proposal::Proposal;
+use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
-use crate::workflows::branch::{BranchReader, merge};
-use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::branch::merge;
 use crate::workflows::selection::{
     Listed, list_in_scope, matching, no_match, none_readable, recorded, scope_name, workloads,
 };
@@ -35,12 +34,18 @@ pub(super) struct Selection<'a> {
     pub workloads: Vec<SelectedWorkload<'a>>,
     /// See [`merge::Merge::waiting`].
     pub waiting: Vec<String>,
-    /// See [`merge::Merge::not_held`].
-    pub not_held: Vec<Expected<'a>>,
-    /// See [`merge::Merge::bystanders`].
-    pub bystanders: Vec<Expected<'a>>,
+    /// By label. See [`merge::Merge::not_held`].
+    pub not_held: BTreeMap<String, ContainerResources>,
+    /// One for each cluster.
+    pub clusters: Vec<SelectedCluster<'a>>,
     /// A namespace could not be read, or the hold of an earlier command may keep the merge from reaching a workload's pods.
     pub is_partial: bool,
+}
+
+pub(super) struct SelectedCluster<'a> {
+    pub session: &'a Session,
+    pub snapshot: Rc<Snapshot>,
+    pub reach: Reach,
 }
 
 pub(super) struct SelectedWorkload<'a> {
@@ -52,33 +57,44 @@ pub(super) struct SelectedWorkload<'a> {
 /// What the preflights in one cluster read. It is newer than the snapshot of the gate, whose renders take time.
 pub(super) struct Snapshot {
     pub session: Session,
-    /// Opened on first use. `None` inside without a work tree.
-    checkout: OnceCell<Option<Mutex<BranchReader>>>,
+    /// `None` without a work tree, or without a deploy.
+    pub checkout: Option<Checkout>,
+    /// Renders take turns, so that the commit is indexed once.
+    rendering: Mutex<()>,
 }
 
 impl Snapshot {
-    fn of(session: &Session, workloads: &[WorkloadRef]) -> Rc<Self> {
+    fn of(session: &Session, workloads: &[WorkloadRef], checkout: Option<Checkout>) -> Rc<Self> {
         let session = session.snapshot();
         session.start_namespace_informers(workloads.iter());
-        Rc::new(Self { session, checkout: OnceCell::new() })
-    }
-
-    fn select(self: Rc<Self>, session: &Session, workloads: Vec<WorkloadRef>) -> Vec<SelectedWorkload<'_>> {
-        workloads.into_iter().map(|reference| SelectedWorkload { session, snapshot: self.clone(), reference }).collect()
+        Rc::new(Self { session, checkout, rendering: Mutex::default() })
     }
 
     /// `None` if there is no work tree, or if it does not render the workload.
-    pub(super) async fn values_at_head(&self, git: &GitArgs, workload: &WorkloadRef) -> Option<ContainerResources> {
-        let opening = self
-            .checkout
-            .get_or_init(async || git.open(&self.session).await.ok().map(|(_, reader)| Mutex::new(reader)));
-        let reader = opening.await.as_ref()?;
-        read_sources_ahead(&self.session, [workload]).await;
-
-        // In turn, so that the commit is indexed once.
-        let reader = reader.lock().await;
+    pub(super) async fn values_at_head(&self, workload: &WorkloadRef) -> Option<ContainerResources> {
+        let reader = &self.checkout.as_ref()?.reader;
+        let _turn = self.rendering.lock().await;
         reader.values_at(workload, &reader.head).await.ok()?
     }
+}
+
+impl<'a> Selection<'a> {
+    fn add(&mut self, session: &'a Session, snapshot: Rc<Snapshot>, workloads: Vec<WorkloadRef>, mut reach: Reach) {
+        reach.selected.extend(workloads.iter().cloned());
+        reach.namespaces.extend(workloads.iter().map(|workload| workload.namespace.clone()));
+        let selected =
+            workloads.into_iter().map(|reference| SelectedWorkload { session, snapshot: snapshot.clone(), reference });
+        self.workloads.extend(selected);
+        self.clusters.push(SelectedCluster { session, snapshot, reach });
+    }
+}
+
+async fn open_checkout(args: &AdoptArgs, session: &Session) -> Option<Checkout> {
+    if !args.waits_for_manifest() {
+        return None;
+    }
+    let (git, reader) = args.git.open(&session.read_only_snapshot()).await.ok()?;
+    Some(Checkout { git, reader })
 }
 
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
@@ -98,15 +114,19 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
     let mut selection = Selection::default();
     let mut exists = false;
     for session in sessions {
-        let Listed { items: mut workloads, unread } = Box::pin(listed(args, session, sessions.len() > 1)).await?;
+        let mut reach = Reach::default();
+        let Listed { items: mut workloads, unread } =
+            Box::pin(listed(args, session, sessions.len() > 1, &mut reach)).await?;
         selection.is_partial |= unread.report(session);
-        let snapshot = Snapshot::of(session, &workloads);
+        reach.namespaces.extend(workloads.iter().map(|workload| workload.namespace.clone()));
+        reach.all_namespaces = args.selection.all_namespaces;
+        let snapshot = Snapshot::of(session, &workloads, open_checkout(args, session).await);
         if how_selected(args, sessions) != Selected::ByName {
             let found = retain_with_a_run(args, &snapshot.session, &mut workloads).await?;
             exists |= found.exists;
             selection.is_partial |= found.has_unreadable;
         }
-        selection.workloads.extend(snapshot.select(session, workloads));
+        selection.add(session, snapshot, workloads, reach);
     }
     let Some(session) = sessions.first().filter(|_| selection.workloads.is_empty() && !exists) else {
         return Ok(selection);
@@ -128,45 +148,27 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
     for session in sessions {
         let checking = Box::pin(merge::check(&args.selection, &args.git, session, args.allow_unhealthy));
         let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
-        let snapshot = Snapshot::of(session, &merge.to_hold);
+        let snapshot = Snapshot::of(session, &merge.to_hold, Some(Checkout { git: merge.git, reader: merge.reader }));
         // Without a run, the template has the values already.
         selection.is_partial |= retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?.has_unreadable;
-        selection.workloads.extend(snapshot.clone().select(session, merge.to_hold));
+        selection.add(session, snapshot, merge.to_hold, Reach { namespaces: merge.namespaces, ..Reach::default() });
         selection.waiting.extend(merge.waiting);
         selection.is_partial |= merge.is_partial;
         warn_still_held(args, session, &merge.still_held.iter().map(|held| held.workload.clone()).collect::<Vec<_>>());
         selection.is_partial |= merge.still_held.iter().any(|held| held.concerns_merge);
-        for (reference, values) in &merge.not_held {
-            let workload = snapshot.session.workload(reference).await?;
-            selection
-                .not_held
-                .push(Expected::new(session, &label(args, session, reference), &workload, values).not_held());
-        }
-        selection.bystanders.extend(announce_bystanders(args, session, merge.bystanders));
+        let not_held = merge.not_held.into_iter().map(|(workload, values)| (label(args, session, &workload), values));
+        selection.not_held.extend(not_held);
     }
     Ok(selection)
 }
 
-/// Names those whose pods have values to lose, and returns what the deploy should leave of all.
-fn announce_bystanders<'a>(args: &AdoptArgs, session: &'a Session, all: Vec<AtStake>) -> Vec<Expected<'a>> {
-    let mut expected = Vec::new();
-    let mut resized = Vec::new();
-    for AtStake { workload, values, unpassed } in all {
-        let label = label(args, session, &workload.reference);
-        expected.push(Expected::new(session, &label, &workload, &values).bystander(unpassed));
-        if !values.is_empty() {
-            resized.push(label);
-        }
-    }
-
-    if !resized.is_empty() {
-        warn_left_out(args, session, "resized outside this branch", &resized.join(", "));
-    }
-    expected
-}
-
-/// `has_other_clusters`: the labels need not match in this one.
-async fn listed(args: &AdoptArgs, session: &Session, has_other_clusters: bool) -> CommandResult<Listed<WorkloadRef>> {
+/// `has_other_clusters`: the labels need not match in this one. `reach` gets the values of files.
+async fn listed(
+    args: &AdoptArgs,
+    session: &Session,
+    has_other_clusters: bool,
+    reach: &mut Reach,
+) -> CommandResult<Listed<WorkloadRef>> {
     let selection = &args.selection;
     if selection.all {
         let mut listed = recorded(selection, session, |record| record.run.is_some()).await?;
@@ -183,9 +185,7 @@ async fn listed(args: &AdoptArgs, session: &Session, has_other_clusters: bool) -
 
     let source = SourceArgs { validates_containers: true, ..SourceArgs::of(selection) };
     let loaded = source.read(&session.source_scope(), None).await?;
-    if !args.command.is_empty() {
-        Box::pin(check_deploy(session, &loaded, &selection.file_flags(), &args.command)).await?;
-    }
+    reach.of_files = loaded.iter().map(Proposal::of).collect();
     Ok(Listed::whole(loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()))
 }
 

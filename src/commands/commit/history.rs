@@ -11,8 +11,8 @@ use jiff::Timestamp;
 use super::choice::Chooser;
 use super::output::CommitItem;
 use crate::core::record::standing::source_history::{SourceChange, SourceHistory};
-use crate::core::review::deploy::Proposal;
 use crate::core::review::history::History;
+use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
 use crate::workflows::validated_values::WorkloadState;
 

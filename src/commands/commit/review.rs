@@ -12,7 +12,7 @@ use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::standing::{ProposalVerdict, Standing};
-use crate::core::review::deploy::Proposal;
+use crate::core::review::proposal::Proposal;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::error::CommandResult;
 use crate::manifest::inject::InjectedChange;

@@ -15,14 +15,19 @@ use crate::cli::ui::streams::{warn, write_stderr};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::safety::unhealthy_refusal;
 use crate::core::record::evidence::recheck;
+use crate::core::record::journal::Record;
+use crate::core::record::lease::LeaseHolder;
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{followers_text, unsynced_text};
+use crate::render::status::list::StatusRow;
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::{Placement, PredictedRender, Repository};
+use crate::store::RecordOwner;
 use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::records::new_row;
 use crate::workflows::records::{list_records, read_workload_record};
 use crate::workflows::validated_values::{WorkloadState, recommendation_of};
 
@@ -84,7 +89,10 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
 
     let records = list_records(session, args.selection.all_namespaces).await?;
     let is_partial = records.unread.report(session);
-    let records = records.items;
+    let mut records = records.items;
+    if args.selection.is_git() {
+        records.extend(without_record(args, session, &records).await);
+    }
     session.start_pod_informers(records.iter().map(|stored| &stored.workload));
     let reads = records.into_iter().map(async |stored| {
         let result = match stored.record {
@@ -100,6 +108,22 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
         }
     }
     Ok(Selection { selected, refused, is_partial })
+}
+
+/// A merge may take an increase away from a workload that has had no run. A role for records alone does not show them.
+async fn without_record(args: &CommitArgs, session: &Session, recorded: &[StatusRow]) -> Vec<StatusRow> {
+    let namespace = (!args.selection.all_namespaces).then_some(session.connection.namespace.as_str());
+    let listed = session.list_workloads(namespace, "").await;
+    let listed =
+        listed.inspect_err(|error| session.warn(&[format!("not checked: workloads without a run: {}", error.error)]));
+
+    let others =
+        listed.unwrap_or_default().into_iter().filter(|workload| recorded.iter().all(|row| row.workload != *workload));
+    others
+        .map(|workload| {
+            new_row(RecordOwner { workload, uid: String::new() }, Ok(Record::default()), LeaseHolder::Vacant)
+        })
+        .collect()
 }
 
 /// Like [`select`], for `-f`.

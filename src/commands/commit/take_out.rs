@@ -11,9 +11,10 @@ use crate::core::model::resources::{ContainerResources, Setting, format_values, 
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::preflight::branch::comparison::Running;
 use crate::core::record::standing::timeline::Rejection;
 use crate::core::record::standing::{ProposalVerdict, Standing};
-use crate::core::review::deploy::Proposal;
+use crate::core::review::proposal::Proposal;
 use crate::core::review::{Action, Gate, Review};
 use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
@@ -161,14 +162,15 @@ impl Chooser<'_> {
         Ok(standing)
     }
 
-    /// Reads the branch only if the record rejects any values.
+    /// Without `--from git`, reads the branch only if the record rejects any values.
     async fn rejected_on_branch(
         &self,
         present: &WorkloadState,
         live: &WorkloadView,
     ) -> CommandResult<Option<Rejected>> {
         let record = &present.record;
-        if present.standing.timelines.rejections().is_empty() && present.standing.restored.is_none() {
+        let has_rejections = !present.standing.timelines.rejections().is_empty() || present.standing.restored.is_some();
+        if !has_rejections && !self.args.selection.is_git() {
             return Ok(None);
         }
         let reading = if self.args.selection.from.is_some() && present.standing.restored.is_none() {
@@ -176,13 +178,17 @@ impl Chooser<'_> {
         } else {
             Box::pin(self.reader.read(&present.reference, present.standing.restored.is_some())).await?
         };
-        let source = match reading {
+        let mut source = match reading {
             Reading::Read(source) => source,
-            Reading::Unreadable(problem) if self.args.selection.from.is_some() => {
+            Reading::Unreadable(problem) if self.args.selection.is_git() && has_rejections => {
                 return Err(CommandError::refused(problem.message).hint(problem.hint));
             }
             Reading::Absent | Reading::Untouched(_) | Reading::Unreadable(_) | Reading::Removed(_) => return Ok(None),
         };
+        if self.args.selection.is_git() {
+            let running = Running::of(live, &present.pods, record, &present.standing);
+            Box::pin(self.reader.find_lost_increases(&present.reference, &running, &mut source)).await?;
+        }
         let review = Review::of(&source.values, live, &present.pods, record);
         let (values, reasons) = match review.map(|review| Gate::Commit.action(&review)) {
             Some(Action::TakeOut { values, reasons }) => (values, reasons),
@@ -191,7 +197,8 @@ impl Chooser<'_> {
         };
         // Naming a workload takes up its reverted values again.
         let standing = present.standing.values();
-        let values: ContainerResources = values.settings().filter(|setting| !standing.has(setting)).collect();
+        let values: ContainerResources =
+            values.settings().filter(|setting| !standing.has(setting) || !source.values.lost.is_empty()).collect();
         if values.is_empty() {
             return Ok(None);
         }

@@ -102,6 +102,12 @@ impl WorkloadView {
         !self.is_paused && self.template.gives_all(target)
     }
 
+    /// Whether its pod template has changed, in any field.
+    pub(crate) fn has_other_template_than(&self, earlier: &Self) -> bool {
+        self.template != earlier.template
+            || (earlier.template_hash.is_some() && self.template_hash != earlier.template_hash)
+    }
+
     /// Whether the pod is one of its replicas.
     pub(crate) fn has_replica(&self, pod: &PodView) -> bool {
         self.owns(pod) && pod.is_live()

@@ -89,7 +89,7 @@ impl fmt::Display for Decision {
             Self::Validated => f.write_str("its values stand"),
             Self::AlreadyDeployed => f.write_str("the template has its values"),
             Self::CannotBeTested(untested) => untested.fmt(f),
-            Self::OutsideSelection => f.write_str("the merge changes it, and it is not checked"),
+            Self::OutsideSelection => f.write_str("the merge changes it, and it is outside the selection"),
             Self::Refused(objection) => objection.fmt(f),
         }
     }

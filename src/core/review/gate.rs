@@ -17,8 +17,6 @@ pub(crate) enum Gate {
     Rollout { require_canary: bool },
     /// `adopt --from git`.
     Merge { require_canary: bool },
-    /// `adopt -f FILE -- COMMAND`, whose file selects the workloads to hold.
-    Deploy,
     /// `commit` without a file.
     Commit,
 }
@@ -53,7 +51,7 @@ impl Gate {
         match self {
             Self::Merge { .. } if !checkout.is_pushed() => Passage::NotPushed,
             Self::Merge { .. } if checkout.is_deployed_branch() => Passage::AskIfValuesWait,
-            Self::Rollout { .. } | Self::Merge { .. } | Self::Deploy | Self::Commit => Passage::Open,
+            Self::Rollout { .. } | Self::Merge { .. } | Self::Commit => Passage::Open,
         }
     }
 
@@ -67,8 +65,7 @@ impl Gate {
             Self::Rollout { .. } => review.for_rollout(),
             Self::Merge { .. } => review.for_merge(),
             // The commits there are those of runs, or have the trailers of `commit -f`.
-            Self::Deploy | Self::Commit if review.checkout.is_deployed_branch() => Action::Pass,
-            Self::Deploy => review.for_deploy(),
+            Self::Commit if review.checkout.is_deployed_branch() => Action::Pass,
             Self::Commit => review.for_commit(),
         }
     }
@@ -83,12 +80,11 @@ impl Gate {
         };
         let mut warnings = match self {
             Self::Commit => return Vec::new(),
-            Self::Deploy if review.checkout.is_deployed_branch() => return Vec::new(),
             Self::Rollout { .. } => untested("not rolled out"),
             Self::Merge { .. } if review.new_pods.is_some_and(NewPods::has_pods) => {
                 untested(&format!("{effect}, with untested values"))
             }
-            Self::Merge { .. } | Self::Deploy => untested("the branch has untested values"),
+            Self::Merge { .. } => untested("the branch has untested values"),
         };
         let is_passed_over = self.action(review) == Action::Pass;
         if let Decision::Refused(_) | Decision::OutsideSelection | Decision::CannotBeTested(Untested::RemovedWorkload) =
@@ -175,18 +171,19 @@ impl Review {
         }
     }
 
-    /// Its command need not merge, so only values that lack a canary are refused.
-    fn for_deploy(&self) -> Action {
-        match &self.unvalidated {
-            Some(_) if !self.rejections.is_empty() => Action::Refuse(Objection::Rejected(self.rejections.clone())),
-            Some(unvalidated) => Action::Refuse(Objection::Unvalidated(unvalidated.clone())),
-            None => Action::Pass,
-        }
-    }
-
     fn for_commit(&self) -> Action {
         if let Decision::Refused(objection @ Objection::EmptyUndo { needs_new_branch: true, .. }) = &self.decision {
             return Action::Refuse(objection.clone());
+        }
+        if let Decision::Refused(objection) = &self.decision
+            && self.loses_increase
+        {
+            // Only its values can be taken out, and they need not be all that changes its template.
+            return if self.other_changes.is_empty() {
+                Action::TakeOut { values: self.changes.clone(), reasons: vec![objection.to_string()] }
+            } else {
+                Action::Refuse(objection.clone())
+            };
         }
         if self.rejections.is_empty() {
             return Action::Pass;

@@ -28,11 +28,11 @@
 
 pub(crate) mod choice;
 mod decision;
-pub(crate) mod deploy;
 mod facts;
 mod gate;
 pub(crate) mod history;
 mod own_runs;
+pub(crate) mod proposal;
 mod retraction;
 
 pub(crate) use self::decision::{Decision, Untested};
@@ -85,6 +85,8 @@ pub(crate) struct Review {
     unvalidated: Option<Unvalidated>,
     untested_cut: Option<Untested>,
     rejections: Vec<RejectedValues>,
+    /// The merge would take away an increase that git never had.
+    loses_increase: bool,
     /// Those of `changes` that stand, and that the merge brings into the template.
     to_keep: ContainerResources,
     /// Those that the template has without a canary.
@@ -133,6 +135,7 @@ impl Review {
             unvalidated: None,
             untested_cut: None,
             rejections: Vec::new(),
+            loses_increase: false,
             to_keep: ContainerResources::new(),
             merged_early: ContainerResources::new(),
             outgrown: Vec::new(),
@@ -194,6 +197,8 @@ impl Review {
             .unwrap_or_else(|| Self::new(Decision::CannotBeTested(Untested::OtherFields)));
         let other_changes = branch.other_changes.clone();
         (!other_changes.is_empty()).then_some(Self {
+            decision: branch.lost_increase().map_or_else(|| review.decision.clone(), Decision::Refused),
+            loses_increase: !branch.lost.is_empty(),
             other_changes,
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
@@ -245,6 +250,7 @@ impl Review {
             (!rejections.is_empty()).then(|| Objection::Rejected(rejections.clone())),
             branch.invalidity(),
             not_on_branch(&leftovers),
+            branch.lost_increase(),
         ];
         let unvalidated = Unvalidated::of(unvalidated, &branch.base);
         let is_deployed = changed.iter().all(|slot| workload.template.amount(slot) == branch.head.amount(slot));
@@ -268,6 +274,7 @@ impl Review {
             untested,
             unvalidated,
             rejections,
+            loses_increase: !branch.lost.is_empty(),
             ..Self::new(decision)
         })
     }

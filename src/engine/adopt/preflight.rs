@@ -7,7 +7,7 @@ use crate::cluster::gitops::installed_release;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, Setting};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
@@ -31,38 +31,18 @@ pub enum Selected {
     ByName,
 }
 
-/// What a deploy can overwrite in a workload that is not held.
-pub struct AtStake {
-    pub workload: WorkloadView,
-    /// The values that stand.
-    pub values: ContainerResources,
-    /// See `Standing::unpassed`.
-    pub unpassed: Vec<Setting>,
-}
-
-impl AtStake {
-    pub(crate) fn of(workload: WorkloadView, values: ContainerResources, unpassed: Vec<Setting>) -> Option<Box<Self>> {
-        (!unpassed.is_empty() || !values.is_empty()).then(|| Box::new(Self { workload, values, unpassed }))
-    }
-}
-
 pub enum AdoptionCheck {
-    Ready {
-        adoptable: Box<Adoptable>,
-        unpassed: Vec<Setting>,
-    },
+    Ready(Box<Adoptable>),
     /// It is not held, and need not be. `lacks_values` is set if its template lacks values that stand.
     LeftOut {
         reason: Option<String>,
         lacks_values: bool,
-        at_stake: Option<Box<AtStake>>,
     },
     /// It needs no new hold, but an earlier command has not ended its own, so a deploy may not reach the pods.
     StillHeld,
     /// It cannot be held for this reason, and the deploy finishes its undo all the same.
     Restarted {
         reason: String,
-        workload: Box<WorkloadView>,
         values: ContainerResources,
     },
 }
@@ -88,11 +68,9 @@ impl PreflightRunner<'_> {
         let standing = standing.without(left_out).for_template(&workload.template);
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
         let is_still_held = record.active().is_some_and(Run::may_hold_workload);
-        let unpassed = standing.unpassed(&record, &workload.template);
         if !has_values && !is_named && !is_still_held {
             let reason = standing.last_lapse().map(ToString::to_string);
-            let at_stake = AtStake::of(workload, standing.values(), unpassed);
-            return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false, at_stake });
+            return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false });
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
         let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
@@ -122,18 +100,13 @@ impl PreflightRunner<'_> {
         match checked {
             Err(PreflightFailure::Refused(_)) if is_optional && is_still_held => Ok(AdoptionCheck::StillHeld),
             Err(PreflightFailure::Refused(error)) if is_deploy && standing.is_undoing && record.active().is_none() => {
-                Ok(AdoptionCheck::Restarted {
-                    reason: error.to_string(),
-                    workload: Box::new(workload),
-                    values: standing.values(),
-                })
+                Ok(AdoptionCheck::Restarted { reason: error.to_string(), values: standing.values() })
             }
             Err(PreflightFailure::Refused(error)) if is_optional => {
                 let lacks_values = lacks_values || options.verify_startup.is_some();
-                let at_stake = AtStake::of(workload, standing.values(), unpassed);
-                Ok(AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values, at_stake })
+                Ok(AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values })
             }
-            result => result.map(|adoptable| AdoptionCheck::Ready { adoptable: Box::new(adoptable), unpassed }),
+            result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }
     }
 

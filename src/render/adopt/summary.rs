@@ -46,6 +46,8 @@ pub(super) struct Notes {
     pub adopted: BTreeMap<String, Adopted>,
     pub checks: Vec<(Checks, CheckScope, bool)>,
     steps: Vec<(Suggestion, ConnectionFlags)>,
+    /// The deploy has replaced the pods of a workload that was not held, or may have.
+    has_other_restarts: bool,
 }
 
 impl Notes {
@@ -70,6 +72,10 @@ impl Notes {
 }
 
 impl SharedNotes {
+    pub(crate) fn note_other_restarts(&self) {
+        self.lock().has_other_restarts = true;
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, Notes> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -89,7 +95,8 @@ impl SharedNotes {
         }
         let persisted = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted));
         let adopted = persisted.filter_map(|row| notes.adopted.get(&row.label)).collect::<Vec<_>>();
-        let _ = writeln!(summary, "{}", text::wrap_hanging(&totals(&rows, &adopted), columns));
+        let _ =
+            writeln!(summary, "{}", text::wrap_hanging(&totals(&rows, &adopted, notes.has_other_restarts), columns));
         for (step, flags) in &notes.steps {
             let _ = writeln!(summary, "{:<12}  {}", command_label(step), flags.show(step.clone()));
             if let Some(export) = flags.without_git(step) {
@@ -104,7 +111,7 @@ impl SharedNotes {
     }
 }
 
-fn totals(rows: &[&Row], adopted: &[&Adopted]) -> String {
+fn totals(rows: &[&Row], adopted: &[&Adopted], has_other_restarts: bool) -> String {
     let workloads = text::plural(rows.len(), "workload");
     let done = rows.iter().filter(|row| row.outcome.is_success()).count();
     let changed = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted)).count();
@@ -112,7 +119,7 @@ fn totals(rows: &[&Row], adopted: &[&Adopted]) -> String {
         format!("{BAD} {done} of {workloads} done")
     } else if adopted.is_empty() {
         format!("{GOOD} {workloads} done")
-    } else if adopted.len() == changed && adopted.iter().all(|one| one.has_kept_pods) {
+    } else if !has_other_restarts && adopted.len() == changed && adopted.iter().all(|one| one.has_kept_pods) {
         format!("{GOOD} {workloads} done: new pods get the values, and no pod was restarted")
     } else {
         format!("{GOOD} {workloads} done: new pods get the values")

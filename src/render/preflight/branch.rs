@@ -4,6 +4,7 @@ use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::suggestion::{Hint, Suggestion, command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::objection::Objection;
+use crate::render::deploy;
 use crate::render::term::shell::Shell;
 use crate::render::term::text::shell_quote;
 
@@ -47,6 +48,7 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             let rollout = Suggestion::kapr("rollout").in_namespace(&workload.namespace);
             vec![hint!["to validate them: ", rollout.with_flags(" --from git --verify")]]
         }
+        Objection::LostIncrease(lost) => vec![deploy::keep(workload, lost), deploy::take_out(workload)],
         Objection::UnknownRevision(_) => vec!["if it is one of this repository: git fetch --tags".into()],
         Objection::BelowPin(_) => vec!["raise the value on the branch, or change the annotation first".into()],
         Objection::UntestedCut(_) => vec!["take the cut out of the branch, or omit --require-canary".into()],

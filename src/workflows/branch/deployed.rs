@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
-use crate::core::review::deploy::Proposal;
+use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
 use crate::repository::committed::Synced;

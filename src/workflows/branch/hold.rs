@@ -22,7 +22,7 @@ pub(super) async fn obstacle(
     allow_unhealthy: bool,
 ) -> CommandResult<Option<HoldObstacle>> {
     let WorkloadState { workload: Some(workload), record, standing, pods, .. } = present else { return Ok(None) };
-    if !review.depends_on_hold() || matches!(gate, Gate::Deploy | Gate::Commit) {
+    if !review.depends_on_hold() || gate == Gate::Commit {
         return Ok(None);
     }
     let snapshot = session.cluster.snapshot(&workload.reference).await?;

@@ -1,34 +1,33 @@
 //! The gate for `adopt --from git`. It never looks at the merge command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::Survey;
 use super::deployed::Deployed;
-use super::survey::warn_unchecked;
+use super::{BranchReader, Survey};
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
-use crate::cli::session::{Session, read_concurrently};
+use crate::cli::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::{Record, Run};
-use crate::core::review::{Action, Gate, Passage};
-use crate::engine::adopt::preflight::AtStake;
+use crate::core::review::{Action, Gate, Passage, Review};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
-use crate::workflows::validated_values::WorkloadState;
 
 /// A merge that may go ahead.
 pub(crate) struct Merge {
     pub to_hold: Vec<WorkloadRef>,
-    /// The workloads that can never be held, so that the merge replaces their pods, with their new values.
+    /// The workloads that get new values without a hold, so that the merge replaces their pods, with those values.
     pub not_held: BTreeMap<WorkloadRef, ContainerResources>,
+    /// Those that the selection covers.
+    pub namespaces: BTreeSet<String>,
+    pub git: Git,
+    pub reader: BranchReader,
     /// On the deployed branch, a line for each workload whose validated values wait on another one.
     pub waiting: Vec<String>,
     /// Without those of `to_hold`, whose preflight reports the hold.
     pub still_held: Vec<StillHeld>,
-    /// The branch changes none of their values, but the command may deploy what was merged earlier.
-    pub bystanders: Vec<AtStake>,
     /// A namespace that the branch may change could not be read.
     pub is_partial: bool,
 }
@@ -66,38 +65,18 @@ pub(crate) async fn check(
     }
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     let held = survey.reviews().filter(|(_, review)| gate.action(review) == Action::Hold);
-    let not_held = survey.reviews().filter(|(_, review)| review.not_held.is_some());
-    let not_held = not_held.map(|(workload, review)| (workload.clone(), review.target.clone())).collect();
+    // A pinned owner or a branch that is merged already deploys nothing.
+    let is_deployed_unheld = |review: &Review| gate.action(review) == Action::Pass && review.new_pods().is_some();
+    let not_held = survey.reviews().filter(|(_, review)| is_deployed_unheld(review) && !review.changes.is_empty());
+    let not_held = not_held.map(|(workload, review)| (workload.clone(), review.changes.clone())).collect();
     let to_hold = held.map(|(workload, _)| workload.clone()).collect::<Vec<_>>();
 
-    let mut records = survey.records(session).await;
+    let records = survey.records(session).await;
     let mut still_held = find_still_held(&records, &survey);
     still_held.retain(|one| !to_hold.contains(&one.workload));
 
-    for (workload, _) in survey.reviews().filter(|(_, review)| !review.changes.is_empty()) {
-        records.remove(workload);
-    }
-    records.retain(|_, record| !record.active().is_some_and(Run::may_hold_workload));
-    let bystanders = Box::pin(find_at_stake(session, records)).await?;
-    Ok(Merge { to_hold, not_held, waiting, still_held, bystanders, is_partial: survey.is_partial })
-}
-
-/// Those that have unpassed values, or values that only their pods have.
-async fn find_at_stake(session: &Session, records: BTreeMap<WorkloadRef, Record>) -> CommandResult<Vec<AtStake>> {
-    session.start_namespace_informers(records.keys());
-    let states = records.into_iter().map(|(reference, record)| async move {
-        let state = WorkloadState::read(session, &reference, record, false).await;
-        Ok(state.inspect_err(|error| warn_unchecked(&reference, error)).ok())
-    });
-
-    let mut found = Vec::new();
-    for state in read_concurrently(states).await?.into_iter().flatten() {
-        let WorkloadState { workload: Some(live), record, standing, .. } = state else { continue };
-        let unpassed = standing.unpassed(&record, &live.template);
-        let missing = standing.missing_from(&live.template);
-        found.extend(AtStake::of(live, missing, unpassed).map(|one| *one));
-    }
-    Ok(found)
+    let namespaces = survey.namespaces_with_sources(session).into_iter().map(str::to_owned).collect();
+    Ok(Merge { to_hold, not_held, namespaces, git, reader, waiting, still_held, is_partial: survey.is_partial })
 }
 
 fn find_still_held(records: &BTreeMap<WorkloadRef, Record>, survey: &Survey) -> Vec<StillHeld> {

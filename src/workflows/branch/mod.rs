@@ -24,6 +24,7 @@
 //! | is none of these | a warning lists it as not checked, and so does `notChecked` in JSON |
 
 mod deployed;
+pub(crate) mod forecast;
 mod hold;
 pub(crate) mod merge;
 mod merged;
@@ -39,7 +40,7 @@ use std::collections::BTreeMap;
 use futures::stream::{StreamExt as _, iter};
 
 pub(crate) use self::reader::{BranchReader, Reading};
-pub(crate) use self::survey::Survey;
+pub(crate) use self::survey::{Survey, combined};
 use crate::cli::args::git::GitArgs;
 use crate::cli::environment;
 use crate::cli::session::{CONCURRENT_READS, Session};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Survey;
+use super::forecast::refusals_elsewhere;
 use super::survey::{Touched, combined};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
@@ -53,6 +54,16 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
     survey.may_add_requests = args.policy.allow_one_way == Some(true);
     Box::pin(survey.read_selection(rollout.selection(), session, &git, &reader)).await?;
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
+    if rollout.dry_run != DryRun::None && !survey.outside.is_empty() {
+        let decided = survey.touched.iter().map(|touched| &touched.workload).collect();
+        let refusals = Box::pin(refusals_elsewhere(session, &reader, &decided)).await?;
+        session.warn(
+            &refusals
+                .iter()
+                .map(|error| format!("adopt will refuse the merge: {}", one_line(error)))
+                .collect::<Vec<_>>(),
+        );
+    }
     let origin = format!("{GIT_ORIGIN}{}", &reader.head[..SHORT_ID]);
     let is_markdown = session.output.output == OutputFormat::Markdown;
     let review = if is_markdown {

@@ -16,12 +16,13 @@ use crate::cluster::resources::namespaces;
 use crate::core::base::name_list::name_list;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::preflight::branch::comparison::Running;
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::review::{Action, Conditions, Gate, Review};
 use crate::core::rollout::final_check::Live;
-use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::error::{CommandError, CommandResult};
 use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
 use crate::repository::files::is_documentation;
@@ -142,13 +143,13 @@ impl Survey {
         for (workload, FullReading { reading, .. }) in &mut readings {
             if let Reading::Read(source) = reading {
                 source.values.may_add_requests = self.may_add_requests;
-                sources.extend(needs_cluster(source).then_some(*workload));
+                sources.extend((needs_cluster(source) || source.values.changes_template()).then_some(*workload));
             }
         }
         session.start_namespace_informers(sources.into_iter());
-        let reviews = readings.iter().map(async |(workload, full)| {
-            let Reading::Read(source) = &full.reading else { return Ok(None) };
-            Ok(self.unless_passed(workload, self.review(session, workload, source).await)?.flatten())
+        let reviews = readings.iter_mut().map(async |(workload, full)| {
+            let Reading::Read(source) = &mut full.reading else { return Ok(None) };
+            Ok(self.unless_passed(workload, Box::pin(self.review(session, reader, workload, source)).await)?.flatten())
         });
         let reviews = signals.interruptible("interrupted", read_concurrently(reviews)).await??;
 
@@ -169,22 +170,18 @@ impl Survey {
     async fn read_source(&self, reader: &BranchReader, workload: &WorkloadRef) -> CommandResult<FullReading> {
         match self.gate {
             Gate::Rollout { .. } | Gate::Merge { .. } => Box::pin(reader.read_with_owners(workload)).await,
-            // They pass what is unreadable, so a doubt about an owner would hide the values that can be read.
-            Gate::Deploy | Gate::Commit => Ok(Box::pin(reader.read(workload, false)).await?.into()),
+            // It passes what is unreadable, so a doubt about an owner would hide the values that can be read.
+            Gate::Commit => Ok(Box::pin(reader.read(workload, false)).await?.into()),
         }
     }
 
-    /// Before the deploy of `adopt -f`, a failed read is only named. So is a forbidden one with `-A`.
+    /// With `-A`, a forbidden read is only named.
     pub(super) fn unless_passed<T>(
         &self,
         workload: &WorkloadRef,
         result: CommandResult<T>,
     ) -> CommandResult<Option<T>> {
         match result {
-            Err(error) if self.gate == Gate::Deploy && !matches!(error.kind, ErrorKind::Stopped(_)) => {
-                warn_unchecked(workload, &error);
-                Ok(None)
-            }
             Err(error) if self.all_namespaces && error.is_forbidden() => {
                 self.unread.lock().unwrap_or_else(PoisonError::into_inner).add(&workload.namespace, &error);
                 Ok(None)
@@ -251,18 +248,25 @@ impl Survey {
     async fn review(
         &self,
         session: &Session,
+        reader: &BranchReader,
         workload: &WorkloadRef,
-        source: &BranchSource,
+        source: &mut BranchSource,
     ) -> CommandResult<Option<Review>> {
-        let branch = &source.values;
-        if !needs_cluster(source) {
-            return Ok(Review::of_other_changes(branch));
+        if !needs_cluster(source) && !source.values.changes_template() {
+            return Ok(Review::of_other_changes(&source.values));
         }
         let present = WorkloadState::find(session, workload).await?;
         if let Some(error) = present.pods_error {
             return Err(error.into());
         }
         let Some(live) = &present.workload else { return Ok(None) };
+        let running = Running::of(live, &present.pods, &present.record, &present.standing);
+        reader.find_lost_increases(workload, &running, source).await?;
+        let branch = &source.values;
+        if !needs_cluster(source) {
+            return Ok(Review::of_other_changes(branch));
+        }
+
         let Some(review) = Review::of(branch, live, &present.pods, &present.record) else { return Ok(None) };
         let conditions = self.conditions(session, &present, live, &review).await?;
         Ok(Some(review.under(conditions)))
@@ -289,9 +293,7 @@ impl Survey {
             let change = TemplateChange::new(live, pods, standing, &values);
             let next_pod = match self.gate {
                 Gate::Merge { .. } => session.preflight().require_next_pod(live, &change).await?,
-                Gate::Rollout { .. } | Gate::Deploy | Gate::Commit => {
-                    session.preflight().try_next_pod(live, &change).await
-                }
+                Gate::Rollout { .. } | Gate::Commit => session.preflight().try_next_pod(live, &change).await,
             };
             conditions.admission = next_pod.objection;
         }
@@ -429,7 +431,7 @@ pub(super) fn warn_unchecked(workload: &WorkloadRef, failure: &CommandError) {
 }
 
 /// One refusal with the messages and hints of all.
-pub(super) fn combined(headline: &str, errors: Vec<CommandError>) -> Option<CommandError> {
+pub(crate) fn combined(headline: &str, errors: Vec<CommandError>) -> Option<CommandError> {
     let problems =
         errors.iter().map(|error| format!("{:#}", error.error)).reduce(|all, next| format!("{all}; {next}"))?;
     let mut refusal = CommandError::refused(format!("{headline}: {problems}"));

@@ -128,8 +128,8 @@ async fn merged_values_of_a_run_that_has_not_passed_are_no_success() {
 
     team.kapr("abort deployment/web -n shop --yes", 0);
     team.recommend(&[("web", "50m")]);
-    let output = team.kapr("adopt -f ../shop.yaml --yes -- true", 8);
-    assert!(output.contains("whose run has not passed"), "{output}");
+    let output = team.kapr("adopt -f ../shop.yaml --yes -- true", 7);
+    assert!(words(&output).contains("whose run 1 has not passed"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,17 +151,17 @@ async fn an_earlier_adoption_does_not_hide_a_merged_cut_that_was_rolled_back() {
     edit(&team, "cpu: 100m", "cpu: 50m");
     team.kapr("rollback deployment/web -n shop --yes", 0);
 
-    let output = team.kapr("adopt deployment/web -n shop --yes -- true", 8);
-    assert!(output.contains("whose run has not passed"), "{output}");
+    let output = team.kapr("adopt deployment/web -n shop --yes -- true", 7);
+    assert!(words(&output).contains("whose run 2 was rolled back"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hotfix_that_the_deploy_could_overwrite_is_named() {
+async fn a_rescue_that_a_merged_manifest_would_overwrite_stops_the_deploy() {
     let team = merged_before_the_deploy(PACE, 0).await;
     team.kapr(&format!("rollout deployment/web -n shop --requests=cpu=200m --yes {PACE}"), 0);
 
-    let output = words(&team.kapr("adopt -n shop --from git --yes -- true", 0));
-    assert!(output.contains("replaces the pods (resized outside this branch): deployment/web"), "{output}");
+    let output = words(&team.kapr("adopt -n shop --from git --yes -- true", 7));
+    assert!(output.contains("lowers requests.cpu of app from 200m to 50m"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -123,6 +123,8 @@ async fn require_canary_refuses_cuts_that_no_resize_reaches() {
         team.tree.put(file, &text);
         push_all(&team);
         assert!(words(&team.kapr("plan -n shop --from git --require-canary", 7)).contains("a cut cannot be tested"));
-        team.kapr(ADOPT, 0);
+        // The merge is not refused. No sync follows it, so the values of the new container never arrive.
+        let code = if branch == "renamed" { 8 } else { 0 };
+        team.kapr(&ADOPT.replace("--from git", "--from git --hold-timeout=1s"), code);
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use kapr::sandbox::DenyRule;
 
 use super::commit::{GIT_ENV, Tree};
+use super::from_git::words;
 use super::process::{Cluster, CommandOutput, TestDir};
 
 pub(super) const PACE: &str = "--steps=100% --pause=0s --min-ready=0s";
@@ -122,7 +123,7 @@ async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
     team.kapr("rollback deployment/web -n shop --yes", 0);
     // Removing a workload from the file does not remove its commit.
     team.recommend(&[("other", "50m")]);
-    assert!(team.kapr(adopt, 7).contains("rolled back run 1"));
+    assert!(words(&team.kapr(adopt, 7)).contains("run 1 was rolled back"));
     team.tree.git(&["checkout", "main", "--", "."]);
     team.kapr(adopt, 7);
     assert!(!deployed.exists());
@@ -196,4 +197,18 @@ async fn a_pipeline_with_nothing_to_do_prints_only_json_on_stdout() {
         let event = serde_json::from_str::<serde_json::Value>(&output.stdout).expect(&output.stdout);
         assert!(event["kind"] == "Notice" && output.code == Some(0) && output.stderr.contains(message), "{output:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_a_reviewer_has_raised_after_the_canary_is_not_merged() {
+    let team = Team::start().await;
+    team.recommend(&[("web", "50m")]);
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+    team.kapr(&format!("rollout -f ../shop.yaml --yes {PACE}"), 0);
+
+    team.tree.put("web.yaml", &team.tree.text("web.yaml").replace("50m", "70m"));
+    team.tree.git(&["commit", "--quiet", "--all", "--message=Apply a suggestion"]);
+    let refusal = words(&team.kapr("adopt -f ../shop.yaml --hold-timeout=1s --yes -- true", 7));
+    assert!(refusal.contains("no run has validated app: requests.cpu 70m"), "{refusal}");
 }

@@ -12,6 +12,7 @@
 
 use std::fmt;
 
+use super::comparison::Lowering;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Slot, format_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
@@ -34,6 +35,8 @@ pub enum Objection {
         run: u32,
         values: ContainerResources,
     },
+    /// The merge would take away these increases, which git never had.
+    LostIncrease(Vec<Lowering>),
     /// The fetched upstream has other amounts in place of these values.
     ReplacedUpstream {
         upstream: String,
@@ -125,6 +128,7 @@ impl Objection {
             Self::Stale(_) => "Stale",
             Self::Rejected(_) => "Rejected",
             Self::NotOnBranch { .. } => "NotOnBranch",
+            Self::LostIncrease(_) => "LostIncrease",
             Self::ReplacedUpstream { .. } => "ReplacedUpstream",
             Self::EmptyUndo { .. } => "EmptyUndo",
             Self::NoPods(_) => "NoPods",
@@ -163,6 +167,9 @@ impl fmt::Display for Objection {
                     f,
                     "rolled-back values ({values}) were deployed, and a merge of this branch into {deployed_branch} undoes nothing"
                 )
+            }
+            Self::LostIncrease(lost) => {
+                write!(f, "the merge takes away an increase that git never had, and lowers {}", Lowering::list(lost))
             }
             Self::NoPods(values) => write!(f, "it has no pods on which a run could validate {}", format_values(values)),
             Self::Unhealthy { pods, .. } => f.write_str(&recheck::describe(pods).unwrap_or_default()),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::checkout::Checkout;
+use super::comparison::Lowering;
 use super::objection::Objection;
 use super::resource_change::ResourceChange;
 use crate::core::model::new_pods::NewPods;
@@ -43,6 +44,8 @@ pub struct BranchValues {
     pub new_pods: NewPods,
     /// `--allow-one-way` lets a canary add a request.
     pub may_add_requests: bool,
+    /// The increases that git never had, and that the merge would take away. Set once the pods are read.
+    pub lost: Vec<Lowering>,
 }
 
 /// A field of the pod template that is no request or limit of a container.
@@ -130,10 +133,24 @@ impl BranchValues {
     }
 
     pub(crate) fn invalidity(&self) -> Option<Objection> {
-        self.merged.as_ref().unwrap_or(&self.head).iter().find_map(|(container, resources)| {
+        self.after_merge().iter().find_map(|(container, resources)| {
             let (request, limit) = resources.request_above_limit()?;
             Some(Objection::RequestAboveLimit { container: container.clone(), request, limit })
         })
+    }
+
+    pub(crate) fn after_merge(&self) -> &ContainerResources {
+        self.merged.as_ref().unwrap_or(&self.head)
+    }
+
+    /// Whether a deploy of the branch changes the pod template, in any field.
+    pub(crate) fn changes_template(&self) -> bool {
+        let merges_nothing = matches!(self.checkout, Checkout::Merged { .. });
+        (self.has_changes() || !self.other_changes.is_empty()) && self.pinned.is_none() && !merges_nothing
+    }
+
+    pub(crate) fn lost_increase(&self) -> Option<Objection> {
+        (!self.lost.is_empty()).then(|| Objection::LostIncrease(self.lost.clone()))
     }
 
     /// Whether a merge changes a request or limit.

@@ -5,12 +5,11 @@ use crate::core::preflight::branch::values::UpstreamValues;
 use crate::core::preflight::next_pod::{self, Object};
 use crate::core::record::evidence::recheck::UnhealthyPod;
 
-const GATES: [Gate; 6] = [
+const GATES: [Gate; 5] = [
     Gate::Rollout { require_canary: false },
     Gate::Rollout { require_canary: true },
     Gate::Merge { require_canary: false },
     Gate::Merge { require_canary: true },
-    Gate::Deploy,
     Gate::Commit,
 ];
 
@@ -97,45 +96,45 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 
 /// The actions are in the order of `GATES`.
 #[rstest]
-#[case(cut(&[]), "NeedsCanary NewValues", "roll roll no no no pass")]
-#[case(cut(&["reviewed cpu=50m mem=96Mi"]), "NeedsCanary ValuesTakenOut", "roll roll no no no pass")]
-#[case(only(NO_LIMIT, &[]), "NeedsCanary NewValues", "roll roll no no no pass")]
-#[case(below_pin(cut(&[])), "NeedsCanary NewValues", "roll no no no no pass")]
-#[case(edited_upstream("cpu=50m", "cpu=50m mem=96Mi"), "NeedsCanary NewValues", "roll roll no no no pass")]
-#[case(edited_upstream("cpu=60m", "cpu=60m"), "NeedsCanary NewValues", "roll roll no no no pass")]
-#[case(cut(VALIDATED), "Validated ValuesStand", "roll roll hold hold pass pass")]
-#[case(undo("cpu=50m", "", Checkout::default()), "Validated ValuesStand", "roll roll hold hold pass pass")]
-#[case(below_pin(cut(VALIDATED)), "Validated ValuesStand", "roll no hold no pass pass")]
-#[case(with(|one| one.pinned = Some("v1".into()), "cpu=50m", VALIDATED), "Validated ValuesStand", "roll roll pass pass pass pass")]
-#[case(review(&branch("cpu=50m"), "cpu=50m", &[]), "AlreadyDeployed InTemplate", "roll roll hold hold pass pass")]
-#[case(only(NO_LIMIT, VALIDATED), "CannotBeTested RemovedValue", "roll roll pass pass pass pass")]
-#[case(only("requests.memory=32Mi,limits.memory=128Mi", &[]), "CannotBeTested RemovedValue", "pass no pass no pass pass")]
-#[case(only("limits.cpu=100m,limits.memory=32Mi", &["validated limits.cpu=100m"]), "CannotBeTested NotInPlace", "roll no pass no pass pass")]
-#[case(with(|one| one.other_changes = vec!["image".into()], "", &[]), "CannotBeTested OtherFields", "pass pass pass pass pass pass")]
-#[case(in_cron_job("cpu=50m"), "CannotBeTested NotResizable", "pass no pass no pass pass")]
-#[case(in_cron_job("cpu=500m"), "CannotBeTested NotResizable", "pass pass pass pass pass pass")]
-#[case(Review::with_unknown_revision(None, "v2".into()), "CannotBeTested UnknownRevision", "pass no pass no pass pass")]
-#[case(Review::removed(), "CannotBeTested RemovedWorkload", "pass pass pass pass pass pass")]
-#[case(Review::outside_selection(), "OutsideSelection NotSelected", "pass pass pass pass pass pass")]
-#[case(cut(&["denied cpu=50m"]), "Refused Rejected", "no no no no no take-out")]
-#[case(review(&branch("cpu=50m"), "cpu=300m", &[]), "Refused Stale", "no no no no no pass")]
-#[case(with(|one| one.deployed = whole("cpu=300m"), "cpu=50m", VALIDATED), "Refused Stale", "no no no no pass pass")]
-#[case(cut(&["validated mem=256Mi"]), "Refused NotOnBranch", "no no no no no pass")]
-#[case(review(&branch("mem=16Mi"), "", &[]), "Refused RequestAboveLimit", "no no no no pass pass")]
-#[case(edited_upstream("cpu=50m", "cpu=60m"), "Refused ReplacedUpstream", "no no no no no pass")]
-#[case(undo("", "cpu=50m", MERGED), "Refused EmptyUndo", "no no no no no no")]
-#[case(undo("", "", MERGED), "Refused EmptyUndo", "pass no no no pass no")]
-#[case(undo("cpu=50m", "cpu=50m", MERGED), "Refused EmptyUndo", "pass no no no pass pass")]
-#[case(undo_without_fetch(), "Refused EmptyUndo", "pass no no no pass no")]
-#[case(at_zero(), "CannotBeTested NoPods", "pass no pass no pass pass")]
-#[case(crashed(cut(VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
-#[case(crashed(only(NO_LIMIT, VALIDATED)), "Refused Unhealthy", "roll no no no pass pass")]
-#[case(not_admitted(cut(&[])), "Refused NotAdmitted", "roll no no no no pass")]
-#[case(not_admitted(only(NO_LIMIT, VALIDATED)), "Refused NotAdmitted", "roll no no no pass pass")]
-#[case(unheld(cut(&[]), HoldObstacle::Lasting), "NeedsCanary NewValues", "roll roll no no no pass")]
-#[case(unheld(cut(VALIDATED), HoldObstacle::Lasting), "Validated ValuesStand", "roll roll pass pass pass pass")]
-#[case(unheld(cut(VALIDATED), HoldObstacle::Passing), "Refused NotHeldNow", "roll roll no no pass pass")]
-#[case(Review::unreadable("no render".into()), "Refused Unreadable", "no no no no pass pass")]
+#[case(cut(&[]), "NeedsCanary NewValues", "roll roll no no pass")]
+#[case(cut(&["reviewed cpu=50m mem=96Mi"]), "NeedsCanary ValuesTakenOut", "roll roll no no pass")]
+#[case(only(NO_LIMIT, &[]), "NeedsCanary NewValues", "roll roll no no pass")]
+#[case(below_pin(cut(&[])), "NeedsCanary NewValues", "roll no no no pass")]
+#[case(edited_upstream("cpu=50m", "cpu=50m mem=96Mi"), "NeedsCanary NewValues", "roll roll no no pass")]
+#[case(edited_upstream("cpu=60m", "cpu=60m"), "NeedsCanary NewValues", "roll roll no no pass")]
+#[case(cut(VALIDATED), "Validated ValuesStand", "roll roll hold hold pass")]
+#[case(undo("cpu=50m", "", Checkout::default()), "Validated ValuesStand", "roll roll hold hold pass")]
+#[case(below_pin(cut(VALIDATED)), "Validated ValuesStand", "roll no hold no pass")]
+#[case(with(|one| one.pinned = Some("v1".into()), "cpu=50m", VALIDATED), "Validated ValuesStand", "roll roll pass pass pass")]
+#[case(review(&branch("cpu=50m"), "cpu=50m", &[]), "AlreadyDeployed InTemplate", "roll roll hold hold pass")]
+#[case(only(NO_LIMIT, VALIDATED), "CannotBeTested RemovedValue", "roll roll pass pass pass")]
+#[case(only("requests.memory=32Mi,limits.memory=128Mi", &[]), "CannotBeTested RemovedValue", "pass no pass no pass")]
+#[case(only("limits.cpu=100m,limits.memory=32Mi", &["validated limits.cpu=100m"]), "CannotBeTested NotInPlace", "roll no pass no pass")]
+#[case(with(|one| one.other_changes = vec!["image".into()], "", &[]), "CannotBeTested OtherFields", "pass pass pass pass pass")]
+#[case(in_cron_job("cpu=50m"), "CannotBeTested NotResizable", "pass no pass no pass")]
+#[case(in_cron_job("cpu=500m"), "CannotBeTested NotResizable", "pass pass pass pass pass")]
+#[case(Review::with_unknown_revision(None, "v2".into()), "CannotBeTested UnknownRevision", "pass no pass no pass")]
+#[case(Review::removed(), "CannotBeTested RemovedWorkload", "pass pass pass pass pass")]
+#[case(Review::outside_selection(), "OutsideSelection NotSelected", "pass pass pass pass pass")]
+#[case(cut(&["denied cpu=50m"]), "Refused Rejected", "no no no no take-out")]
+#[case(review(&branch("cpu=50m"), "cpu=300m", &[]), "Refused Stale", "no no no no pass")]
+#[case(with(|one| one.deployed = whole("cpu=300m"), "cpu=50m", VALIDATED), "Refused Stale", "no no no no pass")]
+#[case(cut(&["validated mem=256Mi"]), "Refused NotOnBranch", "no no no no pass")]
+#[case(review(&branch("mem=16Mi"), "", &[]), "Refused RequestAboveLimit", "no no no no pass")]
+#[case(edited_upstream("cpu=50m", "cpu=60m"), "Refused ReplacedUpstream", "no no no no pass")]
+#[case(undo("", "cpu=50m", MERGED), "Refused EmptyUndo", "no no no no no")]
+#[case(undo("", "", MERGED), "Refused EmptyUndo", "pass no no no no")]
+#[case(undo("cpu=50m", "cpu=50m", MERGED), "Refused EmptyUndo", "pass no no no pass")]
+#[case(undo_without_fetch(), "Refused EmptyUndo", "pass no no no no")]
+#[case(at_zero(), "CannotBeTested NoPods", "pass no pass no pass")]
+#[case(crashed(cut(VALIDATED)), "Refused Unhealthy", "roll no no no pass")]
+#[case(crashed(only(NO_LIMIT, VALIDATED)), "Refused Unhealthy", "roll no no no pass")]
+#[case(not_admitted(cut(&[])), "Refused NotAdmitted", "roll no no no pass")]
+#[case(not_admitted(only(NO_LIMIT, VALIDATED)), "Refused NotAdmitted", "roll no no no pass")]
+#[case(unheld(cut(&[]), HoldObstacle::Lasting), "NeedsCanary NewValues", "roll roll no no pass")]
+#[case(unheld(cut(VALIDATED), HoldObstacle::Lasting), "Validated ValuesStand", "roll roll pass pass pass")]
+#[case(unheld(cut(VALIDATED), HoldObstacle::Passing), "Refused NotHeldNow", "roll roll no no pass")]
+#[case(Review::unreadable("no render".into()), "Refused Unreadable", "no no no no pass")]
 fn every_command_has_its_action(#[case] review: Review, #[case] decision: &str, #[case] actions: &str) {
     assert_eq!(format!("{} {}", review.decision.name(), review.decision.reason()), decision);
     for (checkout, of_merge) in CHECKOUTS {
@@ -148,7 +147,7 @@ fn every_command_has_its_action(#[case] review: Review, #[case] decision: &str, 
                 Action::TakeOut { .. } => "take-out",
                 Action::Refuse(_) => "no",
             };
-            let is_exempt = checkout.is_deployed_branch() && matches!(gate, Gate::Deploy | Gate::Commit);
+            let is_exempt = checkout.is_deployed_branch() && gate == Gate::Commit;
             assert_eq!(action, if is_exempt { "pass" } else { want }, "{gate:?} {checkout:?}");
             assert_eq!(
                 gate.passage(checkout),

@@ -3,7 +3,6 @@
 //! A run's result, `status` and `report` all take the present from here, never from the record.
 
 mod again;
-pub(crate) mod deploy;
 pub(crate) mod health;
 mod result;
 pub(crate) mod rollback;
@@ -299,6 +298,14 @@ impl<'a> Live<'a> {
     }
 
     /// Whether the controller will replace the pod.
+    /// Whether a changed template has replaced any of the `earlier` pods, or is about to.
+    pub(crate) fn is_replacing(&self, earlier: &[PodView]) -> bool {
+        let is_gone = |old: &PodView| old.is_live() && self.pods.iter().all(|pod| pod.uid != old.uid || !pod.is_live());
+        // The controller has not named the new template yet.
+        let is_unobserved = self.workload.template_hash.is_none() && !self.workload.is_paused;
+        earlier.iter().any(is_gone) || self.pods.iter().any(|pod| is_unobserved || self.is_due(pod))
+    }
+
     fn is_due(&self, pod: &PodView) -> bool {
         self.workload.update_scope.includes(&pod.name)
             && has_older_template(pod, self.workload.template_hash.as_deref())

@@ -2,6 +2,7 @@
 
 pub(super) mod others;
 pub(super) mod owners;
+mod past;
 mod proposals;
 mod readable;
 
@@ -125,6 +126,12 @@ impl BranchReader {
         let Ok(query) = self.query(workload).await? else { return Ok(None) };
         let at_head = self.render(&self.head, &query, None).await?.ok();
         Ok(self.render(commit, &query, at_head.as_ref()).await?.ok().map(|rendition| rendition.values))
+    }
+
+    /// The files that the workload's source may read at HEAD.
+    pub(super) async fn source_files(&self, workload: &WorkloadRef) -> CommandResult<BTreeSet<String>> {
+        let Ok(query) = self.query(workload).await? else { return Ok(BTreeSet::new()) };
+        Ok(self.footprint(&self.head, &query).await?.files)
     }
 
     /// The objects with pods or resources that the branch changes.

@@ -1,13 +1,9 @@
 //! What `commit -f` has proposed for a workload on the branch.
-//!
-//! `adopt -f` reads the branch first, and then the trailers. It renders each source to see whether the proposed values
-//! are still there. If that fails or the source has uncommitted changes, the values count until a later commit replaces
-//! them. It sees only the checkout of the current directory.
 
 use std::collections::BTreeSet;
 
 use crate::core::model::resources::ContainerResources;
-use crate::core::review::deploy::Proposal;
+use crate::core::review::proposal::Proposal;
 use crate::repository::committed::SourceQuery;
 use crate::workflows::branch::deployed::Deployed;
 

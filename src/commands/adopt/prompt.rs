@@ -1,0 +1,97 @@
+//! The one prompt of `adopt`.
+
+use std::collections::BTreeSet;
+
+use super::before_deploy::{Announcements, Outlook};
+use super::preflight::Checked;
+use super::{AdoptArgs, AdoptTarget, context_name, deploy_command};
+use crate::cli::ui::confirm::{can_prompt, confirm};
+use crate::cli::ui::streams::warn;
+use crate::core::preflight::startup::description;
+use crate::core::rollout::adopt::Adoptable;
+use crate::error::CommandResult;
+use crate::render::connection_flags::ConnectionFlags;
+use crate::render::prompt::Prompt;
+use crate::render::rollout::wording::changes;
+use crate::render::term::text::plural;
+
+/// Whether to go on. The command runs even if no workload has to be held. On the deployed branch, it may merge the branch of
+/// the `waiting` values.
+pub(super) fn confirm_deploy(
+    args: &AdoptArgs,
+    checked: &Checked<'_>,
+    outlooks: &[Outlook<'_>],
+    waiting: Vec<String>,
+    flags: &ConnectionFlags,
+) -> CommandResult<bool> {
+    let held = checked.targets.iter().map(|target| &target.label).chain(&checked.restarted).cloned().collect();
+    let mut announced = Announcements::default();
+    for outlook in outlooks {
+        outlook.announce(args, &held, &mut announced);
+    }
+    // A script that needs no hold needs no `--yes` either.
+    let is_optional = checked.targets.is_empty() && checked.restarted.is_empty();
+    if args.yes || (is_optional && !can_prompt()) {
+        warn_of(std::mem::take(&mut announced));
+    }
+    announced.restarted.extend(checked.restarted.iter().cloned());
+
+    if !checked.targets.is_empty() {
+        return confirm(prompt(args, &checked.targets, announced).with_flags(flags), args.yes);
+    }
+    if !announced.restarted.is_empty() || !announced.lowered.is_empty() {
+        let prompt = Prompt::new("Go on without holding any workload.");
+        return confirm(prompt.fields("lower", announced.lowered).fields("restart", announced.restarted), args.yes);
+    }
+    if waiting.is_empty() || args.hold {
+        return Ok(args.waits_for_manifest());
+    }
+    let prompt = Prompt::new("Run the command on the deployed branch, without holding any workload.")
+        .fields("waiting", waiting)
+        .warnings(
+            ["if it merges these values, the pods are replaced; to keep them, switch to their branch".to_owned()],
+        );
+    confirm(prompt, args.yes)
+}
+
+/// In place of the prompt.
+fn warn_of(Announcements { lowered, restarted }: Announcements) {
+    let mut warnings = lowered.iter().map(|line| format!("lowered without a canary: {line}")).collect::<Vec<_>>();
+    if !restarted.is_empty() {
+        warnings.push(format!(
+            "the checkout also changes these, so its deploy replaces their pods: {}",
+            restarted.join(", ")
+        ));
+    }
+    warn(&warnings);
+}
+
+fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], announced: Announcements) -> Prompt {
+    let describe = |target: &AdoptTarget<'_>| {
+        let Adoptable { workload, validated, new_pods, .. } = &target.adoptable;
+        let changes = changes(&validated.values, std::slice::from_ref(&workload.template), "→").join("; ");
+        let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
+        format!("{}: {changes}{}", target.label, if *new_pods == 0 { "" } else { &resizes })
+    };
+    let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
+    let namespace =
+        distinct(targets.iter().map(|target| target.adoptable.workload.reference.namespace.as_str()).collect());
+    let context = distinct(targets.iter().map(|target| context_name(target.session)).collect());
+    let hold_timeout = humantime::format_duration(args.hold_timeout);
+    let hold = if args.hold {
+        Some(format!("until the manifests are applied, for at most {hold_timeout}"))
+    } else {
+        let name = args.command.first().map(|program| deploy_command::program_name(program));
+        name.map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
+    };
+    let effect =
+        if announced.restarted.is_empty() { "without replacing a pod" } else { "and restart what is not held" };
+    let title =
+        format!("Write validated values into the templates in namespace {namespace} of context {context}, {effect}.");
+    Prompt::new(title)
+        .fields("change", targets.iter().map(describe))
+        .fields("lower", announced.lowered)
+        .fields("restart", announced.restarted)
+        .fields("hold", hold)
+        .fields("startup", args.verify_startup.map(|mode| description(mode).to_owned()))
+}

@@ -1,0 +1,223 @@
+//! What a deploy does to one workload: the values that it runs with, compared with the template that the deploy gives it.
+//!
+//! It runs with its validated values where it has any, and otherwise with the highest on a running pod. What a VPA, a
+//! `LimitRange` or an injector gives to each new pod does not count, because new pods get it again.
+//!
+//! | the pods have | the deploy brings | finding |
+//! |---|---|---|
+//! | 50m, validated | 50m | none |
+//! | 100m, after a rollback of 50m | 50m | `rejected` |
+//! | 1Gi from kubectl, and git has 512Mi | 512Mi | `lost` |
+//! | 1Gi, as git had | 512Mi | `decreases` |
+//!
+//! `adopt` compares before its command, with a render, and after it, with the live template. The gate compares too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
+use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::Record;
+use crate::core::record::standing::{Direction, Standing};
+
+/// The values that a workload runs with.
+pub(crate) struct Running {
+    values: BTreeMap<Slot, RunningValue>,
+    /// See `Standing::unpassed`.
+    rejected: Vec<Setting>,
+}
+
+#[derive(Clone, Copy)]
+struct RunningValue {
+    /// `None` if it is not set.
+    amount: Option<u64>,
+    in_template: Option<u64>,
+    /// What admission gives to a new pod while the template has no amount.
+    by_default: Option<u64>,
+    /// What the template had before its present amount, if a revision shows that.
+    earlier: Option<u64>,
+}
+
+/// What git knows of a workload's template.
+pub(crate) struct GitPast {
+    /// The values of the deployed branch.
+    pub deployed: ContainerResources,
+    /// The values whose present amount in the template has come from a manifest.
+    pub from_manifest: BTreeSet<Slot>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Lowering {
+    pub slot: Slot,
+    pub old: Option<u64>,
+    pub new: Option<u64>,
+    /// Only the pods have the old amount, so it lasts while they do.
+    pub is_only_on_pods: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Findings {
+    /// Values that were denied or rolled back, or that belong to an unfinished run.
+    pub rejected: ContainerResources,
+    /// Increases that the pods have and git never had.
+    pub lost: Vec<Lowering>,
+    /// The other decreases, which get no canary.
+    pub decreases: Vec<Lowering>,
+}
+
+impl Findings {
+    pub(crate) fn is_harmful(&self) -> bool {
+        !self.rejected.is_empty() || !self.lost.is_empty()
+    }
+}
+
+impl Running {
+    /// `pods` may include pods of other workloads.
+    pub(crate) fn of(workload: &WorkloadView, pods: &[PodView], record: &Record, standing: &Standing) -> Self {
+        let pods = pods.iter().filter(|pod| workload.has_replica(pod)).collect::<Vec<_>>();
+        let validated = standing.values();
+        let of_runs = record.all_runs().into_iter().map(|run| run.started.target).collect::<Vec<_>>();
+
+        let mut values = BTreeMap::new();
+        for container in workload.template.keys() {
+            for key in ResourceKey::ALL {
+                let slot = Slot { container: container.clone(), key };
+                let in_template = workload.template.given(&slot);
+                let on_pods = pods.iter().map(|pod| resized_amount(pod, &slot, &pods, &of_runs).or(in_template));
+                let highest = on_pods.reduce(|one, other| if is_cut(key, one, other) { one } else { other });
+                let value = RunningValue {
+                    amount: validated.amount(&slot).or_else(|| highest.unwrap_or(in_template)),
+                    in_template,
+                    by_default: pods.iter().find_map(|pod| amount_on(pod, &slot)).filter(|_| in_template.is_none()),
+                    earlier: earlier_amount(workload, &slot),
+                };
+                values.insert(slot, value);
+            }
+        }
+        Self { values, rejected: standing.unpassed(record, &workload.template) }
+    }
+
+    /// Whether a manifest that is pushed and not deployed yet could harm it.
+    pub(crate) fn is_at_risk(&self) -> bool {
+        let has_increase = self.values.iter().any(|(slot, value)| is_cut(slot.key, value.amount, value.in_template));
+        has_increase || !self.rejected.is_empty()
+    }
+
+    /// Compares with a template that replaces the pods. Without `git`, an increase counts as lost if the template returns
+    /// to the amount before it.
+    pub(crate) fn compare(&self, template: &ContainerResources, git: Option<&GitPast>) -> Findings {
+        let rejected = self.rejected.iter().filter(|value| template.gives(value)).cloned().collect();
+        let mut findings = Findings { rejected, ..Findings::default() };
+
+        for (slot, value) in self.values.iter().filter(|(slot, _)| template.contains_key(&slot.container)) {
+            let new = template.given(slot);
+            let old = value.amount.or(value.by_default.filter(|_| new.is_some()));
+            if !is_cut(slot.key, old, new) || findings.rejected.amount(slot).is_some() {
+                continue;
+            }
+
+            let is_only_on_pods = is_cut(slot.key, value.amount, value.in_template);
+            let is_from_outside = match git {
+                Some(git) => !git.from_manifest.contains(slot) && is_cut(slot.key, old, git.deployed.given(slot)),
+                None => new.is_some() && new == value.earlier,
+            };
+            let is_lost = is_only_on_pods || (old == value.in_template && is_from_outside);
+            let list = if is_lost { &mut findings.lost } else { &mut findings.decreases };
+            list.push(Lowering { slot: slot.clone(), old, new, is_only_on_pods });
+        }
+        findings
+    }
+}
+
+fn is_cut(key: ResourceKey, old: Option<u64>, new: Option<u64>) -> bool {
+    Direction::of(key, old, new) == Direction::Cut
+}
+
+fn amount_on(pod: &PodView, slot: &Slot) -> Option<u64> {
+    pod.containers.get(slot.container.as_str())?.desired.get(slot.key)
+}
+
+/// The pod's amount, if a run or a person has given it that in place.
+fn resized_amount(pod: &PodView, slot: &Slot, all: &[&PodView], of_runs: &[ContainerResources]) -> Option<u64> {
+    let amount = amount_on(pod, slot)?;
+    let resizer = pod.resized_by.as_deref()?;
+    if of_runs.iter().any(|target| target.amount(slot) == Some(amount)) {
+        return Some(amount);
+    }
+
+    let is_autoscaler = ["vpa", "updater"].iter().any(|name| resizer.contains(name));
+    let comes_with_new_pods =
+        all.iter().any(|other| other.resized_by.is_none() && amount_on(other, slot) == Some(amount));
+    (!pod.is_resized_by_kapr() && !is_autoscaler && !comes_with_new_pods).then_some(amount)
+}
+
+fn earlier_amount(workload: &WorkloadView, slot: &Slot) -> Option<u64> {
+    let mut amounts = workload.revisions.iter().flatten().rev().map(|revision| revision.template.given(slot));
+    amounts.find(|amount| *amount != workload.template.given(slot))?
+}
+
+impl Lowering {
+    /// `limits.memory of app from 1Gi to 512Mi`, for each.
+    pub(crate) fn list(all: &[Self]) -> String {
+        all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The amounts that the pods have.
+    pub(crate) fn old_values(all: &[Self]) -> ContainerResources {
+        all.iter().filter_map(|one| Some(Setting { slot: one.slot.clone(), amount: one.old? })).collect()
+    }
+}
+
+impl fmt::Display for Lowering {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Slot { container, key } = &self.slot;
+        let show = |amount: Option<u64>| amount.map_or_else(|| "none".to_owned(), |amount| key.exact(amount));
+        write!(f, "{key} of {container} from {} to {}", show(self.old), show(self.new))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::{containers, pod, workload};
+
+    /// The template has 1Gi. `git` is what the deployed branch has, and whether a manifest has had 1Gi.
+    #[rstest]
+    #[case::unchanged("1Gi", None, "1Gi", Some(("1Gi", true)), (0, 0))]
+    #[case::raise("1Gi", None, "2Gi", Some(("1Gi", true)), (0, 0))]
+    #[case::committed_decrease("1Gi", None, "512Mi", Some(("1Gi", true)), (0, 1))]
+    #[case::pushed_decrease("1Gi", None, "512Mi", Some(("512Mi", true)), (0, 1))]
+    #[case::hotfix_in_the_template("1Gi", None, "512Mi", Some(("512Mi", false)), (1, 0))]
+    #[case::without_git("1Gi", None, "512Mi", None, (0, 1))]
+    #[case::hotfix_in_place("2Gi", Some("kubectl-patch"), "1Gi", None, (1, 0))]
+    #[case::from_an_injector("2Gi", None, "1Gi", None, (0, 0))]
+    #[case::from_a_vpa("2Gi", Some("vpa-updater"), "1Gi", None, (0, 0))]
+    fn a_lower_limit_is_lost_only_if_git_never_had_the_higher_one(
+        #[case] on_pod: &str,
+        #[case] resized_by: Option<&str>,
+        #[case] deployed: &str,
+        #[case] git: Option<(&str, bool)>,
+        #[case] lost_and_decreases: (usize, usize),
+    ) {
+        let values = |limit: &str| format!("requests.memory=64Mi,limits.memory={limit}");
+        let template = |limit: &str| containers(&[("app", &values(limit))]);
+        let web = WorkloadView { pod_owners: ["owner".to_owned()].into(), ..workload(&values("1Gi")) };
+        let pods = [PodView {
+            owner_uid: Some("owner".into()),
+            resized_by: resized_by.map(Into::into),
+            ..pod(&[("app", &values(on_pod))])
+        }];
+        let git = git.map(|(limit, has_had)| GitPast {
+            deployed: template(limit),
+            from_manifest: template(limit).settings().filter(|_| has_had).map(|value| value.slot).collect(),
+        });
+
+        let record = Record::default();
+        let running = Running::of(&web, &pods, &record, &Standing::of(&record, Some(&web), pods.iter()));
+        let findings = running.compare(&template(deployed), git.as_ref());
+        assert_eq!((findings.lost.len(), findings.decreases.len()), lost_and_decreases);
+    }
+}

@@ -1,0 +1,64 @@
+//! Gives the comparison of a deploy what git knows: whether an amount in the template has ever come from a manifest.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use super::BranchReader;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::branch::comparison::{Findings, GitPast, Running};
+use crate::error::CommandResult;
+
+/// The most commits that are rendered for one workload.
+const MAX_COMMITS: usize = 10;
+
+impl BranchReader {
+    /// `deployed`: the values of the deployed branch. Reads the history only if the template may lose an increase.
+    pub(crate) async fn compare_deploy(
+        &self,
+        workload: &WorkloadRef,
+        running: &Running,
+        deployed: &ContainerResources,
+        template: &ContainerResources,
+    ) -> CommandResult<Findings> {
+        let mut past = GitPast { deployed: deployed.clone(), from_manifest: BTreeSet::new() };
+        let findings = running.compare(template, Some(&past));
+        let mut doubts = findings.lost.iter().filter(|lost| !lost.is_only_on_pods).collect::<Vec<_>>();
+        if doubts.is_empty() {
+            return Ok(findings);
+        }
+        let Ok(query) = self.query(workload).await? else { return Ok(running.compare(template, None)) };
+
+        // A flag of the deploy command, such as `helm --set`, may have put the amount into the applied manifest.
+        let mut manifest = query.applied_values();
+        let files = self.footprint(&self.head, &query).await?.files;
+        let commits = self.git.resource_commits(&files, Timestamp::UNIX_EPOCH, MAX_COMMITS).await?;
+        let mut commits = commits.iter();
+        loop {
+            let had = doubts.extract_if(.., |lost| {
+                manifest.as_ref().is_some_and(|values| {
+                    values.contains_key(&lost.slot.container) && values.given(&lost.slot) == lost.old
+                })
+            });
+            past.from_manifest.extend(had.map(|lost| lost.slot.clone()));
+            let Some(commit) = commits.next().filter(|_| !doubts.is_empty()) else { break };
+            manifest = Box::pin(self.values_at(workload, &commit.parent)).await?;
+        }
+        Ok(running.compare(template, Some(&past)))
+    }
+
+    /// Sets the increases that a merge of this source would take away.
+    pub(crate) async fn find_lost_increases(
+        &self,
+        workload: &WorkloadRef,
+        running: &Running,
+        source: &mut super::BranchSource,
+    ) -> CommandResult<()> {
+        let values = &mut source.values;
+        if values.changes_template() {
+            values.lost = self.compare_deploy(workload, running, &values.deployed, values.after_merge()).await?.lost;
+        }
+        Ok(())
+    }
+}
