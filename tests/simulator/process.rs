@@ -71,6 +71,7 @@ pub struct Launch {
     pub variables: BTreeMap<String, String>,
     pub on_event: Option<EventHook>,
     pub program: Option<Program>,
+    pub working_directory: Option<PathBuf>,
 }
 
 impl Launch {
@@ -84,6 +85,7 @@ impl Launch {
             variables: BTreeMap::new(),
             on_event: None,
             program: None,
+            working_directory: None,
         }
     }
 
@@ -226,9 +228,9 @@ impl Environment for Simulated {
         if name == "KUBECONFIG" { Some(KUBECONFIG.into()) } else { self.launch.variables.get(name).map(Into::into) }
     }
 
-    /// That of the tests is kapr's own repository.
+    /// Never that of the tests, which is kapr's own repository.
     fn working_directory(&self) -> Option<PathBuf> {
-        None
+        self.launch.working_directory.clone()
     }
 
     fn home(&self) -> Option<PathBuf> {

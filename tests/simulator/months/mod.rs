@@ -1,16 +1,19 @@
 //! Months in the life of a namespace: recommendation files that change, a git repository with a sync, and releases,
 //! reverts, scaling and kills between the commands. `intent.rs` keeps the account by which they are judged.
 //! `review/` has the months in which the values come from pull requests, and `undo/` those that end in an undo.
+//! `deploy.rs` judges what one deploy does to a workload that is not selected.
 
 mod cases;
+mod deploy;
 mod intent;
 mod review;
 mod steps;
 mod undo;
 mod world;
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 
 use kapr::sandbox::{Fault, Phase};
@@ -27,7 +30,7 @@ pub use self::undo::UNDO_COVERAGE;
 use self::world::{HOSTNAME, NODE, OTHER_NAMESPACE, State, World, kind, paused_runtime, reference, set};
 use crate::command_line::{items, recommendation, text};
 use crate::invariants::{Invariant, Violation};
-use crate::process::{ACTOR_PREFIX, Launch, Output, Program, WallClock};
+use crate::process::{ACTOR_PREFIX, Handle, Launch, Output, Program, WallClock};
 use crate::verdict::Verdict;
 
 const PACE: &str = "--steps 100% --pause 0s --min-ready 0s --resize-timeout 10s";
@@ -48,6 +51,9 @@ struct Simulation {
     review: Option<Review>,
     /// The commands that read a branch get `-A`. No branch of such a scenario changes a twin.
     uses_all_namespaces: bool,
+    working_directory: Option<PathBuf>,
+    /// Stands in for the recommendation file.
+    stdin: Option<String>,
     verdict: Verdict,
 }
 
@@ -56,6 +62,7 @@ struct Ran {
     exit_code: Option<u8>,
     output: Output,
     has_deployed: bool,
+    stderr_before_deploy: String,
 }
 
 /// Runs the steps until the first violation, and then, outside the review path, follows kapr's suggestions.
@@ -106,6 +113,8 @@ impl Simulation {
             intents,
             review: None,
             uses_all_namespaces,
+            working_directory: None,
+            stdin: None,
             verdict,
         }
     }
@@ -197,7 +206,8 @@ impl Simulation {
         };
         self.processes += 1;
         let launch = Launch::new(self.processes, &self.clock, std::slice::from_ref(&self.world.sandbox));
-        Launch { stdin: self.file.iter().map(document).collect(), program: Some(program), ..launch }
+        let stdin = self.stdin.clone().unwrap_or_else(|| self.file.iter().map(document).collect());
+        Launch { stdin, program: Some(program), working_directory: self.working_directory.clone(), ..launch }
     }
 
     /// Runs a command line. Its deploy command is a sync.
@@ -224,15 +234,16 @@ impl Simulation {
 
     async fn run_with(&mut self, line: &str, kill: Option<usize>, deploy: Program) -> Ran {
         let line = &self.in_scope(line);
-        let has_deployed = Arc::new(AtomicBool::new(false));
-        let flag = has_deployed.clone();
+        let (handle, before_deploy) = (Arc::new(OnceLock::<Handle>::new()), Arc::new(OnceLock::new()));
+        let (own_handle, printed) = (handle.clone(), before_deploy.clone());
         let program = Arc::new(move || {
-            flag.store(true, Ordering::Relaxed);
+            printed.get_or_init(|| own_handle.wait().output().stderr);
             deploy()
         });
         // `commit` waits for nothing but git. The other commands have read the branch when they first watch or write.
         let stopped_for_commit = line.starts_with("commit").then(stop_clock);
-        let stopped_for_branch = line.contains("--from git").then(stop_clock);
+        let reads_git = line.contains("--from git") || self.working_directory.is_some();
+        let stopped_for_branch = reads_git.then(stop_clock);
         let killed = Arc::new(Notify::new());
         let kill_now = killed.clone();
         let writes = AtomicUsize::new(0);
@@ -259,6 +270,7 @@ impl Simulation {
             Fault::None
         })));
         let mut process = self.launch(program).start(line);
+        handle.get_or_init(|| process.handle.clone());
         let exit_code = tokio::select! { biased; () = killed.notified() => None, code = &mut process => Some(code) };
         let output = process.handle.output();
         drop((process, stopped_for_commit));
@@ -270,7 +282,12 @@ impl Simulation {
         if has_written_twin.load(Ordering::Relaxed) {
             self.violate(Invariant::OtherNamespaceNamed, 0, "a command writes in the namespace of the twins");
         }
-        Ran { exit_code, output, has_deployed: has_deployed.load(Ordering::Relaxed) }
+        Ran {
+            exit_code,
+            output,
+            has_deployed: before_deploy.get().is_some(),
+            stderr_before_deploy: before_deploy.get().cloned().unwrap_or_default(),
+        }
     }
 
     async fn kapr(&mut self, verb: Verb, kill: Option<usize>, before: &[State]) {

@@ -251,7 +251,7 @@ impl World {
         self.edit_file(self.repository.path(), workload, |file| change(&mut file["items"][0]));
     }
 
-    fn edit_file(&self, work_tree: &Path, workload: usize, change: impl FnOnce(&mut Value)) {
+    pub fn edit_file(&self, work_tree: &Path, workload: usize, change: impl FnOnce(&mut Value)) {
         let old = read_file(work_tree, workload);
         let mut new = old.clone();
         change(&mut new);
