@@ -222,7 +222,9 @@ async fn labels_select_from_every_namespace_of_a_file() {
     let documents = ["shop", "pay"].into_iter().flat_map(|namespace| {
         ["web", "api"].map(|name| {
             let document = recommendation("Deployment", name, &["app=requests.cpu=150m"]);
-            document.replace(r#""kind":"Deployment""#, &format!(r#""kind":"Deployment","namespace":"{namespace}""#))
+            let mut document: serde_json::Value = serde_json::from_str(document.trim_start_matches("---")).unwrap();
+            document["metadata"]["namespace"] = namespace.into();
+            format!("---\n{document}\n")
         })
     });
     let file = tempfile::NamedTempFile::new().unwrap();

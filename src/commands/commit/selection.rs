@@ -188,6 +188,10 @@ pub(super) async fn plan_edits(
     Box::pin(plan_each(chooser, selected, proposed, tally, &mut Vec::new())).await
 }
 
+fn has_own_reason(present: &WorkloadState) -> bool {
+    !present.standing.unmerged.is_empty() || present.standing.is_undoing
+}
+
 async fn plan_each(
     chooser: &Chooser<'_>,
     selected: &[WorkloadState],
@@ -204,7 +208,6 @@ async fn plan_each(
             predictions.extend(render_ahead(chooser, &selected[index..], proposed, tally).await?);
         }
         let name = workload_label(&present.reference);
-        let has_own_reason = !present.standing.unmerged.is_empty() || present.standing.is_undoing;
         let choice = Box::pin(choose(chooser, present, proposed)).await;
         tally.set_planned(index + 1);
         let item = match choice {
@@ -213,7 +216,7 @@ async fn plan_each(
                 report_left_out(&name, reason);
                 continue;
             }
-            Ok(Choice::Nothing(Some(reason))) if has_own_reason => {
+            Ok(Choice::Nothing(Some(reason))) if has_own_reason(present) => {
                 Err(CommandError::refused(format!("nothing to commit for {name}: {reason}")))
             }
             Ok(Choice::Nothing(_)) => Err(present.standing.refusal(&present.reference).into()),

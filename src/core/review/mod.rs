@@ -242,7 +242,7 @@ impl Review {
 
         let rejections = facts.rejections(&unproven);
         let lacks_canary = |setting: &Setting| unproven.has(setting) || !changed.contains(&setting.slot);
-        let unvalidated: ContainerResources = target.settings().filter(lacks_canary).collect();
+        let unvalidated = Unvalidated::of(target.settings().filter(lacks_canary).collect(), &branch.base);
         let objections = [
             branch.replacement_upstream(&target),
             facts.empty_undo(),
@@ -252,7 +252,6 @@ impl Review {
             not_on_branch(&leftovers),
             branch.lost_increase(),
         ];
-        let unvalidated = Unvalidated::of(unvalidated, &branch.base);
         let is_deployed = changed.iter().all(|slot| workload.template.amount(slot) == branch.head.amount(slot));
         let kept = standing.values();
         let is_merged_early = |one: &Setting| workload.template.has(one) && !kept.has(one) && !branch.base.has(one);

@@ -274,10 +274,8 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             }
             let next =
                 item.outcome.next.clone().unwrap_or_else(|| command(&default_verb.to_string(), &item.member.workload));
-            if !merged
-                .iter_mut()
-                .any(|(first, known)| first.member.context == item.member.context && known.merge(&next))
-            {
+            let mut of_context = merged.iter_mut().filter(|(first, _)| first.member.context == item.member.context);
+            if !of_context.any(|(_, known)| known.merge(&next)) {
                 merged.push((item, next));
             }
         }
