@@ -89,6 +89,7 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             resize_in_progress: None,
             resized_by: None,
             resized_at: None,
+            is_resized_by_hand: false,
             containers: [("app".into(), container(initial["app"]))].into_iter().collect(),
         };
         (uid, view)

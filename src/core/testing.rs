@@ -179,6 +179,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
         resize_pending: None,
         resize_in_progress: None,
         resized_by: None,
+        is_resized_by_hand: false,
         resized_at: None,
         eviction: None,
         containers,

@@ -48,22 +48,25 @@ pub(crate) fn harm(
         } else {
             hints.push(keep(workload, &findings.lost));
         }
-        hints.extend(is_on_branch.then(|| take_out(workload)));
+        hints.extend(is_on_branch.then(|| take_out_values(workload)));
     }
     (!parts.is_empty()).then(|| (parts.join("; "), hints))
 }
 
 pub(crate) fn keep(workload: &WorkloadRef, lowerings: &[Lowering]) -> Hint {
     let values = Lowering::old_values(lowerings);
-    let edit = if values.is_empty() {
-        "remove that limit from".to_owned()
-    } else {
-        format!("commit {} to", format_values(&values))
-    };
-    format!("to keep the increase, {edit} the manifest of {workload}").into()
+    if values.is_empty() {
+        return format!("to keep the increase, remove that limit from the manifest of {workload}, and commit").into();
+    }
+    format!("to keep the increase, commit this to the manifest of {workload}: {}", format_values(&values)).into()
 }
 
-pub(crate) fn take_out(workload: &WorkloadRef) -> Hint {
+/// `commit --from git` leaves other fields alone, and a change of those still replaces the pods.
+pub(crate) fn take_out_values(workload: &WorkloadRef) -> Hint {
+    hint!["if the branch changes only its resources, to take them out: ", from_git("commit", &workload.namespace)]
+}
+
+fn take_out(workload: &WorkloadRef) -> Hint {
     hint!["to take its changes out of the branch: ", from_git("commit", &workload.namespace)]
 }
 

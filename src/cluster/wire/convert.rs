@@ -62,6 +62,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         resize_in_progress: true_condition("PodResizeInProgress").map(resize_condition),
         resized_at: meta.resized_at(),
         resized_by: meta.resized_by().map(|manager| interner.intern(manager)),
+        is_resized_by_hand: meta.is_resized_by_hand(),
         eviction: true_condition("DisruptionTarget").and_then(kubelet_eviction),
         containers: containers(pod, interner),
     })

@@ -50,6 +50,12 @@ impl Meta {
         self.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() == Some("resize"))
     }
 
+    /// Whether any resize has come from a client other than kapr and a VPA.
+    pub(crate) fn is_resized_by_hand(&self) -> bool {
+        let mut managers = self.resizes().filter_map(|entry| entry.manager.as_deref());
+        managers.any(|manager| manager != FIELD_MANAGER && !manager.contains("vpa") && !manager.contains("updater"))
+    }
+
     /// The field manager of the latest resize. Timestamps are whole seconds. In a tie with kapr, the other client is
     /// assumed to have written later, in reaction to kapr's resize.
     pub(crate) fn resized_by(&self) -> Option<&str> {

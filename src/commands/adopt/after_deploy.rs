@@ -20,7 +20,6 @@ use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
 use crate::core::base::name_list::name_list;
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
@@ -29,8 +28,9 @@ use crate::core::preflight::branch::comparison::Lowering;
 use crate::core::rollout::final_check::Live;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
-use crate::engine::final_check::{read_cached, read_live};
+use crate::engine::final_check::read_live;
 use crate::error::CommandResult;
+use crate::render::deploy;
 use crate::render::rollout::wording::changes;
 use crate::store::RecordOwner;
 use crate::workflows::branch::forecast::{Watched, harm};
@@ -149,11 +149,19 @@ async fn await_templates<'a>(subjects: &'a [Subject<'a>], shutdown: &Shutdown) -
     }
 }
 
+/// The view of a template lacks its ordinary init containers, so any change of it stands for their values.
+fn has_values(live: &WorkloadView, before: &WorkloadView, values: &ContainerResources) -> bool {
+    values.settings().all(|value| {
+        let is_shown = live.template.contains_key(&value.slot.container);
+        if is_shown { live.template.gives(&value) } else { live.has_other_template_than(before) }
+    })
+}
+
 #[derive(Default)]
 struct Verdict {
     has_failed: bool,
     is_restarted: bool,
-    /// The checkout changes its template, and no deploy has done so yet.
+    /// It is gone, or the checkout changes its template and no deploy has done so yet.
     is_pending: bool,
 }
 
@@ -172,15 +180,14 @@ impl Subject<'_> {
         if self.required_values().is_some() {
             return Some(self.args.hold_timeout);
         }
-        let is_synced = matches!(self.before.live.managed_by, Some(ManagedBy::ArgoCd | ManagedBy::Flux));
-        (is_synced && self.expected.is_none() && self.is_changed_by_checkout())
+        (self.before.is_synced() && self.expected.is_none() && self.is_changed_by_checkout())
             .then(|| SYNC_TIME.min(self.args.hold_timeout))
     }
 
     async fn has_arrived(&self) -> bool {
         match self.outlook.session.cluster.workload(&self.before.live.reference).await {
             Ok(Some(live)) => match self.required_values() {
-                Some(values) => live.template.gives_all(values),
+                Some(values) => has_values(&live, &self.before.live, values),
                 None => live.has_other_template_than(&self.before.live),
             },
             Ok(None) => true,
@@ -190,12 +197,14 @@ impl Subject<'_> {
 
     /// Names what is wrong.
     async fn judge(&self, snapshot: &Session, is_late: bool) -> CommandResult<Verdict> {
-        let owner = RecordOwner::of(&self.before.live);
-        let Some((workload, pods)) = read_cached(&snapshot.cluster, &owner).await? else {
-            return Ok(Verdict::default());
+        let Some(workload) = snapshot.cluster.get_cached(&self.before.live.reference).await? else {
+            self.outlook.session.warn(&[format!("{} no longer exists", self.label)]);
+            return Ok(Verdict { is_pending: true, ..Verdict::default() });
         };
+        let pods = snapshot.cluster.cached_pods(&workload).await?;
         let present = Present { workload, pods };
-        let is_changed = present.workload.has_other_template_than(&self.before.live);
+        let is_recreated = present.workload.uid != self.before.live.uid;
+        let is_changed = is_recreated || present.workload.has_other_template_than(&self.before.live);
         let live = Live::of(&present.workload, present.pods.iter(), snapshot.clock.now());
         let is_restarted = is_changed && live.is_replacing(&self.before.state.pods);
         let is_pending = !is_changed && self.is_changed_by_checkout() && self.expected.is_none();
@@ -248,7 +257,11 @@ impl Subject<'_> {
         }
         let Some(error) = harm(self.before, &self.label, &findings, false) else { return Ok(false) };
         session.warn(&[error.error.to_string()]);
-        session.suggest(hint!["for its pods, and the command that helps: ", command("status", &live.reference)]);
+        if findings.lost.is_empty() {
+            session.suggest(hint!["for its pods, and the command that helps: ", command("status", &live.reference)]);
+        } else {
+            session.suggest(deploy::keep(&live.reference, &findings.lost));
+        }
         Ok(true)
     }
 
@@ -257,8 +270,8 @@ impl Subject<'_> {
         let Self { args, before, outlook: Outlook { session, .. }, .. } = self;
         let has_new_values = first.workload.template != before.live.template;
         let standing = before.state.standing.values();
-        let Some(values) =
-            self.expected.map(|expected| &expected.values).or_else(|| has_new_values.then_some(&standing))
+        let is_concerned = has_new_values || self.outlook.selected.contains(&before.live.reference);
+        let Some(values) = self.expected.map(|expected| &expected.values).or_else(|| is_concerned.then_some(&standing))
         else {
             return Ok(false);
         };

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::{AdoptArgs, label};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::inform;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{Suggestion, from_git, hint};
@@ -18,6 +19,7 @@ use crate::core::review::proposal::{Proposal, merges_without_push, unproven_prop
 use crate::error::{CommandError, CommandResult};
 use crate::render::deploy;
 use crate::repository::git::Git;
+use crate::store::Store as _;
 use crate::workflows::branch::forecast::{Watched, harm, unless_stopped, unrendered, workloads_in_reach};
 use crate::workflows::branch::{BranchReader, combined};
 
@@ -34,6 +36,7 @@ pub(super) struct Outlook<'a> {
     pub session: &'a Session,
     pub checkout: Option<&'a Checkout>,
     pub workloads: Vec<Watched>,
+    pub selected: &'a BTreeSet<WorkloadRef>,
 }
 
 /// What the selection says about one cluster.
@@ -61,7 +64,7 @@ impl<'a> Outlook<'a> {
         args: &AdoptArgs,
         session: &'a Session,
         checkout: Option<&'a Checkout>,
-        reach: &Reach,
+        reach: &'a Reach,
     ) -> CommandResult<Self> {
         let snapshot = &session.read_only_snapshot();
         let reader = checkout.map(|checkout| &checkout.reader);
@@ -71,19 +74,18 @@ impl<'a> Outlook<'a> {
             references.extend(snapshot.list_workloads(None, "").await.unwrap_or_default());
         }
         references.extend(reach.selected.iter().filter(|workload| workload.kind.rolls_out_template()).cloned());
-        let mut outlook = Self { session, checkout, workloads: Watched::read_all(snapshot, &references).await? };
-        let Some(checkout) = checkout else {
-            inform(&["this is no checkout of the manifests, so the deploy is checked only afterwards".to_owned()]);
-            return Ok(outlook);
-        };
+        let workloads = Watched::read_all(snapshot, &references).await?;
+        let mut outlook = Self { session, checkout, workloads, selected: &reach.selected };
+        let Some(checkout) = checkout else { return Ok(outlook) };
 
         let proposals = proposals(args, checkout, reach).await;
         let mut wanted = reach.selected.clone();
         wanted.extend(proposals.iter().map(|proposal| proposal.workload.clone()));
         Box::pin(checkout.reader.forecast_all(snapshot, &mut outlook.workloads, &wanted)).await?;
+        outlook.workloads.extend(Box::pin(recorded_elsewhere(snapshot, &checkout.reader, &references)).await?);
         let dirty = checkout.git.dirty().await.unwrap_or_default();
         outlook.doubt_uncommitted(&dirty);
-        outlook.name_unrendered();
+        outlook.name_exposed(args);
 
         let mut refusals = Vec::new();
         for watched in &outlook.workloads {
@@ -93,16 +95,19 @@ impl<'a> Outlook<'a> {
         if args.hold {
             for CommandError { error, hints, .. } in refusals {
                 session.warn(&[error.to_string()]);
-                hints.into_iter().for_each(|hint| session.suggest(hint));
+                for hint in hints {
+                    session.suggest(hint);
+                }
             }
             return Ok(outlook);
         }
         combined(REFUSAL, refusals).map_or(Ok(outlook), Err)
     }
 
-    /// The command may deploy the work tree, which no render shows. A push would still bring rejected values.
+    /// The command may deploy the work tree, which no render shows. A push would still bring rejected values, and a sync
+    /// deploys only commits.
     fn doubt_uncommitted(&mut self, dirty: &[String]) {
-        for watched in &mut self.workloads {
+        for watched in self.workloads.iter_mut().filter(|watched| !watched.is_synced()) {
             if let Some(forecast) = &mut watched.forecast
                 && dirty.iter().any(|file| forecast.files.contains(file))
             {
@@ -115,11 +120,21 @@ impl<'a> Outlook<'a> {
     fn name_unrendered(&self) {
         let lines = unrendered(&self.workloads);
         if lines.is_empty() && self.workloads.iter().all(|watched| !watched.has_source) {
-            inform(&[
-                "this checkout renders none of the workloads, so the deploy is checked only afterwards".to_owned()
-            ]);
+            inform(&["this is no checkout of the manifests, so the deploy is checked only afterwards".to_owned()]);
         }
         inform(&lines.into_iter().map(|line| format!("checked only after the deploy: {line}")).collect::<Vec<_>>());
+    }
+
+    fn name_exposed(&self, args: &AdoptArgs) {
+        for watched in self.workloads.iter().filter(|watched| !watched.exposed.is_empty()) {
+            let workload = &watched.live.reference;
+            let label = label(args, self.session, workload);
+            let lowered = Lowering::list(&watched.exposed);
+            self.session.warn(&[format!(
+                "{label} has an increase that git never had; if the command applies its manifest, that lowers {lowered}"
+            )]);
+            self.session.suggest(deploy::keep(workload, &watched.exposed));
+        }
     }
 
     /// A merge on the server deploys the pushed branch, and not HEAD.
@@ -163,16 +178,18 @@ impl<'a> Outlook<'a> {
 
     /// `held`: the workloads that keep their pods, or whose restart is already named.
     pub(super) fn announce(&self, args: &AdoptArgs, held: &BTreeSet<String>, announcements: &mut Announcements) {
+        self.name_unrendered();
         for watched in &self.workloads {
             let Some(forecast) = &watched.forecast else { continue };
             let label = label(args, self.session, &watched.live.reference);
             if !forecast.findings.decreases.is_empty() {
-                announcements.lowered.push(format!("{label}: {}", Lowering::list(&forecast.findings.decreases)));
+                let decreases = Lowering::list(&forecast.findings.decreases);
+                announcements.lowered.push(format!("{label}: {decreases}, without a canary"));
             }
 
             // An outer `adopt` may hold it.
             let is_held = held.contains(&label) || watched.state.record.active().is_some_and(Run::is_adopting);
-            let keeps_pods = is_held && watched.edited_values().is_empty();
+            let keeps_pods = is_held && !forecast.changes_other_fields && watched.edited_values().is_empty();
             if forecast.changes_template && !keeps_pods && watched.is_updated_by_replacement() {
                 announcements.restarted.push(label);
             }
@@ -188,9 +205,39 @@ impl Watched {
         restrict_to_keys(&standing.unproven(&self.live.template, &forecast.template), &standing.values())
     }
 
+    pub(super) const fn is_synced(&self) -> bool {
+        matches!(self.live.managed_by, Some(ManagedBy::ArgoCd | ManagedBy::Flux))
+    }
+
     pub(super) fn is_updated_by_replacement(&self) -> bool {
         NewPods::after_update(self.live.reference.kind, self.live.update_scope, self.live.replicas).replaces_pods()
     }
+}
+
+/// The workloads besides the `known` ones that have a record, and a source in the checkout. Their values may be pushed and
+/// not deployed yet.
+async fn recorded_elsewhere(
+    session: &Session,
+    reader: &BranchReader,
+    known: &BTreeSet<WorkloadRef>,
+) -> CommandResult<Vec<Watched>> {
+    let records = match session.store.list(None).await.map_err(CommandError::from) {
+        // A role for one namespace need not list them.
+        Err(error) if error.is_forbidden() => Vec::new(),
+        listed => unless_stopped(session, "other namespaces", listed)?.unwrap_or_default(),
+    };
+    let recorded = records.into_iter().map(|(owner, _)| owner.workload);
+    let others = recorded.filter(|workload| workload.kind.rolls_out_template() && !known.contains(workload));
+    let mut others = Watched::read_all(session, &others.collect()).await?;
+    others.retain(|watched| watched.running.is_at_risk());
+
+    reader.forecast_all(session, &mut others, &BTreeSet::new()).await?;
+    others.retain(|watched| watched.forecast.is_some());
+    // One chart may serve several namespaces. Without a sync, only the command decides where it is deployed.
+    for watched in others.iter_mut().filter(|watched| !watched.is_synced()) {
+        watched.forecast = None;
+    }
+    Ok(others)
 }
 
 /// Those of the checkout's commits, newest first, and then those of the files. Only `-f` has any.

@@ -34,6 +34,7 @@ pub(super) fn confirm_deploy(
     if args.yes || (is_optional && !can_prompt()) {
         warn_of(std::mem::take(&mut announced));
     }
+    announced.restarted.retain(|label| !checked.restarted.contains(label));
     announced.restarted.extend(checked.restarted.iter().cloned());
 
     if !checked.targets.is_empty() {
@@ -56,10 +57,10 @@ pub(super) fn confirm_deploy(
 
 /// In place of the prompt.
 fn warn_of(Announcements { lowered, restarted }: Announcements) {
-    let mut warnings = lowered.iter().map(|line| format!("lowered without a canary: {line}")).collect::<Vec<_>>();
+    let mut warnings = lowered.iter().map(|line| format!("the deploy lowers {line}")).collect::<Vec<_>>();
     if !restarted.is_empty() {
         warnings.push(format!(
-            "the checkout also changes these, so its deploy replaces their pods: {}",
+            "no hold covers what the checkout changes in these, so its deploy replaces their pods: {}",
             restarted.join(", ")
         ));
     }

@@ -85,6 +85,8 @@ pub struct PodView {
     /// The field manager of the latest write to the `resize` subresource.
     pub resized_by: Option<Arc<str>>,
     pub resized_at: Option<Timestamp>,
+    /// Some resize has come from a client other than kapr and a VPA.
+    pub is_resized_by_hand: bool,
     /// Set if the kubelet has ended the pod, as it does when its node runs short of a resource.
     pub eviction: Option<Box<KubeletEviction>>,
     /// Regular containers, sidecars and ordinary init containers by name.

@@ -48,7 +48,7 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             let rollout = Suggestion::kapr("rollout").in_namespace(&workload.namespace);
             vec![hint!["to validate them: ", rollout.with_flags(" --from git --verify")]]
         }
-        Objection::LostIncrease(lost) => vec![deploy::keep(workload, lost), deploy::take_out(workload)],
+        Objection::LostIncrease(lost) => vec![deploy::keep(workload, lost), deploy::take_out_values(workload)],
         Objection::UnknownRevision(_) => vec!["if it is one of this repository: git fetch --tags".into()],
         Objection::BelowPin(_) => vec!["raise the value on the branch, or change the annotation first".into()],
         Objection::UntestedCut(_) => vec!["take the cut out of the branch, or omit --require-canary".into()],

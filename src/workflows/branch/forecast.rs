@@ -4,6 +4,7 @@
 //! |---|---|
 //! | its manifest differs from that of the deployed branch | the render of the merge |
 //! | it is selected, or has rejected values, a proposal or an increase on its pods | the render of HEAD, which may be pushed and not deployed yet |
+//! | has an increase in its template, and the checkout leaves it alone | unknown, so a loss is only warned of |
 //! | its source cannot be rendered | unknown, except for the values of `commit -f` |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use crate::cli::session::{Session, read_concurrently};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::preflight::branch::comparison::{Findings, Running};
+use crate::core::preflight::branch::comparison::{Findings, Lowering, Running};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::workflows::live_source::{read_sources_ahead, workloads_in};
 use crate::workflows::validated_values::WorkloadState;
@@ -30,6 +31,8 @@ pub(crate) struct Watched {
     pub problem: Option<String>,
     /// The checkout has a source of it.
     pub has_source: bool,
+    /// The increases in its template that git lacks. The checkout leaves it alone, so a deploy need not take them away.
+    pub exposed: Vec<Lowering>,
 }
 
 pub(crate) struct Forecast {
@@ -38,6 +41,8 @@ pub(crate) struct Forecast {
     pub deployed: ContainerResources,
     /// The checkout changes its template, in any field.
     pub changes_template: bool,
+    /// It changes more than requests and limits, so no hold keeps the pods.
+    pub changes_other_fields: bool,
     /// It is not on the deployed branch yet, and a review may follow.
     pub is_on_branch: bool,
     pub findings: Findings,
@@ -61,7 +66,7 @@ impl Watched {
     fn of(state: WorkloadState) -> Option<Self> {
         let live = state.workload.clone()?;
         let running = Running::of(&live, &state.pods, &state.record, &state.standing);
-        Some(Self { state, live, running, forecast: None, problem: None, has_source: false })
+        Some(Self { state, live, running, forecast: None, problem: None, has_source: false, exposed: Vec::new() })
     }
 }
 
@@ -175,10 +180,11 @@ impl BranchReader {
         };
 
         let values = &source.values;
-        let template = values.after_merge().clone();
+        let template = watched.running.applied(values.after_merge(), &values.deployed);
         watched.forecast = Some(Forecast {
             findings: self.compare_deploy(workload, &watched.running, &values.deployed, &template).await?,
             changes_template: true,
+            changes_other_fields: !values.other_changes.is_empty(),
             is_on_branch: !values.checkout.is_deployed_branch(),
             deployed: values.deployed.clone(),
             files: source.files.clone(),
@@ -190,10 +196,17 @@ impl BranchReader {
     /// For a manifest that the checkout is not known to change.
     async fn forecast_head(&self, watched: &mut Watched, is_wanted: bool) -> CommandResult<()> {
         let workload = &watched.live.reference;
-        let template = if is_wanted { Box::pin(self.values_at(workload, &self.head)).await? } else { None };
-        let Some(template) = template else { return Ok(()) };
+        if !is_wanted && !watched.running.has_raised_template() {
+            return Ok(());
+        }
+        let Some(manifest) = Box::pin(self.values_at(workload, &self.head)).await? else { return Ok(()) };
 
-        let mut findings = self.compare_deploy(workload, &watched.running, &template, &template).await?;
+        let template = watched.running.applied(&manifest, &manifest);
+        let mut findings = self.compare_deploy(workload, &watched.running, &manifest, &template).await?;
+        if !is_wanted {
+            watched.exposed = findings.lost;
+            return Ok(());
+        }
         // The same template replaces no pod.
         if watched.live.template.gives_all(&template) {
             findings.lost.retain(|lost| !lost.is_only_on_pods);
@@ -202,8 +215,9 @@ impl BranchReader {
         watched.forecast = Some(Forecast {
             findings,
             changes_template: false,
+            changes_other_fields: false,
             is_on_branch: false,
-            deployed: template.clone(),
+            deployed: manifest,
             files: self.source_files(workload).await?,
             template,
         });

@@ -80,7 +80,7 @@ async fn a_deploy_of_the_values_of_an_unfinished_run_is_no_success(#[case] deplo
 
     let result = AdoptProcess::selecting("--selector=team=shop", &workdir, &cluster).await.deploy(deployed).await;
     assert_eq!(result.code, Some(code), "{result:?}");
-    assert_eq!(result.stderr.contains("has not finished"), code == 8, "{result:?}");
+    assert_eq!(result.stderr.contains("whose run 1 has not finished"), code == 8, "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -137,7 +137,7 @@ async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
         "{text}"
     );
     assert!(team.kapr("commit -f ../shop.yaml --yes", 0).contains("is left out: run 1 was rolled back"));
-    assert!(team.kapr("adopt -f ../shop.yaml --yes -- echo gh pr merge", 7).contains("the pushed branch still has"));
+    assert!(words(&team.kapr("adopt -f ../shop.yaml --yes -- echo gh pr merge", 7)).contains("at origin/resize"));
     team.kapr("adopt -f ../shop.yaml --yes -- echo gh pr merge --repo acme/push-service", 7);
     assert!(team.kapr(adopt, 0).contains("deployment/web") && deployed.exists());
 }

@@ -1,4 +1,4 @@
-//! A failed adoption leaves the pods, the template and the admission policies as it found them.
+//! A failed adoption leaves the pods, the template and the admission policies as it found them, except that it lowers no pod.
 
 use std::time::Duration;
 
@@ -97,10 +97,10 @@ async fn new_pods_fail_in_the_first_step_and_are_restored(#[case] harm: fn(&mut 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_deploy_restores_the_new_pods_and_can_be_retried() {
+async fn a_failed_deploy_keeps_the_raise_of_the_new_pods_and_can_be_retried() {
     let harness = released_after_a_run().await;
     assert_eq!(fail_deploy(&harness).await.conclusion, NOT_ADOPTED);
-    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
     let result = harness.process("ann").execute(adopt()).await.unwrap();
     assert_eq!((&result.conclusion, result.exit_code()), (&Conclusion::Ended(RunOutcome::Persisted), 0), "{result:?}");
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
@@ -228,10 +228,10 @@ async fn a_manifest_that_ends_the_hold_is_not_a_success(#[case] delay: Duration)
 }
 
 #[rstest]
-#[case::during_the_steps(1)]
-#[case::during_the_hold(11)]
+#[case::during_the_steps(1, "100m")]
+#[case::during_the_hold(11, "150m")]
 #[tokio::test(start_paused = true)]
-async fn a_signal_restores_the_new_pods(#[case] resized: usize) {
+async fn a_signal_cancels_only_the_raises_that_are_under_way(#[case] resized: usize, #[case] cpu: &str) {
     let harness = released_after_a_run().await;
     let ann = harness.process("ann");
     let interrupt = async {
@@ -244,5 +244,5 @@ async fn a_signal_restores_the_new_pods(#[case] resized: usize) {
     };
     let result = tokio::join!(ann.execute(hold()), interrupt).0.unwrap();
     assert_eq!((&result.conclusion, result.exit_code()), (&NOT_ADOPTED, 130), "{result:?}");
-    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
+    assert!(harness.all_have(cpu), "{:?}", harness.cpus());
 }

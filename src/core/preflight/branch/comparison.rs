@@ -1,7 +1,8 @@
 //! What a deploy does to one workload: the values that it runs with, compared with the template that the deploy gives it.
 //!
-//! It runs with its validated values where it has any, and otherwise with the highest on a running pod. What a VPA, a
-//! `LimitRange` or an injector gives to each new pod does not count, because new pods get it again.
+//! It runs with its validated values where it has any, unless a hotfix has raised them, and otherwise with the highest on
+//! a running pod. What a VPA, a `LimitRange` or an injector gives to each new pod does not count, because new pods get it
+//! again.
 //!
 //! | the pods have | the deploy brings | finding |
 //! |---|---|---|
@@ -15,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
@@ -26,6 +28,8 @@ pub(crate) struct Running {
     values: BTreeMap<Slot, RunningValue>,
     /// See `Standing::unpassed`.
     rejected: Vec<Setting>,
+    /// Its deploy leaves a value alone that no manifest sets. Flux removes those that kubectl has set.
+    keeps_unset_values: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -86,8 +90,11 @@ impl Running {
                 let in_template = workload.template.given(&slot);
                 let on_pods = pods.iter().map(|pod| resized_amount(pod, &slot, &pods, &of_runs).or(in_template));
                 let highest = on_pods.reduce(|one, other| if is_cut(key, one, other) { one } else { other });
+                let by_hand = pods.iter().filter_map(|pod| amount_by_hand(pod, &slot, &pods));
+                let hotfix = by_hand.filter(|amount| Some(*amount) != in_template).max();
+                let as_validated = validated.amount(&slot).map(|amount| amount.max(hotfix.unwrap_or_default()));
                 let value = RunningValue {
-                    amount: validated.amount(&slot).or_else(|| highest.unwrap_or(in_template)),
+                    amount: as_validated.or_else(|| highest.unwrap_or(in_template)),
                     in_template,
                     by_default: pods.iter().find_map(|pod| amount_on(pod, &slot)).filter(|_| in_template.is_none()),
                     earlier: earlier_amount(workload, &slot),
@@ -95,13 +102,33 @@ impl Running {
                 values.insert(slot, value);
             }
         }
-        Self { values, rejected: standing.unpassed(record, &workload.template) }
+        let keeps_unset_values = !matches!(workload.managed_by, Some(ManagedBy::Flux));
+        Self { values, rejected: standing.unpassed(record, &workload.template), keeps_unset_values }
     }
 
     /// Whether a manifest that is pushed and not deployed yet could harm it.
     pub(crate) fn is_at_risk(&self) -> bool {
         let has_increase = self.values.iter().any(|(slot, value)| is_cut(slot.key, value.amount, value.in_template));
         has_increase || !self.rejected.is_empty()
+    }
+
+    /// Whether the last change of some value in its template was an increase, which git may lack.
+    pub(crate) fn has_raised_template(&self) -> bool {
+        self.values
+            .iter()
+            .any(|(slot, value)| value.earlier.is_some() && is_cut(slot.key, value.in_template, value.earlier))
+    }
+
+    /// The template that results when `manifest` is applied after the `deployed` one.
+    pub(crate) fn applied(&self, manifest: &ContainerResources, deployed: &ContainerResources) -> ContainerResources {
+        let mut template = manifest.clone();
+        for (slot, value) in self.values.iter().filter(|(slot, _)| manifest.contains_key(&slot.container)) {
+            let is_unset = manifest.given(slot).is_none() && deployed.given(slot).is_none();
+            if let Some(amount) = value.in_template.filter(|_| is_unset && self.keeps_unset_values) {
+                template.set(Setting { slot: slot.clone(), amount });
+            }
+        }
+        template
     }
 
     /// Compares with a template that replaces the pods. Without `git`, an increase counts as lost if the template returns
@@ -140,16 +167,16 @@ fn amount_on(pod: &PodView, slot: &Slot) -> Option<u64> {
 
 /// The pod's amount, if a run or a person has given it that in place.
 fn resized_amount(pod: &PodView, slot: &Slot, all: &[&PodView], of_runs: &[ContainerResources]) -> Option<u64> {
-    let amount = amount_on(pod, slot)?;
-    let resizer = pod.resized_by.as_deref()?;
-    if of_runs.iter().any(|target| target.amount(slot) == Some(amount)) {
-        return Some(amount);
-    }
+    let amount = amount_on(pod, slot).filter(|_| pod.resized_by.is_some())?;
+    let is_of_run = of_runs.iter().any(|target| target.amount(slot) == Some(amount));
+    if is_of_run { Some(amount) } else { amount_by_hand(pod, slot, all) }
+}
 
-    let is_autoscaler = ["vpa", "updater"].iter().any(|name| resizer.contains(name));
+fn amount_by_hand(pod: &PodView, slot: &Slot, all: &[&PodView]) -> Option<u64> {
+    let amount = amount_on(pod, slot).filter(|_| pod.is_resized_by_hand)?;
     let comes_with_new_pods =
         all.iter().any(|other| other.resized_by.is_none() && amount_on(other, slot) == Some(amount));
-    (!pod.is_resized_by_kapr() && !is_autoscaler && !comes_with_new_pods).then_some(amount)
+    (!comes_with_new_pods).then_some(amount)
 }
 
 fn earlier_amount(workload: &WorkloadView, slot: &Slot) -> Option<u64> {
@@ -184,6 +211,23 @@ mod tests {
     use super::*;
     use crate::core::testing::{containers, pod, workload};
 
+    fn running(web: &WorkloadView, pods: &[PodView]) -> Running {
+        let record = Record::default();
+        Running::of(web, pods, &record, &Standing::of(&record, Some(web), pods.iter()))
+    }
+
+    #[rstest]
+    #[case::applied(None, 0)]
+    #[case::synced_by_flux(Some(ManagedBy::Flux), 1)]
+    fn only_flux_takes_away_a_value_that_no_manifest_sets(#[case] managed_by: Option<ManagedBy>, #[case] lost: usize) {
+        let web = WorkloadView { managed_by, ..workload("requests.cpu=100m,requests.memory=64Mi") };
+        let manifest = containers(&[("app", "requests.memory=64Mi")]);
+        let git = GitPast { deployed: manifest.clone(), from_manifest: BTreeSet::new() };
+
+        let running = running(&web, &[]);
+        assert_eq!(running.compare(&running.applied(&manifest, &manifest), Some(&git)).lost.len(), lost);
+    }
+
     /// The template has 1Gi. `git` is what the deployed branch has, and whether a manifest has had 1Gi.
     #[rstest]
     #[case::unchanged("1Gi", None, "1Gi", Some(("1Gi", true)), (0, 0))]
@@ -208,6 +252,7 @@ mod tests {
         let pods = [PodView {
             owner_uid: Some("owner".into()),
             resized_by: resized_by.map(Into::into),
+            is_resized_by_hand: resized_by == Some("kubectl-patch"),
             ..pod(&[("app", &values(on_pod))])
         }];
         let git = git.map(|(limit, has_had)| GitPast {
@@ -215,9 +260,7 @@ mod tests {
             from_manifest: template(limit).settings().filter(|_| has_had).map(|value| value.slot).collect(),
         });
 
-        let record = Record::default();
-        let running = Running::of(&web, &pods, &record, &Standing::of(&record, Some(&web), pods.iter()));
-        let findings = running.compare(&template(deployed), git.as_ref());
+        let findings = running(&web, &pods).compare(&template(deployed), git.as_ref());
         assert_eq!((findings.lost.len(), findings.decreases.len()), lost_and_decreases);
     }
 }

@@ -57,7 +57,8 @@ impl BranchReader {
     ) -> CommandResult<()> {
         let values = &mut source.values;
         if values.changes_template() {
-            values.lost = self.compare_deploy(workload, running, &values.deployed, values.after_merge()).await?.lost;
+            let template = running.applied(values.after_merge(), &values.deployed);
+            values.lost = self.compare_deploy(workload, running, &values.deployed, &template).await?.lost;
         }
         Ok(())
     }
