@@ -212,3 +212,18 @@ async fn a_value_that_a_reviewer_has_raised_after_the_canary_is_not_merged() {
     let refusal = words(&team.kapr("adopt -f ../shop.yaml --hold-timeout=1s --yes -- true", 7));
     assert!(refusal.contains("no run has validated app: requests.cpu 70m"), "{refusal}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reviewer_may_lower_a_raise_after_its_canary() {
+    for source in ["-f ../shop.yaml", "-n shop --from git"] {
+        let team = Team::start().await;
+        team.recommend(&[("web", "300m")]);
+        team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+        team.kapr("commit -f ../shop.yaml --yes", 0);
+        team.kapr(&format!("rollout {source} --yes {PACE}"), 0);
+
+        team.tree.put("web.yaml", &team.tree.text("web.yaml").replace("300m", "200m"));
+        team.tree.git(&["commit", "--quiet", "--all", "--message=Apply a suggestion"]);
+        team.kapr(&format!("rollout -n shop --from git --yes {PACE}"), 0);
+    }
+}

@@ -41,6 +41,8 @@ struct RunningValue {
     by_default: Option<u64>,
     /// What the template had before its present amount, if a revision shows that.
     earlier: Option<u64>,
+    /// A run of `--from git` has brought the amount, so a branch has had it.
+    is_from_branch: bool,
 }
 
 /// What git knows of a workload's template.
@@ -81,7 +83,8 @@ impl Running {
     pub(crate) fn of(workload: &WorkloadView, pods: &[PodView], record: &Record, standing: &Standing) -> Self {
         let pods = pods.iter().filter(|pod| workload.has_replica(pod)).collect::<Vec<_>>();
         let validated = standing.values();
-        let of_runs = record.all_runs().into_iter().map(|run| run.started.target).collect::<Vec<_>>();
+        let runs = record.all_runs();
+        let of_runs = runs.iter().map(|run| run.started.target.clone()).collect::<Vec<_>>();
 
         let mut values = BTreeMap::new();
         for container in workload.template.keys() {
@@ -93,8 +96,11 @@ impl Running {
                 let by_hand = pods.iter().filter_map(|pod| amount_by_hand(pod, &slot, &pods));
                 let hotfix = by_hand.filter(|amount| Some(*amount) != in_template).max();
                 let as_validated = validated.amount(&slot).map(|amount| amount.max(hotfix.unwrap_or_default()));
+                let amount = as_validated.or_else(|| highest.unwrap_or(in_template));
+                let last_run = runs.iter().rfind(|run| amount.is_some() && run.started.target.amount(&slot) == amount);
                 let value = RunningValue {
-                    amount: as_validated.or_else(|| highest.unwrap_or(in_template)),
+                    amount,
+                    is_from_branch: last_run.is_some_and(|run| run.started.is_from_git()),
                     in_template,
                     by_default: pods.iter().find_map(|pod| amount_on(pod, &slot)).filter(|_| in_template.is_none()),
                     earlier: earlier_amount(workload, &slot),
@@ -149,7 +155,7 @@ impl Running {
                 Some(git) => !git.from_manifest.contains(slot) && is_cut(slot.key, old, git.deployed.given(slot)),
                 None => new.is_some() && new == value.earlier,
             };
-            let is_lost = is_only_on_pods || (old == value.in_template && is_from_outside);
+            let is_lost = (is_only_on_pods && !value.is_from_branch) || (old == value.in_template && is_from_outside);
             let list = if is_lost { &mut findings.lost } else { &mut findings.decreases };
             list.push(Lowering { slot: slot.clone(), old, new, is_only_on_pods });
         }

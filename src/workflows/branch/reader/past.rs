@@ -58,7 +58,10 @@ impl BranchReader {
         let values = &mut source.values;
         if values.changes_template() {
             let template = running.applied(values.after_merge(), &values.deployed);
-            values.lost = self.compare_deploy(workload, running, &values.deployed, &template).await?.lost;
+            let mut lost = self.compare_deploy(workload, running, &values.deployed, &template).await?.lost;
+            // A reviewer has edited that proposal, so git has had it.
+            lost.retain(|one| one.old.is_none() || values.proposed.amount(&one.slot) != one.old);
+            values.lost = lost;
         }
         Ok(())
     }
