@@ -56,7 +56,8 @@ async fn missing_for(kubeconfig: &std::path::Path, namespace: &str, user: &str) 
 }
 
 /// Permissions that are checked cluster-wide, so a `RoleBinding` cannot grant them.
-const CLUSTER_SCOPED: [&str; 11] = [
+const CLUSTER_SCOPED: [&str; 12] = [
+    "list namespaces",
     "get nodes",
     "list pods",
     "list events",
