@@ -156,10 +156,11 @@ impl<'a> Outlook<'a> {
             let rendering = Box::pin(checkout.reader.values_at(workload, &upstream.commit)).await;
             let Some(template) = unless_stopped(self.session, &upstream.name, rendering)?.flatten() else { continue };
             let at_head = watched.forecast.as_ref().map(|forecast| &forecast.template);
-            let mut values = watched.running.compare(&template, None).rejected;
-            if !args.selection.filename.is_empty() {
-                values = watched.state.standing.unproven(&watched.live.template, &template);
-            }
+            let values = if args.selection.filename.is_empty() {
+                watched.running.compare(&template, None).rejected
+            } else {
+                watched.state.standing.unproven(&watched.live.template, &template)
+            };
 
             let values: ContainerResources =
                 values.settings().filter(|value| at_head.is_none_or(|head| !head.gives(value))).collect();
@@ -209,7 +210,7 @@ impl Watched {
         matches!(self.live.managed_by, Some(ManagedBy::ArgoCd | ManagedBy::Flux))
     }
 
-    pub(super) fn is_updated_by_replacement(&self) -> bool {
+    fn is_updated_by_replacement(&self) -> bool {
         NewPods::after_update(self.live.reference.kind, self.live.update_scope, self.live.replicas).replaces_pods()
     }
 }

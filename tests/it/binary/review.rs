@@ -199,16 +199,22 @@ async fn a_pipeline_with_nothing_to_do_prints_only_json_on_stdout() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_value_that_a_reviewer_has_raised_after_the_canary_is_not_merged() {
+/// A branch proposes a CPU request for `web`. It is rolled out from `source`, and then a reviewer edits it.
+async fn edited_after_the_canary(source: &str, proposed: &str, edited: &str) -> Team {
     let team = Team::start().await;
-    team.recommend(&[("web", "50m")]);
+    team.recommend(&[("web", proposed)]);
     team.tree.git(&["switch", "--quiet", "--create", "resize"]);
     team.kapr("commit -f ../shop.yaml --yes", 0);
-    team.kapr(&format!("rollout -f ../shop.yaml --yes {PACE}"), 0);
+    team.kapr(&format!("rollout {source} --yes {PACE}"), 0);
 
-    team.tree.put("web.yaml", &team.tree.text("web.yaml").replace("50m", "70m"));
+    team.tree.put("web.yaml", &team.tree.text("web.yaml").replace(proposed, edited));
     team.tree.git(&["commit", "--quiet", "--all", "--message=Apply a suggestion"]);
+    team
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_a_reviewer_has_raised_after_the_canary_is_not_merged() {
+    let team = edited_after_the_canary("-f ../shop.yaml", "50m", "70m").await;
     let refusal = words(&team.kapr("adopt -f ../shop.yaml --hold-timeout=1s --yes -- true", 7));
     assert!(refusal.contains("no run has validated app: requests.cpu 70m"), "{refusal}");
 }
@@ -216,14 +222,7 @@ async fn a_value_that_a_reviewer_has_raised_after_the_canary_is_not_merged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reviewer_may_lower_a_raise_after_its_canary() {
     for source in ["-f ../shop.yaml", "-n shop --from git"] {
-        let team = Team::start().await;
-        team.recommend(&[("web", "300m")]);
-        team.tree.git(&["switch", "--quiet", "--create", "resize"]);
-        team.kapr("commit -f ../shop.yaml --yes", 0);
-        team.kapr(&format!("rollout {source} --yes {PACE}"), 0);
-
-        team.tree.put("web.yaml", &team.tree.text("web.yaml").replace("300m", "200m"));
-        team.tree.git(&["commit", "--quiet", "--all", "--message=Apply a suggestion"]);
+        let team = edited_after_the_canary(source, "300m", "200m").await;
         team.kapr(&format!("rollout -n shop --from git --yes {PACE}"), 0);
     }
 }
