@@ -51,7 +51,7 @@ impl DeployMethod {
     /// `leaf` is the last build of `selected`, narrowed to the entries that define the workload.
     pub(super) fn of(lookup: &Lookup<'_>, selected: &CandidateSource, leaf: &Build) -> Self {
         let live = lookup.live;
-        if matches!(ManagedBy::of(&live.workload["metadata"]), Some(ManagedBy::ArgoCd | ManagedBy::Flux)) {
+        if ManagedBy::of(&live.workload["metadata"]).is_some_and(ManagedBy::syncs_git) {
             // Use the first Argo CD or Flux object that names revisions: those in the cluster, then those declared in
             // the repository, innermost first.
             let declared = selected.resolved.parents.iter().rev().map(|stage| &stage.owner);

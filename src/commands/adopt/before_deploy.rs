@@ -206,8 +206,8 @@ impl Watched {
         restrict_to_keys(&standing.unproven(&self.live.template, &forecast.template), &standing.values())
     }
 
-    pub(super) const fn is_synced(&self) -> bool {
-        matches!(self.live.managed_by, Some(ManagedBy::ArgoCd | ManagedBy::Flux))
+    pub(super) fn is_synced(&self) -> bool {
+        self.live.managed_by.is_some_and(ManagedBy::syncs_git)
     }
 
     fn is_updated_by_replacement(&self) -> bool {
