@@ -19,7 +19,7 @@ use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_hel
 use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
@@ -71,7 +71,7 @@ impl<'a> Checked<'a> {
     }
 }
 
-/// The manifest of a deploy lacks the cuts of a pull request, unless the checkout has them.
+/// Leaves out the cuts of a pull request, unless the checkout that is deployed has them.
 async fn check_one(
     args: &AdoptArgs,
     snapshot: &Snapshot,
@@ -82,12 +82,19 @@ async fn check_one(
     let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
     let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
     let cuts = &adoptable.validated.unmerged_cuts;
-    if cuts.is_empty() || !args.waits_for_manifest() {
+    if cuts.is_empty() {
         return Ok(check);
     }
 
-    let Some(in_git) = Box::pin(snapshot.values_at_head(workload)).await else { return Ok(check) };
-    let lacking = cuts.settings().filter(|cut| !in_git.gives(cut)).collect();
+    let lacking = if args.waits_for_manifest() {
+        let Some(in_git) = Box::pin(snapshot.values_at_head(workload)).await else { return Ok(check) };
+        cuts.settings().filter(|cut| !in_git.gives(cut)).collect()
+    } else {
+        let label = label(args, &snapshot.session, workload);
+        let values = format_values(cuts);
+        snapshot.session.warn(&[format!("{label}: {values} is left out, because its pull request is not merged")]);
+        cuts.clone()
+    };
     Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
 }
 

@@ -5,7 +5,7 @@ use super::reconciler::Rollout;
 use super::result::current_template;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod_health::was_last_oom_killed;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags, format_values};
 use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::template_change::TemplateChange;
 use crate::core::model::suggestion::{Suggestion, command, from_git, merge_branch};
@@ -14,7 +14,7 @@ use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::oom::with_limit;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
-use crate::core::record::standing::{Standing, Todo, raised};
+use crate::core::record::standing::{Standing, Todo, lowered, raised};
 use crate::core::rollout::observation::Observation;
 use crate::core::rollout::undo::Undo;
 
@@ -53,8 +53,9 @@ impl Next {
         let workload = &WorkloadView { template: current_template(rollout, observation), ..workload.clone() };
         let standing = &rollout.standing(outcome, observation);
         let undo = &Undo::of(Some(&rollout.run), standing, workload, observation.pods.values(), observation.now);
-        let mut commands = Ending { rollout, workload, standing, undo, new_pod_values }.commands(outcome);
-        let mut edit = undo.edit();
+        let ending = Ending { rollout, workload, standing, undo, new_pod_values };
+        let mut commands = ending.commands(outcome);
+        let mut edit = undo.edit().or_else(|| ending.revert_advice(outcome));
 
         let raises = raised(&rollout.run.started.target, [&workload.template]);
         if rollout.run.started.lacked_room(outcome) && !raises.is_empty() {
@@ -137,7 +138,8 @@ impl Ending<'_> {
         let mut rejections = self.standing.timelines.rejections().iter();
         let is_withdrawn = rejections.any(|one| one.is_withdrawal() && one.run.number == started.run);
         if !started.is_from_git() {
-            return self.undo.may_be_in_git().then(|| self.command("commit").with_purpose(Purpose::IfCommitted));
+            let is_only_undo = self.undo.may_be_in_git() && self.unkept_cuts().is_empty();
+            return is_only_undo.then(|| self.command("commit").with_purpose(Purpose::IfCommitted));
         }
         if !cause.denies_revision() && !is_withdrawn {
             return None;
@@ -148,6 +150,28 @@ impl Ending<'_> {
             return Some(self.command("commit"));
         }
         Some(from_git("commit", &self.rollout.workload.namespace))
+    }
+
+    /// The cuts of earlier runs that the template lacks. `commit` would write them too.
+    fn unkept_cuts(&self) -> ContainerResources {
+        let template = &self.workload.template;
+        lowered(&self.standing.missing_from(template), [template])
+    }
+
+    /// In place of a `commit` that would do more than the undo.
+    fn revert_advice(&self, outcome: &RunOutcome) -> Option<String> {
+        let cuts = self.unkept_cuts();
+        let is_needed = outcome.cause().is_some()
+            && !self.rollout.run.started.is_from_git()
+            && self.standing.todo != Todo::Restore
+            && self.undo.may_be_in_git();
+        (is_needed && !cuts.is_empty()).then(|| {
+            format!(
+                "if the rolled-back values are in git, revert their commit; `commit` would also write {}, which an \
+                 earlier run has validated",
+                format_values(&cuts)
+            )
+        })
     }
 
     /// Whether a revision has the run's values, as after `helm rollback`.
