@@ -22,11 +22,12 @@ use crate::repository::git::Git;
 use crate::store::Store as _;
 use crate::workflows::branch::forecast::{Watched, harm, unless_stopped, unrendered, workloads_in_reach};
 use crate::workflows::branch::{BranchReader, combined};
+use crate::workflows::selection::list_in_scope;
 
 const REFUSAL: &str = "the command was not run";
 
 /// The work tree in which the command runs.
-pub(super) struct Checkout {
+pub(super) struct WorkTree {
     pub git: Git,
     pub reader: BranchReader,
 }
@@ -34,7 +35,7 @@ pub(super) struct Checkout {
 /// What one cluster has before the deploy.
 pub(super) struct Outlook<'a> {
     pub session: &'a Session,
-    pub checkout: Option<&'a Checkout>,
+    pub checkout: Option<&'a WorkTree>,
     pub workloads: Vec<Watched>,
     pub selected: &'a BTreeSet<WorkloadRef>,
 }
@@ -63,15 +64,14 @@ impl<'a> Outlook<'a> {
     pub(super) async fn check(
         args: &AdoptArgs,
         session: &'a Session,
-        checkout: Option<&'a Checkout>,
+        checkout: Option<&'a WorkTree>,
         reach: &'a Reach,
     ) -> CommandResult<Self> {
         let snapshot = &session.read_only_snapshot();
         let reader = checkout.map(|checkout| &checkout.reader);
         let mut references = Box::pin(workloads_in_reach(snapshot, reader, reach.namespaces.clone())).await?;
         if reach.all_namespaces {
-            // The selection has named the namespaces that may not be read.
-            references.extend(snapshot.list_workloads(None, "").await.unwrap_or_default());
+            references.extend(workloads_of_cluster(snapshot).await?);
         }
         references.extend(reach.selected.iter().filter(|workload| workload.kind.rolls_out_template()).cloned());
         let workloads = Watched::read_all(snapshot, &references).await?;
@@ -141,7 +141,7 @@ impl<'a> Outlook<'a> {
     async fn check_upstream(
         &self,
         args: &AdoptArgs,
-        checkout: &Checkout,
+        checkout: &WorkTree,
         wanted: &BTreeSet<WorkloadRef>,
     ) -> CommandResult<Vec<CommandError>> {
         let upstream = checkout.reader.other_upstream().await?;
@@ -215,6 +215,15 @@ impl Watched {
     }
 }
 
+/// Names what cannot be listed.
+async fn workloads_of_cluster(session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+    let list = async |namespace: Option<&str>| session.list_workloads(namespace, "").await;
+    let listed = Box::pin(list_in_scope(session, true, list)).await;
+    let Some(listed) = unless_stopped(session, "other namespaces", listed)? else { return Ok(Vec::new()) };
+    listed.unread.report(session);
+    Ok(listed.items)
+}
+
 /// The workloads besides the `known` ones that have a record, and a source in the checkout. Their values may be pushed and
 /// not deployed yet.
 async fn recorded_elsewhere(
@@ -233,7 +242,7 @@ async fn recorded_elsewhere(
     others.retain(|watched| watched.running.is_at_risk());
 
     reader.forecast_all(session, &mut others, &BTreeSet::new()).await?;
-    others.retain(|watched| watched.forecast.is_some());
+    others.retain(|watched| watched.forecast.is_some() || watched.problem.is_some());
     // One chart may serve several namespaces. Without a sync, only the command decides where it is deployed.
     for watched in others.iter_mut().filter(|watched| !watched.is_synced()) {
         watched.forecast = None;
@@ -242,7 +251,7 @@ async fn recorded_elsewhere(
 }
 
 /// Those of the checkout's commits, newest first, and then those of the files. Only `-f` has any.
-async fn proposals(args: &AdoptArgs, Checkout { git, .. }: &Checkout, reach: &Reach) -> Vec<Proposal> {
+async fn proposals(args: &AdoptArgs, WorkTree { git, .. }: &WorkTree, reach: &Reach) -> Vec<Proposal> {
     if args.selection.filename.is_empty() {
         return Vec::new();
     }

@@ -42,7 +42,8 @@ pub(super) fn confirm_deploy(
     }
     if !announced.restarted.is_empty() || !announced.lowered.is_empty() {
         let prompt = Prompt::new("Go on without holding any workload.");
-        return confirm(prompt.fields("lower", announced.lowered).fields("restart", announced.restarted), args.yes);
+        let prompt = prompt.fields("lower", announced.lowered).fields("restart", announced.restarted);
+        return confirm(prompt.fields("waiting", waiting), args.yes);
     }
     if waiting.is_empty() || args.hold {
         return Ok(args.waits_for_manifest());

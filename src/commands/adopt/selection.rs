@@ -12,7 +12,7 @@ use std::rc::Rc;
 use futures::stream::{StreamExt as _, iter};
 use tokio::sync::Mutex;
 
-use super::before_deploy::{Checkout, Reach};
+use super::before_deploy::{Reach, WorkTree};
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
@@ -58,13 +58,13 @@ pub(super) struct SelectedWorkload<'a> {
 pub(super) struct Snapshot {
     pub session: Session,
     /// `None` without a work tree, or without a deploy.
-    pub checkout: Option<Checkout>,
+    pub checkout: Option<WorkTree>,
     /// Renders take turns, so that the commit is indexed once.
     rendering: Mutex<()>,
 }
 
 impl Snapshot {
-    fn of(session: &Session, workloads: &[WorkloadRef], checkout: Option<Checkout>) -> Rc<Self> {
+    fn of(session: &Session, workloads: &[WorkloadRef], checkout: Option<WorkTree>) -> Rc<Self> {
         let session = session.snapshot();
         session.start_namespace_informers(workloads.iter());
         Rc::new(Self { session, checkout, rendering: Mutex::default() })
@@ -89,12 +89,12 @@ impl<'a> Selection<'a> {
     }
 }
 
-async fn open_checkout(args: &AdoptArgs, session: &Session) -> Option<Checkout> {
+async fn open_checkout(args: &AdoptArgs, session: &Session) -> Option<WorkTree> {
     if !args.waits_for_manifest() {
         return None;
     }
     let (git, reader) = args.git.open(&session.read_only_snapshot()).await.ok()?;
-    Some(Checkout { git, reader })
+    Some(WorkTree { git, reader })
 }
 
 pub(super) fn how_selected(args: &AdoptArgs, sessions: &[Session]) -> Selected {
@@ -148,7 +148,7 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
     for session in sessions {
         let checking = Box::pin(merge::check(&args.selection, &args.git, session, args.allow_unhealthy));
         let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
-        let snapshot = Snapshot::of(session, &merge.to_hold, Some(Checkout { git: merge.git, reader: merge.reader }));
+        let snapshot = Snapshot::of(session, &merge.to_hold, Some(WorkTree { git: merge.git, reader: merge.reader }));
         // Without a run, the template has the values already.
         selection.is_partial |= retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?.has_unreadable;
         selection.add(session, snapshot, merge.to_hold, Reach { namespaces: merge.namespaces, ..Reach::default() });

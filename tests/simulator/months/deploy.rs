@@ -32,7 +32,9 @@ enum Incident {
     MutatedPods,
     /// Someone has raised the template's limit with kubectl, and a commit has a new image.
     Hotfix,
-    /// The same without a commit, so only the sync shows it.
+    /// The same by `kubectl apply` of an edited copy, which becomes the last applied manifest.
+    AppliedHotfix,
+    /// A hotfix without a commit, so only the sync shows it.
     UntouchedHotfix,
     /// A run has raised the limit of the pods, and a commit has only a new image.
     Rescue,
@@ -62,7 +64,9 @@ struct Pods {
 
 impl Scenario {
     fn draw(seed: u64) -> Self {
-        use Incident::{Decrease, Hotfix, MutatedPods, NewImage, Nothing, Rescue, RolledBack, UntouchedHotfix};
+        use Incident::{
+            AppliedHotfix, Decrease, Hotfix, MutatedPods, NewImage, Nothing, Rescue, RolledBack, UntouchedHotfix,
+        };
         let mut rng = SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x00de_9107);
         // A discarded draw mixes the seed.
         rng.below(2);
@@ -77,6 +81,7 @@ impl Scenario {
                 Decrease,
                 MutatedPods,
                 Hotfix,
+                AppliedHotfix,
                 UntouchedHotfix,
                 Rescue,
                 RolledBack,
@@ -93,7 +98,7 @@ impl Scenario {
     }
 
     const fn is_harmful(&self) -> bool {
-        matches!(self.incident, Incident::Hotfix | Incident::UntouchedHotfix | Incident::Rescue | Incident::RolledBack)
+        !matches!(self.incident, Incident::Nothing | Incident::NewImage | Incident::Decrease | Incident::MutatedPods)
     }
 
     /// A branch and a file ask for a canary of every cut.
@@ -132,6 +137,12 @@ fn all_pods(world: &World) -> BTreeMap<(&'static str, String), Pods> {
 
 fn new_image(manifest: &mut Value) {
     manifest["spec"]["template"]["spec"]["containers"][0]["image"] = "app:1".into();
+}
+
+fn apply_edited_copy(manifest: &mut Value) {
+    set(manifest, MEMORY_LIMIT, "256Mi");
+    let applied = manifest.to_string();
+    manifest["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = applied.into();
 }
 
 struct Team {
@@ -197,6 +208,7 @@ impl Team {
             Incident::Hotfix | Incident::UntouchedHotfix => {
                 self.patch_other(|manifest| set(manifest, MEMORY_LIMIT, "256Mi")).await;
             }
+            Incident::AppliedHotfix => self.patch_other(apply_edited_copy).await,
             Incident::Rescue => self.resize_other("limits.memory=256Mi").await,
             Incident::RolledBack => {
                 self.resize_other("requests.cpu=60m").await;
@@ -204,7 +216,10 @@ impl Team {
                 self.kapr(&format!("rollback {} -n {namespace} --yes", reference(OTHER))).await;
             }
         }
-        if matches!(incident, Incident::NewImage | Incident::MutatedPods | Incident::Hotfix | Incident::Rescue) {
+        if matches!(
+            incident,
+            Incident::NewImage | Incident::MutatedPods | Incident::Hotfix | Incident::AppliedHotfix | Incident::Rescue
+        ) {
             self.commit_other(new_image);
         }
         if self.scenario.reads_branch() {

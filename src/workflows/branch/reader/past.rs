@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::BranchReader;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::branch::comparison::{Findings, GitPast, Running};
+use crate::core::preflight::branch::comparison::{Findings, GitPast, Lowering, Running};
 use crate::error::CommandResult;
 
 /// The most commits that are rendered for one workload.
@@ -30,8 +30,7 @@ impl BranchReader {
         }
         let Ok(query) = self.query(workload).await? else { return Ok(running.compare(template, None)) };
 
-        // A flag of the deploy command, such as `helm --set`, may have put the amount into the applied manifest.
-        let mut manifest = query.applied_values();
+        let mut manifest = query.applied_values().map(|applied| without_hotfixes(&applied, running, deployed));
         let files = self.footprint(&self.head, &query).await?.files;
         let commits = self.git.resource_commits(&files, Timestamp::UNIX_EPOCH, MAX_COMMITS).await?;
         let mut commits = commits.iter();
@@ -65,4 +64,21 @@ impl BranchReader {
         }
         Ok(())
     }
+}
+
+/// A flag of the deploy command, such as `helm --set`, may put an amount into each applied manifest. But an amount that has
+/// replaced a lower one of git is a hotfix, even if it was applied as a manifest.
+fn without_hotfixes(
+    applied: &ContainerResources,
+    running: &Running,
+    deployed: &ContainerResources,
+) -> ContainerResources {
+    let hotfixes = Lowering::old_values(&running.compare(deployed, None).lost);
+    let mut values = applied.clone();
+    for hotfix in hotfixes.settings() {
+        if let Some(container) = values.get_mut(&hotfix.slot.container) {
+            container.set(hotfix.slot.key, deployed.given(&hotfix.slot));
+        }
+    }
+    values
 }
