@@ -166,7 +166,10 @@ impl Writer<'_> {
             };
             self.reject_referenced_anchor(&entry.value)?;
             match &entry.value.value {
-                Value::Scalar { style: Quotes::Block, .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
+                Value::Scalar { style: Quotes::Block, .. }
+                | Value::List { .. }
+                | Value::Map { .. }
+                | Value::Alias { .. } => {
                     return Err(InputError::at(entry.value.span, format!("{key} is not a single-line scalar")));
                 }
                 Value::Null => edits.push(self.replace_empty(entry, &quote_if_json(&text, json))),
@@ -354,7 +357,7 @@ fn block_style_section(section: &str, values: &[(ResourceKey, u64)], indent: usi
 
 /// Fails if the node is an alias: it has no entries to edit, and replacing it would drop the values that it refers to.
 pub(super) fn reject_alias(node: &Node) -> Result<(), InputError> {
-    if node.value == Value::Alias {
+    if matches!(node.value, Value::Alias { .. }) {
         return Err(InputError::at(node.span, "cannot edit a YAML alias; replace it with its values"));
     }
     Ok(())

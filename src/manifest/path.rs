@@ -1,6 +1,7 @@
 //! Edits at a path in a YAML file. A path can lead through lists and into YAML embedded in a block scalar, such as an
 //! inline patch or the `helm.values` of an Argo CD Application.
 
+mod anchor;
 mod append;
 
 use std::fmt::Write as _;
@@ -8,6 +9,7 @@ use std::fmt::Write as _;
 use serde_json::Value as Json;
 use serde_saphyr::DuplicateKeyPolicy;
 
+pub(crate) use self::anchor::set_at_anchor;
 pub(crate) use self::append::append;
 use super::edit::{
     Edit, Writer, apply, block_style_resources, flow_entry, in_flow_maps, key_indent, nested_keys, newline,
@@ -122,10 +124,13 @@ fn document_at<'a>(text: &str, parsed: &'a [Document], index: usize) -> Option<&
 
 /// The edits that write `content` at `path`, which starts with a [`Segment::Document`]. Missing maps are created.
 pub(super) fn edits(text: &str, path: &[Segment], content: Content<'_>) -> Result<Vec<Edit>, InputError> {
+    edits_in(text, &parse(text)?, path, content)
+}
+
+fn edits_in(text: &str, parsed: &[Document], path: &[Segment], content: Content<'_>) -> Result<Vec<Edit>, InputError> {
     let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
-    let parsed = parse(text)?;
-    let document = document_at(text, &parsed, *index);
+    let document = document_at(text, parsed, *index);
     // The first `required_len` segments must exist. Only the keys after the last list or block scalar can be
     // created, and a container never is.
     let required_len = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);

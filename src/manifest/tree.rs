@@ -36,10 +36,22 @@ pub(crate) struct Node {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Value {
     Null,
-    Scalar { text: String, style: Quotes },
-    List { items: Vec<Node>, flow: bool },
-    Map { entries: Vec<Entry>, flow: bool },
-    Alias,
+    Scalar {
+        text: String,
+        style: Quotes,
+    },
+    List {
+        items: Vec<Node>,
+        flow: bool,
+    },
+    Map {
+        entries: Vec<Entry>,
+        flow: bool,
+    },
+    /// With the ID of its anchor.
+    Alias {
+        anchor: usize,
+    },
 }
 
 /// The style of a scalar.
@@ -69,7 +81,7 @@ impl Node {
     pub(crate) fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Scalar { text, .. } => Some(text),
-            Value::Null | Value::List { .. } | Value::Map { .. } | Value::Alias => None,
+            Value::Null | Value::List { .. } | Value::Map { .. } | Value::Alias { .. } => None,
         }
     }
 
@@ -85,14 +97,14 @@ impl Node {
     pub(crate) fn entries(&self) -> &[Entry] {
         match &self.value {
             Value::Map { entries, .. } => entries,
-            Value::Null | Value::Scalar { .. } | Value::List { .. } | Value::Alias => &[],
+            Value::Null | Value::Scalar { .. } | Value::List { .. } | Value::Alias { .. } => &[],
         }
     }
 
     pub(crate) fn items(&self) -> &[Self] {
         match &self.value {
             Value::List { items, .. } => items,
-            Value::Null | Value::Scalar { .. } | Value::Map { .. } | Value::Alias => &[],
+            Value::Null | Value::Scalar { .. } | Value::Map { .. } | Value::Alias { .. } => &[],
         }
     }
 
@@ -118,7 +130,7 @@ impl Node {
                 entries.last().and_then(|entry| entry.value.end().or_else(|| entry.key.end().map(|end| end + 1)))
             }
             Value::List { items, flow: false } => items.last().and_then(Self::end),
-            Value::Null | Value::Scalar { .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
+            Value::Null | Value::Scalar { .. } | Value::List { .. } | Value::Map { .. } | Value::Alias { .. } => {
                 Some(self.bytes.end)
             }
         }
@@ -200,7 +212,7 @@ impl Builder {
                 self.aliased_anchors.insert(anchor);
                 let is_key = |open: &OpenCollection| matches!(open.node.value, Value::Map { .. }) && open.key.is_none();
                 let key = self.anchored_scalars.get(&anchor).filter(|_| self.open.last().is_some_and(is_key));
-                self.add(node(0, key.cloned().unwrap_or(Value::Alias)));
+                self.add(node(0, key.cloned().unwrap_or(Value::Alias { anchor })));
             }
             // Stream and document boundaries, and events of unused parser options.
             _ => {}
@@ -227,7 +239,7 @@ impl Builder {
                 Some(key) => entries.push(Entry { key, value: node }),
                 None => open.key = Some(node),
             },
-            Value::Null | Value::Scalar { .. } | Value::Alias => {}
+            Value::Null | Value::Scalar { .. } | Value::Alias { .. } => {}
         }
     }
 }

@@ -12,6 +12,7 @@ use super::verify::Verifier;
 use crate::core::model::resources::Resources;
 use crate::manifest::path::{self, Content};
 use crate::manifest::{chart_template, gotmpl};
+use crate::repository::discovery::pipeline::narrow;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, is_gotmpl};
 use crate::repository::json::JsonPath;
@@ -91,9 +92,21 @@ fn set(
 
     let is_template =
         is_gotmpl(file) || is_parent_template || verifier.lookup.catalog.helmfiles.state_files.contains(file);
-    editor(&snapshot.text(file).unwrap_or_default(), &location.path, content).map_err(|error| {
-        if is_template { PlacementError::in_template(error, file) } else { PlacementError::uneditable(error, file) }
-    })
+    let text = snapshot.text(file).unwrap_or_default();
+    let error = match editor(&text, &location.path, content) {
+        Ok(edited) => return Ok(edited),
+        Err(error) if is_template => return Err(PlacementError::in_template(error, file)),
+        Err(error) => PlacementError::uneditable(error, file),
+    };
+
+    let may_edit_anchor = !is_own_template && is_rendered_whole(verifier);
+    may_edit_anchor.then(|| path::set_at_anchor(&text, &location.path, content)).flatten().ok_or(error)
+}
+
+/// Whether a render shows all that an edit changes.
+fn is_rendered_whole(Verifier { lookup, selected, .. }: &Verifier<'_>) -> bool {
+    let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
+    selected.rendered.is_some() && lookup.render(lookup.snapshot, &leaf).incomplete_reason.is_none()
 }
 
 /// Whether a file is a template of the workload's own chart.

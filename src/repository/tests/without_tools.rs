@@ -295,7 +295,7 @@ fn cyclic_links_are_tolerated() {
 #[test]
 fn an_uneditable_line_is_located_but_not_quoted() {
     let manifest = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {template: {spec: {containers: [\n  \
-        {name: app, args: [hunter2], resources: &small {}},\n  {name: log, resources: *small}]}}}}\n";
+        {name: app, args: [hunter2], resources: small},\n  {name: log}]}}}}\n";
     let refusal = tree(&[("web.yaml", manifest)]).refusal();
     assert!(refusal.starts_with("web.yaml:2:") && !refusal.contains("hunter2"), "{refusal}");
 }
