@@ -30,10 +30,18 @@ const MAX_REASONS: usize = 24;
 /// The line after the reasons of a proposal.
 const NOT_VALIDATED: &str = "No canary has validated these values yet.";
 
+/// Follows the name of a workload in a reason.
+pub(super) const SHARES_RESOURCES: &str = "shares these resources";
+
 /// The reasons in the message of a proposal, each as one line again.
 pub(crate) fn reasons_in(message: &str) -> Vec<String> {
     let Some((body, _)) = message.split_once(NOT_VALIDATED) else { return Vec::new() };
     body.split("\n- ").skip(1).map(|reason| reason.trim_end().replace('\n', " ")).collect()
+}
+
+/// The reason that names another workload which gets the values of a proposal.
+pub(crate) fn sharing_reason(other: &WorkloadRef) -> String {
+    format!("{other} {SHARES_RESOURCES}")
 }
 
 /// Says that a merge does not deploy the edit of an Application's own file.

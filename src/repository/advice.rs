@@ -10,9 +10,10 @@ use super::files::{base_name, is_kustomization};
 use super::json::differences;
 use super::live::LiveSource;
 use super::render::build::Build;
-use super::{PlacementOptions, Repository};
+use super::{Placement, PlacementOptions, Repository};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::record::standing::lowered;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Advice {
@@ -20,6 +21,8 @@ pub struct Advice {
     pub sources: Vec<PlacementOptions>,
     /// What else the narrowest edit changes, if `--allow-shared` permits one.
     pub shared_with: Option<BTreeSet<String>>,
+    /// That edit lowers a value of another workload or environment.
+    pub lowers_others: bool,
     /// The values files of the workload's Helmfile release.
     pub release_files: Vec<String>,
 }
@@ -52,9 +55,12 @@ impl Repository {
         let sources = files.iter().map(|file| self.naming(file, options)).collect::<Vec<_>>();
         let may_be_shared = error.is_about_the_edit() || matches!(error, PlacementError::Ambiguous { .. });
         let shared = PlacementOptions { allow_shared: true, ..options.clone() };
-        let shared_with = (may_be_shared && sources.is_empty() && !options.allow_shared)
-            .then(|| self.place(workload, live, desired, &shared).ok().map(|placement| placement.also_changes()))
+        let shared_edit = (may_be_shared && sources.is_empty() && !options.allow_shared)
+            .then(|| self.place(workload, live, desired, &shared).ok())
             .flatten();
+        let shared_with = shared_edit.as_ref().map(Placement::also_changes);
+        let lowers_others = shared_edit
+            .is_some_and(|edit| !edit.shared_with.is_empty() && !lowered(desired, [&edit.current]).is_empty());
         let selected = lookup.select_in_helmfiles().and_then(Result::ok);
         let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());
         let mut own = releases.clone();
@@ -68,7 +74,7 @@ impl Repository {
             let files = release.values_files().map(str::to_owned).chain([release.environment.root.clone()]);
             release_files.extend(files.filter(|file| !release_files.contains(file)).collect::<Vec<_>>());
         }
-        Advice { sources, shared_with, release_files }
+        Advice { sources, shared_with, lowers_others, release_files }
     }
 
     /// The options with `file` as `--values-file` if it holds Helm values, and otherwise as `--file`.

@@ -4,7 +4,7 @@
 //! depends only on its own edits. The searches of each such source are therefore run on a thread and discarded, which
 //! leaves their renders in the cache.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -35,6 +35,8 @@ pub(crate) struct PredictedRender {
     request: Request,
     /// The edits that it starts from.
     edits: Edits,
+    /// All workloads of its source.
+    pub workloads: BTreeSet<WorkloadRef>,
 }
 
 impl Request {
@@ -78,7 +80,7 @@ impl Repository {
     /// Whether a render confirms what was predicted for the edits that have been applied.
     pub(crate) fn keeps(
         &self,
-        PredictedRender { forecast, request, edits }: &PredictedRender,
+        PredictedRender { forecast, request, edits, .. }: &PredictedRender,
         options: &PlacementOptions,
     ) -> bool {
         let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
@@ -88,6 +90,15 @@ impl Repository {
         let mut newest_first =
             (1..=self.steps.len()).rev().map(|count| self.steps[..count].iter().flat_map(Edits::clone));
         newest_first.find_map(|files| forecast.holds_for(&lookup, &files.collect())).unwrap_or(true)
+    }
+
+    /// Discards everything that was applied, and these predictions. Later edits take no shortcut.
+    pub(crate) fn check_each_edit<'a>(&mut self, doubted: impl IntoIterator<Item = &'a PredictedRender>) {
+        self.reset();
+        self.checks_each_edit = true;
+        for key in doubted.into_iter().flat_map(|prediction| &prediction.forecast.cached) {
+            self.catalog.renderer.forget(*key);
+        }
     }
 
     /// The largest first.
@@ -132,7 +143,6 @@ impl Repository {
         let containers = requests.iter().map(|request| request.desired.len()).sum::<usize>();
         let mut confirmed = None;
         if containers > 1
-            && !self.checks_each_edit
             && let Some(forecast) = Forecast::of(&first, &selected)
         {
             let edits = self.search_all(requests, options, Some(&forecast), || ());
@@ -142,7 +152,13 @@ impl Repository {
         if is_chart || confirmed.is_none() {
             self.search_all(requests, options, None, on_done);
         }
-        Some(PredictedRender { forecast: confirmed?, request: requests[0].clone(), edits: self.edits.clone() })
+        let workloads = requests.iter().map(|request| request.workload.clone()).collect();
+        Some(PredictedRender {
+            forecast: confirmed?,
+            request: requests[0].clone(),
+            edits: self.edits.clone(),
+            workloads,
+        })
     }
 
     /// The edits so far, with those of the requests that can be placed.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::consumers::{Consumer, Usage};
 use super::json;
 use crate::core::base::name_list::name_list;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::source::diagnostic::{Diagnostic, InputError};
 
 /// The most names that a message lists.
@@ -111,6 +111,12 @@ pub struct Sharer {
 }
 
 impl Sharer {
+    /// `None` for a kind that kapr does not know.
+    pub(crate) fn workload(&self, namespace: &str) -> Option<WorkloadRef> {
+        let kind = WorkloadKind::from_kind(&self.kind).or((self.kind == "CronJob").then_some(WorkloadKind::CronJob))?;
+        Some(WorkloadRef { kind, namespace: namespace.to_owned(), name: self.name.clone() })
+    }
+
     pub(super) fn of(workload: &Value, container: &str) -> Self {
         let kind = json::string(&workload["kind"]).to_owned();
         Self { kind, name: json::name(workload).to_owned(), container: container.to_owned() }
@@ -153,6 +159,13 @@ impl PlacementError {
                 | Self::ReplacesPods { .. }
                 | Self::Generated { .. }
         )
+    }
+
+    /// Whether the same values are refused again until someone changes the source.
+    pub(crate) const fn is_lasting(&self) -> bool {
+        self.is_about_the_edit()
+            || self.container_without_key().is_some()
+            || matches!(self, Self::Absent { .. } | Self::Overridden { .. } | Self::InTemplate(_) | Self::Uneditable(_))
     }
 
     /// Whether a script or tool is known to write the file.

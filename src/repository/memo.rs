@@ -21,6 +21,10 @@ impl<K: Ord, V: Clone> Memo<K, V> {
         entry.get_or_init(compute).clone()
     }
 
+    pub(crate) fn remove(&self, key: &K) {
+        self.lock().remove(key);
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.lock().len()
     }

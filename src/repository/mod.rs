@@ -65,7 +65,7 @@ pub struct Repository {
     edits: Edits,
     /// The same, as they were applied.
     steps: Vec<Edits>,
-    /// Each edit gets its own render and its own check of a remote schema.
+    /// Each edit gets its own check of a remote schema.
     checks_each_edit: bool,
 }
 
@@ -288,13 +288,6 @@ impl Repository {
     pub fn reset(&mut self) {
         self.edits.clear();
         self.steps.clear();
-    }
-
-    /// Starts again without shortcuts, after the check of the result has failed.
-    pub(crate) fn check_each_edit(&mut self) {
-        self.reset();
-        self.catalog.renderer.clear_cache();
-        self.checks_each_edit = true;
     }
 
     /// The number of times that kubectl or helm has rendered.

@@ -52,6 +52,13 @@ pub(crate) struct Refusal {
     pub advice: Advice,
 }
 
+/// The check of all edits together.
+pub(crate) struct Confirmation {
+    pub predictions: Vec<PredictedRender>,
+    /// The workloads whose source has failed it.
+    pub failed: BTreeSet<WorkloadRef>,
+}
+
 impl Planner {
     pub(crate) async fn open(
         session: &Session,
@@ -254,22 +261,22 @@ impl Planner {
         blocking(&self.tools, signals, work).await
     }
 
-    /// Checks the result of all edits where the single ones took a shortcut, and returns whether it passes.
+    /// Checks the result of all edits where the single ones took a shortcut.
     pub(crate) async fn confirm(
         &self,
         session: &Session,
         predictions: Vec<PredictedRender>,
         placed: impl Iterator<Item = (&WorkloadRef, &mut Placement)>,
         signals: &Signals,
-    ) -> CommandResult<bool> {
+    ) -> CommandResult<Confirmation> {
         let (repository, options) = (self.repository.clone(), self.options.clone());
-        let keeps_all = move || {
+        let check_predictions = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            predictions.iter().all(|prediction| repository.keeps(prediction, &options))
+            let wrong = predictions.iter().filter(|prediction| !repository.keeps(prediction, &options));
+            let failed = wrong.flat_map(|prediction| prediction.workloads.clone()).collect();
+            Confirmation { predictions, failed }
         };
-        if !blocking(&self.tools, signals, keeps_all).await? {
-            return Ok(false);
-        }
+        let mut confirmation = blocking(&self.tools, signals, check_predictions).await?;
 
         for (workload, placed) in placed.filter(|(_, placed)| placed.is_schema_unchecked) {
             let reading = live_source(session, self.cluster_id.as_deref(), workload);
@@ -280,9 +287,9 @@ impl Planner {
             match blocking(&self.tools, signals, check).await? {
                 SchemaCheck::Passed => placed.is_schema_unchecked = false,
                 SchemaCheck::NotChecked => {}
-                SchemaCheck::Failed => return Ok(false),
+                SchemaCheck::Failed => drop(confirmation.failed.insert(workload.clone())),
             }
         }
-        Ok(true)
+        Ok(confirmation)
     }
 }

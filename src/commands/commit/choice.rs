@@ -87,7 +87,9 @@ impl Chooser<'_> {
             may_be_undo,
         };
         let (situation, Chosen { standing, restored, left_out, is_undo }) = facts.decide(standing, &first_edit);
-        present.warn(left_out);
+        for reason in left_out {
+            self.session.warn_once(format!("{}: {reason}", present.reference));
+        }
 
         let evidence = evidence(present, &standing, restored.as_ref());
         Ok(match situation {
@@ -183,6 +185,7 @@ impl Chooser<'_> {
             owner: live.and_then(WorkloadView::owner),
             placement: Placement::default(),
             sharers: self.planner.options().sharers.clone(),
+            sharing_notes: Vec::new(),
             left_out: Vec::new(),
             undo: None,
             commit: None,

@@ -2,6 +2,7 @@
 
 mod admission;
 mod choice;
+mod edits;
 mod history;
 mod next_steps;
 mod output;
@@ -22,11 +23,12 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 
 use self::choice::Chooser;
+use self::edits::{Edits, plan_edits};
 use self::next_steps::{Checkout, Committed};
 use self::output::{CommitItem, Refused};
 use self::progress::Tally;
 use self::review::Proposed;
-use self::selection::{Edits, Selection, plan_edits, select, select_proposed};
+use self::selection::{Selection, select, select_proposed};
 use crate::cli::args::formats;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::args::values_path::parse_values_paths;

@@ -43,6 +43,8 @@ pub(crate) struct CommitItem {
     pub placement: Placement,
     /// The containers that get the same values from the same edit.
     pub sharers: BTreeSet<Sharer>,
+    /// What the edit does to them.
+    pub sharing_notes: Vec<String>,
     /// Why the values of some containers are not part of the edit.
     pub left_out: Vec<PlacementError>,
     /// Set if the edit is a step of this undo, and nothing else.

@@ -1,24 +1,65 @@
 //! The hints of a refused workload: the sources to choose from, what `--allow-shared` would change, its files, and the values to enter by hand.
 
-use super::CommitArgs;
+use std::collections::BTreeMap;
+
+use super::choice::Chooser;
 use super::output::CommitItem;
-use crate::core::model::suggestion::hint;
 use crate::core::model::suggestion::keeping::owner_advice;
-use crate::error::CommandError;
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
+use crate::core::model::workload::WorkloadRef;
+use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
 use crate::repository::PlacementOptions;
-use crate::repository::error::PlacementError;
-use crate::repository::git::Git;
+use crate::repository::error::{PlacementError, SharedBlock};
 use crate::workflows::planner::Refusal;
+use crate::workflows::validated_values::WorkloadState;
 
 /// The most sources that are offered.
 const MAX_SOURCES: usize = 16;
 
-pub(super) fn explain(
+/// How to stop the proposals for these workloads, in one command for each namespace.
+pub(super) fn ignore_hints<'a>(workloads: impl IntoIterator<Item = &'a WorkloadRef>) -> Vec<Hint> {
+    let mut by_namespace = BTreeMap::<&str, Suggestion>::new();
+    for workload in workloads {
+        let annotate = by_namespace.remove(&*workload.namespace).unwrap_or_else(|| Suggestion::kubectl("annotate"));
+        by_namespace.insert(&workload.namespace, annotate.on(workload));
+    }
+    let commands = by_namespace.into_values().map(|annotate| annotate.with_flags(" kapr.dev/ignore=true"));
+    commands.map(|annotate| hint!["to stop proposals that will be refused again: ", annotate]).collect()
+}
+
+/// Whether each container that shares the block has validated the same values.
+async fn all_want_the_same(chooser: &Chooser<'_>, shared: &SharedBlock, item: &CommitItem) -> CommandResult<bool> {
+    let wanted = item.recommendation.containers().get(&shared.container).copied().unwrap_or_default();
+    for sharer in &shared.sharers {
+        let Some(workload) = sharer.workload(&item.recommendation.workload.namespace) else { return Ok(false) };
+        let validated = WorkloadState::find(chooser.session, &workload).await?.standing.values();
+        if !validated.get(&sharer.container).is_some_and(|own| wanted.changes_from(own).is_empty()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+pub(super) async fn explain(
+    chooser: &Chooser<'_>,
+    mut refusal: Refusal,
+    item: &CommitItem,
+) -> CommandResult<CommandError> {
+    if refusal.advice.lowers_others {
+        let is_wanted = match &refusal.error {
+            PlacementError::SideEffect { shared: Some(shared), .. } => all_want_the_same(chooser, shared, item).await?,
+            _ => false,
+        };
+        refusal.advice.shared_with.take_if(|_| !is_wanted);
+    }
+    Ok(with_hints(chooser, refusal, item))
+}
+
+fn with_hints(
+    Chooser { args, git, .. }: &Chooser<'_>,
     Refusal { error, advice }: Refusal,
     item: &CommitItem,
-    args: &CommitArgs,
-    git: &Git,
 ) -> CommandError {
     // The path flags are relative to `--repo`.
     let is_in_root = args.repo.canonicalize().ok() == git.root.canonicalize().ok();
@@ -30,10 +71,15 @@ pub(super) fn explain(
         values_file.or_else(|| Some(format!("--file {}", path(options.file.as_ref()?))))
     };
     let owner = item.owner.as_deref().filter(|_| matches!(error, PlacementError::Absent { .. }));
-    let is_shared_block = matches!(error, PlacementError::SideEffect { shared: Some(_), .. });
+    let shared_hint = match &error {
+        PlacementError::SideEffect { shared: Some(shared), .. } if !args.selection.filename.is_empty() => {
+            Some(shared_block_hint(shared, &item.recommendation.workload))
+        }
+        _ => None,
+    };
     let mut error = CommandError::from(error);
-    if is_shared_block && !args.selection.filename.is_empty() {
-        error.hints = vec!["give each container that shares these resources the same values in the file".into()];
+    if let Some(hint) = shared_hint {
+        error.hints = vec![hint.into()];
     }
     if let Some(owner) = owner {
         error.hints = vec![owner_advice(owner).into()];
@@ -64,4 +110,12 @@ pub(super) fn explain(
     }
     let values = item.recommendation.containers().iter().map(|(name, values)| format!("{name}: {values}"));
     error.hint(format!("the {} values are {}", item.evidence.kind(), values.collect::<Vec<_>>().join("; ")))
+}
+
+fn shared_block_hint(shared: &SharedBlock, workload: &WorkloadRef) -> &'static str {
+    if shared.sharers.iter().all(|sharer| sharer.workload(&workload.namespace).as_ref() == Some(workload)) {
+        "give each container that shares these resources the same values in the file"
+    } else {
+        "a shared key keeps the highest amount that any of its workloads needs; to lower only this one, give it a key of its own"
+    }
 }

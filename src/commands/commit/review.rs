@@ -16,7 +16,7 @@ use crate::core::review::proposal::Proposal;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::error::CommandResult;
 use crate::manifest::inject::InjectedChange;
-use crate::render::commit_message::Review;
+use crate::render::commit_message::{Review, sharing_reason};
 use crate::repository::git::Git;
 use crate::source::LoadedRecommendation;
 use crate::workflows::proposal::file_name;
@@ -99,6 +99,9 @@ impl Chooser<'_> {
                 let by_operator = item.placement.custom_resource.as_ref().map(|_| NewPods::ByOperator);
                 review.new_pods = by_operator.or_else(|| NewPods::of(live, &present.pods, &values));
             }
+            let others = item.sharers.iter().filter_map(|sharer| sharer.workload(&workload.namespace));
+            let others = others.filter(|other| *other != workload).collect::<BTreeSet<_>>();
+            review.reasons.splice(..0, others.iter().map(sharing_reason));
             review.saving = (saving(&item.placement.changes, &live.template, present.pods.len()), present.pods.len());
             let before =
                 item.placement.changes.iter().map(|change| (change.container.clone(), change.before)).collect();

@@ -3,18 +3,18 @@
 //!
 //! Several workloads may take their resources from one block of a custom resource, or from one key of a chart.
 //!
-//! - If the file has values for all of them, the highest of each are committed once.
-//! - A workload that has no new value for a key keeps its amount, so that key is not cut.
+//! - Each key gets the highest amount that any of them needs, and is committed once.
+//! - A workload needs its current amount where the file has no value for it, or where that has failed. So an increase
+//!   goes through, and a decrease only if all of them propose one. `--allow-shared` changes the others anyway.
 //! - Two containers of one workload that share a block must have the same values in the file.
-//! - If the file lacks one of them, or its values have failed, the workload is refused. `--allow-shared` changes that
-//!   one too.
 
 use std::collections::BTreeSet;
 
 use super::choice::{Choice, Chooser};
+use super::output::CommitItem;
 use super::review::Proposed;
-use crate::cli::ui::streams::write_stderr;
 use crate::core::base::name_list::name_list;
+use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Resources, format_values};
 use crate::core::model::shared_block::highest;
 use crate::core::model::workload::WorkloadRef;
@@ -23,9 +23,6 @@ use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
 use crate::repository::error::{PlacementError, SharedBlock, Sharer};
 use crate::workflows::validated_values::WorkloadState;
-
-/// The most sharers that a message names.
-const MAX_NAMES: usize = 3;
 
 pub(super) struct Fitted {
     pub choice: Choice,
@@ -77,20 +74,43 @@ impl Chooser<'_> {
 
         if let Choice::Placed(item) = &mut choice {
             item.left_out = left_out;
-            if !sharers.is_empty() && !item.placement.changes.is_empty() {
-                let (workload, others) =
-                    (&present.reference, name_list(sharers.iter().map(ToString::to_string), MAX_NAMES));
-                write_stderr(&format!(
-                    "{workload} shares its resources with {others}: all get {}\n",
-                    format_values(&values)
-                ));
-            }
+            self.describe_sharers(item, &sharers, proposed, &values).await?;
         }
         Ok(Fitted { choice, values })
     }
 
-    /// Gives the container the highest values of the sharers that the files have, and returns those. `None` if there are
-    /// none, or if no change would be left.
+    /// Names the sharers, and says what the merge does to those that have no proposal.
+    async fn describe_sharers(
+        &self,
+        item: &mut CommitItem,
+        sharers: &BTreeSet<Sharer>,
+        proposed: &Proposed,
+        values: &ContainerResources,
+    ) -> CommandResult<()> {
+        if sharers.is_empty() {
+            return Ok(());
+        }
+        let workload = &item.recommendation.workload;
+        let others = name_list(sharers.iter().map(ToString::to_string), usize::MAX);
+        item.sharing_notes
+            .push(format!("{workload} shares its resources with {others}: all get {}", format_values(values)));
+
+        let of_others = sharers.iter().filter(|sharer| !is_in(sharer, workload));
+        for (sharer, other) in of_others.filter_map(|sharer| Some((sharer, sharer.workload(&workload.namespace)?))) {
+            let present = WorkloadState::find(self.session, &other).await?;
+            let Some(live) = present.workload.filter(|_| proposed.of(&other).is_none()) else { continue };
+            let own = values.values().map(|values| (sharer.container.clone(), *values)).collect();
+            let effect = NewPods::of(&live, &present.pods, &own).map_or_else(
+                || "a merge without the canary and `adopt` restarts its pods".to_owned(),
+                |effect| format!("no canary; {effect}"),
+            );
+            item.sharing_notes.push(format!("{other} has no proposal, and gets them too: {effect}"));
+        }
+        Ok(())
+    }
+
+    /// Gives the container the highest values that the sharers need, and returns those. `None` if there are none, or if no
+    /// change would be left.
     async fn share(
         &self,
         present: &WorkloadState,
@@ -110,6 +130,9 @@ impl Chooser<'_> {
                     continue;
                 }
                 wanted.push(values);
+                listed.insert(sharer.clone());
+            } else if !is_in(sharer, &present.reference) && !self.args.allow_shared {
+                wanted.push(Resources::default());
                 listed.insert(sharer.clone());
             }
         }

@@ -46,6 +46,8 @@ pub(crate) struct Forecast {
     predictions: RefCell<BTreeMap<RenderKey, Prediction>>,
     /// The render that has confirmed them.
     confirmed: Option<RenderKey>,
+    /// The predictions that have entered the cache.
+    pub cached: Vec<RenderKey>,
 }
 
 struct ProbedChart {
@@ -92,6 +94,7 @@ impl Forecast {
             expected: RefCell::default(),
             predictions: RefCell::default(),
             confirmed: None,
+            cached: Vec::new(),
         })
     }
 
@@ -160,6 +163,7 @@ impl Forecast {
                     );
                 }
                 lookup.catalog.renderer.remember(key, output);
+                self.cached.push(key);
             }
         }
         self.confirmed = Some(render_key(lookup, edited, &build));

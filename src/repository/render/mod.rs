@@ -146,6 +146,10 @@ impl Renderer {
         self.outputs.get_or_compute(key, || output);
     }
 
+    pub(crate) fn forget(&self, key: RenderKey) {
+        self.outputs.remove(&key);
+    }
+
     /// The last transient failure among the outputs that `render` has returned to this thread since the previous call.
     pub(crate) fn take_transient_failure(&self) -> Option<String> {
         self.transient_failures().remove(&thread::current().id())
@@ -163,7 +167,7 @@ impl Renderer {
         }
     }
 
-    pub(crate) fn clear_cache(&self) {
+    fn clear_cache(&self) {
         self.outputs.clear();
         self.charts.clear();
         self.reserved.store(0, Ordering::Relaxed);

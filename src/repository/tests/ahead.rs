@@ -83,7 +83,7 @@ fn a_step_in_which_a_workload_inherits_a_value_is_found_out() {
 
     repository.apply(place(&repository).unwrap().files);
     assert!(!repository.keeps(&predictions[0], &tree.options));
-    repository.check_each_edit();
+    repository.check_each_edit(&predictions);
     assert!(matches!(place(&repository), Err(PlacementError::SideEffect { .. })));
 }
 

@@ -152,7 +152,7 @@ async fn an_edit_that_a_schema_rejects_is_refused() {
     let remote = with_remote_schema(&schemas, schema(3)).await;
     let tree = installation(&remote, "$own/prod.yaml");
     let (mut repository, workload, desired) = tree.request();
-    repository.check_each_edit();
+    repository.check_each_edit([]);
     let result = repository.place(&workload, &tree.live, &desired, &tree.options);
     assert!(matches!(result, Err(PlacementError::SchemaMismatch { .. })), "{result:?}");
 

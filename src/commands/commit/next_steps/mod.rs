@@ -183,6 +183,13 @@ impl Checkout {
         lines.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
+    /// The `plan` that describes a proposal, if it can read the branch.
+    fn plan_branch(&self, items: &[Committed<'_>]) -> Option<String> {
+        let proposal = items.iter().find(|item| item.proposed.is_some())?;
+        let plan = on_branch("plan", proposal.workload, items).with_flags(self.git_flags.as_ref()?);
+        Some(self.flags.show(plan.with_flags(" --verify -o markdown")))
+    }
+
     /// The `adopt` that holds whatever the branch changes, if it can read the branch.
     fn adopt_branch(&self, items: &[Committed<'_>]) -> Option<String> {
         Some(self.flags.show(on_branch("adopt", items.first()?.workload, items).with_flags(self.git_flags.as_ref()?)))
@@ -232,11 +239,14 @@ impl Checkout {
             if self.branch.is_some() { format!("-u {remote} ") } else { format!("{remote} HEAD:refs/heads/") };
         let base = self.synced(items.iter().map(|item| item.deploy)).into_iter().find(|revision| *revision != HEAD);
         let against = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
-        let mut steps = vec![
-            format!("{git} push {push_args}{branch}"),
-            format!("open a pull request{against}; once it is approved:"),
-            switch_and_pull(git, &branch),
-        ];
+        let mut steps = vec![format!("{git} push {push_args}{branch}")];
+        if let Some(plan) = self.plan_branch(items) {
+            steps.push(format!("open a pull request{against}, with the text that this prints:"));
+            steps.extend([plan, "once it is approved:".to_owned()]);
+        } else {
+            steps.push(format!("open a pull request{against}; once it is approved:"));
+        }
+        steps.push(switch_and_pull(git, &branch));
         let merged_into = base.or(self.default_branch.as_deref());
         steps.extend(self.canary(items));
         if let Some(adopt) = self.adopt_branch(items) {

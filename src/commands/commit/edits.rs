@@ -1,0 +1,390 @@
+//! The edit of each selected workload, with the reason for each that is left out.
+//!
+//! All edits are planned against predicted renders, and then checked together. If a source fails that check, its
+//! workloads are planned again without predictions, and so are those whose edits build on theirs. Nothing is reported
+//! before that.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+
+use super::choice::{Choice, Chooser};
+use super::output::{CommitItem, Refused};
+use super::progress::Tally;
+use super::review::Proposed;
+use super::selection::{reject_unhealthy, workload_label};
+use super::{admission, refusal};
+use crate::cli::session::read_concurrently;
+use crate::cli::ui::streams::{warn, write_stderr};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::record::persist::defaulting::with_live_requests;
+use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::commit_message::{followers_text, unsynced_text};
+use crate::render::term::text::{sanitize, shell_quote};
+use crate::repository::error::PlacementError;
+use crate::repository::git::Git;
+use crate::repository::{Placement, PredictedRender};
+use crate::workflows::live_source::read_sources_ahead;
+use crate::workflows::planner::Confirmation;
+use crate::workflows::validated_values::{WorkloadState, recommendation_of};
+
+/// The most workloads whose renders and Helm releases are in memory at once.
+const RENDERED_AHEAD: usize = 128;
+
+#[derive(Default)]
+pub(super) struct Edits {
+    pub items: Vec<CommitItem>,
+    pub refused: Vec<Refused>,
+    /// Those that no tracked file produces, unless `-f` names them. A repository need not contain everything that runs in a cluster.
+    pub absent: Vec<Refused>,
+}
+
+/// The edits so far.
+struct Planning<'a> {
+    chooser: &'a Chooser<'a>,
+    proposed: Option<&'a Proposed>,
+    selected: &'a [WorkloadState],
+    /// In the order of their commits.
+    items: Vec<CommitItem>,
+    others: Vec<(&'a WorkloadState, NoEdit)>,
+}
+
+enum NoEdit {
+    /// With the reason, if the workload has had a run.
+    LeftOut(Option<String>),
+    Absent {
+        error: CommandError,
+        /// The custom resource that controls it.
+        owner: Option<String>,
+    },
+    Refused {
+        error: CommandError,
+        /// The same proposal would be refused next week too.
+        is_lasting: bool,
+    },
+}
+
+impl NoEdit {
+    const fn refused(error: CommandError) -> Self {
+        Self::Refused { error, is_lasting: false }
+    }
+}
+
+/// Plans each workload's edit. If workloads were named on the command line, a failure ends the command, unless it
+/// would stop the undo of others.
+pub(super) async fn plan_edits(
+    chooser: &Chooser<'_>,
+    selected: &[WorkloadState],
+    proposed: Option<&Proposed>,
+    tally: &Arc<Tally>,
+) -> CommandResult<Edits> {
+    let Chooser { session, planner, signals, .. } = *chooser;
+    let mut planning = Planning { chooser, proposed, selected, items: Vec::new(), others: Vec::new() };
+    let mut predictions = Vec::new();
+    for (index, present) in selected.iter().enumerate() {
+        if index % RENDERED_AHEAD == 0 && selected.len() > 1 {
+            predictions.extend(render_ahead(chooser, &selected[index..], proposed, tally).await?);
+        }
+        Box::pin(planning.add(present)).await?;
+        tally.set_planned(index + 1);
+    }
+
+    let placed = planning.items.iter_mut().map(|item| (&item.recommendation.workload, &mut item.placement));
+    let confirmation = planner.confirm(session, predictions, placed, signals).await?;
+    if !confirmation.failed.is_empty() {
+        Box::pin(planning.repeat(confirmation)).await?;
+    }
+    Ok(planning.report())
+}
+
+/// The failed workloads, those of the same sources, and those that read a file which any of them edits.
+fn in_doubt(Confirmation { predictions, failed }: &Confirmation, items: &[CommitItem]) -> BTreeSet<WorkloadRef> {
+    let mut doubted = failed.clone();
+    loop {
+        let known = doubted.len();
+        let dropped = items.iter().filter(|item| doubted.contains(&item.recommendation.workload));
+        let files = dropped.flat_map(|item| item.placement.files.keys()).collect::<Vec<_>>();
+        for CommitItem { recommendation, placement, .. } in items {
+            if files.iter().any(|file| placement.files.contains_key(*file) || placement.inputs.contains(*file)) {
+                doubted.insert(recommendation.workload.clone());
+            }
+        }
+        for prediction in predictions {
+            if !prediction.workloads.is_disjoint(&doubted) {
+                doubted.extend(prediction.workloads.iter().cloned());
+            }
+        }
+        if doubted.len() == known {
+            return doubted;
+        }
+    }
+}
+
+impl<'a> Planning<'a> {
+    const fn is_named(&self) -> bool {
+        !self.chooser.args.selection.workload.is_empty()
+    }
+
+    async fn add(&mut self, present: &'a WorkloadState) -> CommandResult<()> {
+        let may_go_on = !self.is_named() || (self.selected.len() > 1 && present.is_undoing());
+        match Box::pin(self.plan(present)).await? {
+            Ok(item) => {
+                self.chooser.planner.update(|repository| repository.apply(item.placement.files.clone()));
+                self.items.push(item);
+            }
+            Err(NoEdit::Refused { error, is_lasting }) if !may_go_on => {
+                let stop = refusal::ignore_hints(is_lasting.then_some(&present.reference));
+                return Err(stop.into_iter().fold(error, CommandError::hint));
+            }
+            Err(no_edit) => self.others.push((present, no_edit)),
+        }
+        Ok(())
+    }
+
+    /// Plans the workloads that a failed check puts in doubt again, each with renders of its own.
+    async fn repeat(&mut self, confirmation: Confirmation) -> CommandResult<()> {
+        let doubted = in_doubt(&confirmation, &self.items);
+        self.items.retain(|item| !doubted.contains(&item.recommendation.workload));
+        self.others.retain(|(present, _)| !doubted.contains(&present.reference));
+
+        let predictions = confirmation.predictions.iter().filter(|one| !one.workloads.is_disjoint(&doubted));
+        self.chooser.planner.update(|repository| {
+            repository.check_each_edit(predictions);
+            for item in &self.items {
+                repository.apply(item.placement.files.clone());
+            }
+        });
+        for present in self.selected.iter().filter(|present| doubted.contains(&present.reference)) {
+            Box::pin(self.add(present)).await?;
+        }
+        Ok(())
+    }
+
+    async fn plan(&self, present: &WorkloadState) -> CommandResult<Result<CommitItem, NoEdit>> {
+        let Self { chooser, proposed, .. } = *self;
+        let takes_out = chooser.args.selection.from.is_some();
+        let is_proposed = proposed.is_some_and(|proposed| proposed.of(&present.reference).is_some());
+
+        let no_edit = match Box::pin(choose(chooser, present, proposed)).await {
+            Ok(Choice::Placed(item)) => match check_placed(chooser, present, proposed, &item) {
+                Ok(()) => {
+                    let checked = Box::pin(check_edit(chooser, present, &self.items, *item)).await?;
+                    return Ok(checked.map_err(NoEdit::refused));
+                }
+                Err(error) => NoEdit::refused(error),
+            },
+            Ok(Choice::Nothing(reason)) if !self.is_named() || takes_out || proposed.is_some() => {
+                NoEdit::LeftOut(reason)
+            }
+            Ok(Choice::Nothing(Some(reason))) if has_own_reason(present) => {
+                let name = workload_label(&present.reference);
+                NoEdit::refused(CommandError::refused(format!("nothing to commit for {name}: {reason}")))
+            }
+            Ok(Choice::Nothing(_)) => NoEdit::refused(present.standing.refusal(&present.reference).into()),
+            Ok(Choice::Refused(item, refusal)) => {
+                let is_absent = matches!(refusal.error, PlacementError::Absent { .. });
+                let is_lasting = is_proposed && refusal.error.is_lasting();
+                let error = Box::pin(refusal::explain(chooser, *refusal, &item)).await?;
+                if is_absent && !self.is_named() && !takes_out && !is_proposed {
+                    NoEdit::Absent { error, owner: item.owner }
+                } else {
+                    NoEdit::Refused { error, is_lasting }
+                }
+            }
+            Err(error) if error.kind == ErrorKind::Refused => NoEdit::refused(error),
+            Err(error) => return Err(error),
+        };
+        Ok(Err(no_edit))
+    }
+
+    fn report(self) -> Edits {
+        let mut edits = Edits::default();
+        let mut not_in_repository = Vec::new();
+        let mut lasting = Vec::new();
+        for item in &self.items {
+            let workload = &item.recommendation.workload;
+            if self.proposed.is_none()
+                && let Some(present) = self.selected.iter().find(|present| present.reference == *workload)
+            {
+                present.warn(present.standing.notes());
+            }
+            report(&workload_label(workload), item);
+            edits.refused.extend(item.left_out.iter().map(|error| Refused::partly(workload, error)));
+        }
+
+        for (WorkloadState { reference, .. }, no_edit) in self.others {
+            let name = workload_label(reference);
+            match no_edit {
+                NoEdit::LeftOut(reason) => report_left_out(&name, reason),
+                NoEdit::Absent { error, owner } => {
+                    edits.absent.push(Refused::new(reference, &error));
+                    let hint = owner.map_or_else(String::new, |owner| format!(" (set its values in {owner})"));
+                    not_in_repository.push(name + &hint);
+                }
+                NoEdit::Refused { error, is_lasting } => {
+                    edits.refused.push(Refused::skip(reference, &error));
+                    lasting.extend(is_lasting.then_some(reference));
+                }
+            }
+        }
+
+        if !not_in_repository.is_empty() {
+            write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
+        }
+        for hint in refusal::ignore_hints(lasting) {
+            self.chooser.session.suggest(hint);
+        }
+        Edits { items: self.items, ..edits }
+    }
+}
+
+fn has_own_reason(present: &WorkloadState) -> bool {
+    !present.standing.unmerged.is_empty() || present.standing.is_undoing
+}
+
+fn check_placed(
+    chooser: &Chooser<'_>,
+    present: &WorkloadState,
+    proposed: Option<&Proposed>,
+    item: &CommitItem,
+) -> CommandResult<()> {
+    // A named workload has been checked, even if git has its values.
+    let is_unchecked = chooser.args.selection.workload.is_empty() || proposed.is_some() || present.is_undoing();
+    let writes_validated =
+        !item.placement.changes.is_empty() && !item.evidence.validated.is_empty() && item.undo.is_none();
+    if is_unchecked && writes_validated {
+        reject_unhealthy(chooser.args, present)?;
+    }
+    reject_dirty(chooser.git, &chooser.planner.dirty, &item.placement)
+}
+
+/// Renders for the first of the `remaining` workloads, with the values that they usually get.
+async fn render_ahead(
+    Chooser { args, session, planner, signals, .. }: &Chooser<'_>,
+    remaining: &[WorkloadState],
+    proposed: Option<&Proposed>,
+    tally: &Arc<Tally>,
+) -> CommandResult<Vec<PredictedRender>> {
+    // It only takes values out, and for few workloads.
+    if args.selection.from.is_some() {
+        return Ok(Vec::new());
+    }
+    let expected = |present: &WorkloadState| {
+        // Its source is a custom resource.
+        let template = &present.workload.as_ref().filter(|live| live.owner().is_none())?.template;
+        let mut values = match proposed {
+            Some(proposed) => proposed.of(&present.reference)?.recommendation.containers().clone(),
+            None => present.standing.values_with_all_restored(),
+        };
+        values.retain(|name, _| template.contains_key(name));
+        recommendation_of(&present.reference, with_live_requests(values, template, present.pods.iter())).ok()
+    };
+
+    let next = remaining.iter().take(RENDERED_AHEAD);
+    let (workloads, expected): (Vec<_>, Vec<_>) =
+        next.filter_map(|present| Some((present, expected(present)?))).unzip();
+    let sources = read_sources_ahead(session, expected.iter().map(|one| &one.workload));
+    signals.interruptible("interrupted", sources).await?;
+
+    // The snapshot keeps the answers of admission.
+    let questions =
+        workloads.iter().zip(&expected).map(|(present, values)| admission::ask(session, present, values).map(Ok));
+    let planner = planner.allowing_followers(proposed.is_some());
+    let tally = tally.clone();
+    let rendering = planner.render_ahead(session, expected.clone(), move || tally.add_rendered(), signals);
+    let (predictions, _) = tokio::join!(rendering, signals.interruptible("interrupted", read_concurrently(questions)));
+    predictions
+}
+
+/// The inner error refuses only this workload.
+async fn check_edit(
+    chooser: &Chooser<'_>,
+    present: &WorkloadState,
+    earlier: &[CommitItem],
+    item: CommitItem,
+) -> CommandResult<CommandResult<CommitItem>> {
+    if let Err(refusal) = chooser.reject_overwrite(earlier, &item).await? {
+        return Ok(Err(refusal));
+    }
+    if let Some(refusal) = Box::pin(blocks_branch(chooser, &item)).await? {
+        return Ok(Err(refusal));
+    }
+    Ok(admission::check(chooser, present, item).await)
+}
+
+/// Refuses a proposal that `--from git` could not read back.
+/// With a TYPE/NAME argument, it only warns. `--file` and `--values-file` skip the check.
+async fn blocks_branch(chooser: &Chooser<'_>, item: &CommitItem) -> CommandResult<Option<CommandError>> {
+    let Chooser { args, reader, .. } = *chooser;
+    let placement = &item.placement;
+    let is_guess = placement.is_unrendered && item.evidence.is_proposal() && !placement.changes.is_empty();
+    if !is_guess || args.values_file.is_some() || args.file.is_some() {
+        return Ok(None);
+    }
+
+    let workload = &item.recommendation.workload;
+    let Some(error) = reader.unreadable_after(workload, placement.files.clone()).await? else { return Ok(None) };
+    let message = format!("with its commit, `--from git` refuses the whole branch: {error}");
+    if !args.selection.workload.is_empty() {
+        warn(&[format!("{}: {message}", workload_label(workload))]);
+        return Ok(None);
+    }
+    let hint = format!("make the chart available, or name {workload} to commit it on a branch of its own");
+    Ok(Some(CommandError::refused(message).hint(hint)))
+}
+
+async fn choose(chooser: &Chooser<'_>, present: &WorkloadState, proposed: Option<&Proposed>) -> CommandResult<Choice> {
+    let choice = match proposed {
+        Some(proposed) => Box::pin(chooser.propose(present, proposed)).await?,
+        None => Box::pin(chooser.choose_on_branch(present)).await?,
+    };
+    if choice.writes_nothing() && chooser.args.selection.from.is_none() {
+        Box::pin(chooser.require_current_clone(present)).await?;
+    }
+    Ok(choice)
+}
+
+fn report_left_out(name: &str, reason: Option<String>) {
+    if let Some(reason) = reason {
+        write_stderr(&format!("{name} is left out: {}\n", sanitize(&reason)));
+    }
+}
+
+fn report(name: &str, item: &CommitItem) {
+    let placement = &item.placement;
+    if placement.changes.is_empty() && !item.sharers.is_empty() {
+        write_stderr(&format!("{name}: it shares its resources, which have the highest of the proposed values\n"));
+    } else if placement.changes.is_empty() {
+        let other = if item.is_partial && item.evidence.review.is_none() { " other" } else { "" };
+        write_stderr(&format!("{name}: git already has the{other} {} values\n", item.evidence.kind()));
+    }
+    for note in item.sharing_notes.iter().filter(|_| !placement.changes.is_empty()) {
+        write_stderr(&format!("{note}\n"));
+    }
+    let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
+    let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
+    let unsynced = placement.unsynced.iter().map(|file| format!("{name}: {}", unsynced_text(file)));
+    let followers = followers_text(&placement.followers).map(|text| format!("{name}: {text}"));
+    warn(&unverified.chain(shared).chain(followers).chain(unsynced).collect::<Vec<_>>());
+    if let Some(effect) = item.evidence.new_pods()
+        && !placement.changes.is_empty()
+    {
+        write_stderr(&format!("{name}: no canary; {effect}\n"));
+    }
+}
+
+/// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
+/// input of the render, because the edit would be verified against contents that git does not have.
+fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandResult<()> {
+    let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
+    let dirty = dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
+    if dirty.is_empty() {
+        return Ok(());
+    }
+    let files = dirty.iter().copied().map(shell_quote).collect::<Vec<_>>().join(" ");
+    let stash =
+        format!("git -C {} stash push --include-untracked -- {files}", shell_quote(&git.root.to_string_lossy()));
+    let message = format!("{} has uncommitted changes", dirty.join(", "));
+    Err(CommandError::refused(message).hint(format!("commit or stash them first: {stash}")))
+}
