@@ -17,6 +17,7 @@ use crate::core::base::exit::Exit;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::pull_request::plan::{PlannedRun, markdown};
+use crate::workflows::branch::file::other_values_warning;
 use crate::workflows::pipeline::dry_run::PlanSummary;
 use crate::workflows::pipeline::{Clusters, Coverage, Target};
 use crate::workflows::plans::{Planned, plan_each, print_plan};
@@ -59,8 +60,10 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     let mut clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     clusters.sessions = clusters.sessions.iter().map(Session::snapshot).collect();
     let (targets, coverage) = Box::pin(resolve(&args, &clusters)).await?;
+    let warnings = Vec::from_iter(Box::pin(branch_warning(&args, &targets, &clusters)).await?);
+    clusters.sessions[0].warn(&warnings);
     if is_markdown {
-        let summary = Box::pin(print_markdown(&targets, &clusters, &coverage, &prices)).await?;
+        let summary = Box::pin(print_markdown(&targets, &clusters, &coverage, &warnings, &prices)).await?;
         return Ok(summary.exit(exit_code, coverage.has_unread_values));
     }
     if report_unchanged_branch(&args, &targets, &clusters, &coverage)? {
@@ -70,10 +73,25 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     Ok(summary.exit(exit_code, coverage.has_unread_values))
 }
 
+/// A plan of `-f` is easily taken for one of the branch that `commit -f` has made from it.
+async fn branch_warning(
+    args: &RolloutArgs,
+    targets: &[Target<'_>],
+    clusters: &Clusters,
+) -> CommandResult<Option<String>> {
+    let [session] = &clusters.sessions[..] else { return Ok(None) };
+    if args.selection().filename.is_empty() {
+        return Ok(None);
+    }
+    let planned = targets.iter().filter_map(Target::spec).map(|spec| &spec.recommendation).collect::<Vec<_>>();
+    other_values_warning(session, &planned).await
+}
+
 async fn print_markdown(
     targets: &[Target<'_>],
     clusters: &Clusters,
     coverage: &Coverage,
+    warnings: &[String],
     prices: &PriceFlags,
 ) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
@@ -94,7 +112,7 @@ async fn print_markdown(
         let context = if clusters.sessions.len() > 1 { session.connection.context.as_deref() } else { None };
         plans.push(PlannedRun { context, spec, report });
     }
-    let text = markdown(&coverage.reviews, &plans, &problems, prices.prices().as_ref());
+    let text = markdown(&coverage.reviews, &plans, &problems, warnings, prices.prices().as_ref());
     print(&shared_flags(&clusters.sessions).only_context().add_to(&text))?;
     Ok(summary)
 }

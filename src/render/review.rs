@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
+use super::commit_message::SHARES_RESOURCES;
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
 use crate::core::base::name_list::name_list;
@@ -104,6 +105,17 @@ impl BranchReview {
             known.label() == object.label() && (object.namespace.is_none() || known.namespace == object.namespace)
         };
         self.reasons.iter().find(|(known, _)| is_same(known)).map_or(&[], |(_, reasons)| reasons)
+    }
+
+    /// The reason for a value that no proposal explains.
+    pub(super) fn default_reason(&self, object: &ChangedObject) -> String {
+        let named = format!("{} {SHARES_RESOURCES}", object.label());
+        let mut neighbors = self.reasons.iter().filter(|(other, _)| other.namespace == object.namespace);
+        if let Some((other, _)) = neighbors.find(|(_, reasons)| reasons.contains(&named)) {
+            return format!("shares its resources with {}", other.label());
+        }
+        let shares = self.reasons_for(object).iter().any(|reason| reason.ends_with(SHARES_RESOURCES));
+        if shares { "the highest amount for a shared key" } else { "set on the branch" }.to_owned()
     }
 
     /// Tells any object from the others.

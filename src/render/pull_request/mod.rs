@@ -2,6 +2,7 @@
 //!
 //! - A message that holds for several workloads appears once.
 //! - A word that a forge could read as markup, a mention, a link or a quick action is shown as code.
+//! - Several namespaces get a table of their totals, and a folded section for the values of each.
 //!
 //! - The total is for the live replicas, unless the branch changes them. It leaves out refused workloads.
 //! - It includes the pods of custom resources. CronJobs have a sum of their own, for one pod each and without a cost.
@@ -11,6 +12,7 @@
 //!   branch".
 //! - If `plan` refuses the whole branch, it still prints the text, without usage, cost and planned checks.
 
+mod namespaces;
 pub(crate) mod plan;
 
 use std::collections::BTreeSet;
@@ -142,7 +144,11 @@ impl Section {
 
     /// Writes lines until `out` has `limit` bytes.
     fn write(&self, out: &mut String, limit: usize) {
-        let Self { title, columns, is_folded, .. } = self;
+        self.write_as(self.title, out, limit);
+    }
+
+    fn write_as(&self, title: &str, out: &mut String, limit: usize) {
+        let Self { columns, is_folded, .. } = self;
         let lines = self.lines();
         let _ = if *is_folded {
             writeln!(out, "\n<details><summary>{title}</summary>\n")
@@ -191,16 +197,16 @@ pub(crate) fn total(workloads: usize, change: &RequestsChange, prices: Option<&P
 }
 
 fn changed_requests(change: &RequestsChange) -> Vec<String> {
-    let mut parts = Vec::new();
-    for (key, name) in [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")] {
-        let [before, after] = [change.before, change.after].map(|amounts| amounts.get(key).unwrap_or(0));
-        if before != after {
-            let (from, to) = key.display_pair(before, after);
-            let sign = if after < before { '-' } else { '+' };
-            parts.push(format!("{name} requests {from} → {to} (**{sign}{}**)", key.display(before.abs_diff(after))));
-        }
-    }
-    parts
+    let keys = [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")];
+    keys.iter().filter_map(|(key, name)| Some(format!("{name} requests {}", changed_amount(change, *key)?))).collect()
+}
+
+/// `None` if the sum stays.
+fn changed_amount(change: &RequestsChange, key: ResourceKey) -> Option<String> {
+    let [before, after] = [change.before, change.after].map(|amounts| amounts.get(key).unwrap_or(0));
+    let (from, to) = key.display_pair(before, after);
+    let sign = if after < before { '-' } else { '+' };
+    (before != after).then(|| format!("{from} → {to} (**{sign}{}**)", key.display(before.abs_diff(after))))
 }
 
 /// A code span, in which no forge reads markup, mentions or links. They disagree on how a table escapes a pipe.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::namespaces::Namespaces;
 use super::{Section, ValueRow, changed_requests, code, document, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
@@ -51,6 +52,7 @@ struct Text {
     refusals: Section,
     risks: Section,
     values: Section,
+    namespaces: Namespaces,
     decisions: Section,
     outcomes: Section,
     runs: Section,
@@ -59,11 +61,12 @@ struct Text {
     notes: Section,
 }
 
-/// `problems` are why the plan is refused or incomplete.
+/// `problems` are why the plan is refused or incomplete. `warnings` are about the plan as a whole.
 pub(crate) fn markdown(
     branches: &[BranchReview],
     plans: &[PlannedRun<'_>],
     problems: &[String],
+    warnings: &[String],
     prices: Option<&Prices>,
 ) -> String {
     let mut text = Text {
@@ -74,6 +77,7 @@ pub(crate) fn markdown(
         risks: Section::list("Risks"),
         added_pods: Some(0),
         values: Section { afterword: advice(branches), ..Section::amounts() },
+        namespaces: Namespaces::default(),
         decisions: Section::list("Decisions"),
         outcomes: Section::list("Canary"),
         runs: Section {
@@ -88,6 +92,7 @@ pub(crate) fn markdown(
         notes: Section::folded("Notes"),
     };
     text.refusals.add("The plan", problems);
+    text.risks.add("The plan", warnings);
     for branch in branches {
         text.add_branch(branch, plans, !problems.is_empty());
     }
@@ -136,6 +141,7 @@ impl Text {
             refusals,
             risks,
             values,
+            namespaces,
             decisions,
             outcomes,
             runs,
@@ -151,6 +157,10 @@ impl Text {
         let of_jobs = changed_requests(&job_change).join(", ");
         let jobs = if of_jobs.is_empty() { of_jobs } else { format!(" While each CronJob runs a pod: {of_jobs}.") };
         let headline = format!("{}{jobs}\n{autoscaling}", total(workloads, &change, prices).trim_end());
+        if namespaces.are_several() {
+            let (table, values) = (namespaces.table(), namespaces.values(values.afterword));
+            return document(headline, &[refusals, risks, table, values, outcomes, decisions, runs, checks, notes]);
+        }
         document(headline, &[refusals, risks, values, outcomes, decisions, runs, reasons, checks, notes])
     }
 
@@ -161,6 +171,7 @@ impl Text {
             // Only an object of the selection has values, and it needs no file to tell it apart.
             let label = if review.after.is_empty() { branch.name_of(object) } else { branch.label_of(object) };
             let name = &name(&label, context);
+            let namespace = object.namespace.as_deref().unwrap_or_default();
             let is_own = |plan: &&PlannedRun<'_>| {
                 plan.context == context && ChangedObject::from(&plan.spec.recommendation.workload) == *object
             };
@@ -173,11 +184,12 @@ impl Text {
             let counts = review.before != review.after && !is_refused;
             if counts && object.kind == "CronJob" {
                 self.workloads += 1;
+                self.namespaces.get(namespace).workloads += 1;
                 self.job_change = self.job_change.plus(review.requests);
             } else if counts {
-                self.add_to_total(review.requests, plan);
+                self.add_to_total(namespace, review.requests, plan);
             }
-            self.add_changes(name, review, usage, branch.reasons_for(object));
+            self.add_changes(name, branch, object, review, usage);
         }
         for unchecked in &branch.not_checked {
             if unchecked.mentions_resources {
@@ -216,7 +228,7 @@ impl Text {
     }
 
     /// A refused run counts for nothing.
-    fn add_to_total(&mut self, mut requests: RequestsChange, plan: Option<&PlannedRun<'_>>) {
+    fn add_to_total(&mut self, namespace: &str, mut requests: RequestsChange, plan: Option<&PlannedRun<'_>>) {
         if let Some(PlannedRun { spec, report, .. }) = plan {
             if !report.errors(spec).is_empty() {
                 return;
@@ -229,10 +241,15 @@ impl Text {
         }
         self.workloads += 1;
         self.change = self.change.plus(requests);
+
+        let namespace = self.namespaces.get(namespace);
+        namespace.workloads += 1;
+        namespace.change = namespace.change.plus(requests);
     }
 
-    fn add_value(&mut self, row: &ValueRow<'_>) {
+    fn add_value(&mut self, namespace: &str, row: &ValueRow<'_>) {
         self.values.value(row);
+        self.namespaces.get(namespace).values.value(row);
         let container = row.container.map_or_else(String::new, |name| format!("{name} "));
         self.reasons.add(row.workload, [format!("{container}{}: {}", row.key, row.reason)]);
     }
@@ -268,8 +285,18 @@ impl Text {
         }
     }
 
-    /// `reasons` are lines like `app: requests.cpu 100m → 50m: REASON`. One for another amount is outdated.
-    fn add_changes(&mut self, name: &str, review: &Review, usage: &[UsageHistory], reasons: &[String]) {
+    /// The reasons are lines like `app: requests.cpu 100m → 50m: REASON`. One for another amount is outdated.
+    fn add_changes(
+        &mut self,
+        name: &str,
+        branch: &BranchReview,
+        object: &ChangedObject,
+        review: &Review,
+        usage: &[UsageHistory],
+    ) {
+        let namespace = object.namespace.as_deref().unwrap_or_default();
+        let reasons = branch.reasons_for(object);
+        let default_reason = branch.default_reason(object);
         let Review { before, after, .. } = review;
         let changed = after.settings().filter(|setting| !before.has(setting));
         let removed = before.settings().filter(|setting| after.amount(&setting.slot).is_none());
@@ -280,25 +307,32 @@ impl Text {
                 let change = line.strip_prefix(&format!("{}: {} ", slot.container, slot.key))?;
                 Some(change.split_once(&format!("→ {}: ", slot.key.display(new?)))?.1)
             });
-            let reason = reason.unwrap_or("set on the branch");
-            self.add_value(&ValueRow { old: before.amount(slot), new, reason, ..row(name, slot, after, usage) });
+            let reason = reason.unwrap_or(&default_reason);
+            self.add_value(
+                namespace,
+                &ValueRow { old: before.amount(slot), new, reason, ..row(name, slot, after, usage) },
+            );
         }
     }
 
     /// For values that come from no branch, and so are compared with the pods.
     fn add_target(&mut self, name: &str, plan: &PlannedRun<'_>) {
         let PlannedRun { spec, report, .. } = plan;
+        let namespace = &spec.recommendation.workload.namespace;
         let reason = &format!("from {}", spec.origin);
         for setting in spec.recommendation.containers().settings() {
             let new = Some(setting.amount);
             let mut current = current_values(&report.plan, &setting.slot.container, setting.slot.key).into_iter();
             if let Some(old) = current.rfind(|old| *old != new) {
-                self.add_value(&ValueRow {
-                    old,
-                    new,
-                    reason,
-                    ..row(name, &setting.slot, &report.workload.template, &report.usage_history)
-                });
+                self.add_value(
+                    namespace,
+                    &ValueRow {
+                        old,
+                        new,
+                        reason,
+                        ..row(name, &setting.slot, &report.workload.template, &report.usage_history)
+                    },
+                );
             }
         }
 
@@ -308,7 +342,7 @@ impl Text {
             requests.after = requests.after.combine(pod.effective.after.requests, u64::saturating_add);
         }
         if report.plan.has_changes() {
-            self.add_to_total(requests, Some(plan));
+            self.add_to_total(namespace, requests, Some(plan));
         }
     }
 

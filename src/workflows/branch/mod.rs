@@ -24,6 +24,7 @@
 //! | is none of these | a warning lists it as not checked, and so does `notChecked` in JSON |
 
 mod deployed;
+pub(crate) mod file;
 pub(crate) mod forecast;
 mod hold;
 pub(crate) mod merge;

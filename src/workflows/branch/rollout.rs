@@ -75,7 +75,7 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
         Ok(specs) => Ok(Resolved { specs, review: Some(review) }),
         Err(error) => {
             if is_markdown {
-                print(&markdown(&[review], &[], &[format!("{:#}", error.error)], None))?;
+                print(&markdown(&[review], &[], &[format!("{:#}", error.error)], &[], None))?;
             } else if rollout.dry_run != DryRun::None {
                 print_review(session, &review, None)?;
             }
