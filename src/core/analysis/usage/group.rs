@@ -16,12 +16,18 @@ use super::{UsageTarget, WorkloadUsage};
 use crate::core::analysis::clusters::MixedClusters;
 use crate::core::analysis::series::{HistorySeries, Labels};
 
-/// For `FULL_SPAN`. Groups shrink in proportion for a longer one. A larger workload is a group of its own.
-pub(super) const MAX_CONTAINERS: usize = 48;
+/// The weight of one container for `FULL_SPAN`.
+const UNIT: usize = 16;
+
+/// Groups shrink in proportion for a longer span. A larger workload is a group of its own.
+pub(super) const MAX_WEIGHT: usize = 48 * UNIT;
 const FULL_SPAN: Duration = Duration::from_hours(14 * 24);
 
 /// Every workload counts as at least this many containers, which bounds the length of a query.
 const MIN_CONTAINERS: usize = 2;
+
+/// Timelines keep fewer series than a recommendation, and read no raw samples. This many of their containers count as one.
+const TIMELINES_PER_CONTAINER: u64 = 6;
 
 /// The workloads of a group have the same pattern for the suffix of their pod names.
 #[derive(Debug, Default)]
@@ -89,7 +95,7 @@ impl Group<'_> {
 
     fn has_room_for(&self, member: &Member<'_>) -> bool {
         let has_same_suffix = self.members[0].target().names.suffix == member.target().names.suffix;
-        has_same_suffix && self.weight() + member.weight() <= MAX_CONTAINERS
+        has_same_suffix && self.weight() + member.weight() <= MAX_WEIGHT
     }
 
     /// Gives a member its series of a response.
@@ -129,11 +135,13 @@ impl<'a> Member<'a> {
         self.target().running_containers.max(MIN_CONTAINERS)
     }
 
-    /// The number of containers that have as many points in `FULL_SPAN`.
+    /// In proportion to its points.
     fn weight(&self) -> usize {
         let span = self.targets.iter().map(|(_, target)| target.span).fold(FULL_SPAN, Duration::max);
-        let weight = (self.containers() as u64).saturating_mul(span.as_secs()) / FULL_SPAN.as_secs();
-        usize::try_from(weight).unwrap_or(MAX_CONTAINERS)
+        let weight = (self.containers() as u64).saturating_mul(span.as_secs() * UNIT as u64) / FULL_SPAN.as_secs();
+        let has_only_timelines = self.targets.iter().all(|(_, target)| target.has_only_timelines());
+        let weight = if has_only_timelines { weight / TIMELINES_PER_CONTAINER } else { weight };
+        usize::try_from(weight).unwrap_or(MAX_WEIGHT)
     }
 
     /// Derives the figures from the points so far. What they lack counts as requested from now on.

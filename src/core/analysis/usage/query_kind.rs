@@ -36,6 +36,11 @@ impl PodSeries {
         }
     }
 
+    /// Whether most steps have no point.
+    pub(super) const fn is_sparse(self) -> bool {
+        matches!(self, Self::CpuResets | Self::LimitSinceChildKill)
+    }
+
     /// In seconds.
     pub(super) const fn step(self) -> i64 {
         match self {

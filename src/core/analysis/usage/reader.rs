@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::bursts::with_margins;
-use super::group::{Group, MAX_CONTAINERS, MemberState, Progress, groups};
+use super::group::{Group, MAX_WEIGHT, MemberState, Progress, groups};
 use super::queries::QueryWriter;
 use super::query_kind::{Need, UsageQuery};
 use super::{UsageTarget, WorkloadUsage};
@@ -85,7 +85,7 @@ impl<'a> UsageReader<'a> {
     /// A second group keeps the server busy while the first waits for its last responses.
     fn may_start_group(&self) -> bool {
         let open = self.groups.iter().filter(|group| group.open_batches > 0);
-        self.started_groups < self.groups.len() && open.map(Group::weight).sum::<usize>() <= MAX_CONTAINERS
+        self.started_groups < self.groups.len() && open.map(Group::weight).sum::<usize>() <= MAX_WEIGHT
     }
 
     /// Once all batches of a group are answered, queues what its figures still need.
@@ -118,7 +118,9 @@ impl<'a> UsageReader<'a> {
     fn longest_range(&self, batch: &Batch) -> i64 {
         let spacing = if batch.need.query.reads_raw_cpu() {
             SCRAPE_INTERVAL
-        } else if let UsageQuery::Points(series) = batch.need.query {
+        } else if let UsageQuery::Points(series) = batch.need.query
+            && !series.is_sparse()
+        {
             series.step()
         } else {
             return MAX_RANGE;

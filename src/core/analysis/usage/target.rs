@@ -82,6 +82,11 @@ impl UsageTarget {
         Self::new(&workload.namespace, PodNames::of(workload), span, figures.into())
     }
 
+    /// Whether it is for the follow-up check.
+    pub(super) fn has_only_timelines(&self) -> bool {
+        self.figures.iter().all(|figure| matches!(figure, Figure::Timeline(_) | Figure::OomKills))
+    }
+
     /// Adds what the risks of these values need, so that a plan finds the same ones as `recommend`.
     pub(crate) fn add_risk_figures(&mut self, values: &ContainerResources) {
         self.figures.insert(Figure::Levels);
