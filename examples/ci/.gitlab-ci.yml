@@ -9,7 +9,9 @@
   stage: right-size
   needs: []
   variables:
+    # For several namespaces in one merge request, set GROUP_NAME and GROUP_NAMESPACES instead.
     NAMESPACE: shop
+    GROUP_NAME: ""
     HOLD_TIMEOUT: 10m
     CHECK_TIMEOUT: 30m
     # For the text of the merge request: the flags of `apply` below, and perhaps --cpu-price and --memory-price.
@@ -35,7 +37,7 @@ right-size-propose:
   rules:
   - if: $RIGHT_SIZE == "propose" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   environment: {name: propose, action: access}
-  resource_group: right-size/$NAMESPACE
+  resource_group: right-size/$NAMESPACE$GROUP_NAME
   script:
   - git switch --force-create "$CI_COMMIT_BRANCH"
   - /opt/right-size/right-size.sh propose
@@ -45,10 +47,10 @@ right-size-apply:
   rules:
   - if: $RIGHT_SIZE == "apply" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   environment: {name: production, action: access}
-  resource_group: right-size/$NAMESPACE
+  resource_group: right-size/$NAMESPACE$GROUP_NAME
   timeout: 6h
   script:
-  - git fetch origin "right-size/$NAMESPACE"
+  - git fetch origin "right-size/${GROUP_NAME:-$NAMESPACE}"
   - git switch --detach "${COMMIT:?set COMMIT to the approved commit}"
   - /opt/right-size/right-size.sh apply --verify --max-failed 1
 

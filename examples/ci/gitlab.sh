@@ -43,6 +43,8 @@ forge_close() { jq -n --arg body "$1" '{$body}' | send POST "/$number/notes" && 
 forge_merge() { jq -n --arg sha "$1" --arg method "$MERGE_METHOD" '{$sha, squash: ($method == "squash")}' | send PUT "/$number/merge"; }
 
 forge_how_to_apply() {
-  echo "approve this merge request, and run a pipeline on the default branch with \`RIGHT_SIZE=apply\`, \`NAMESPACE=$NAMESPACE\`" \
+  local variables="\`NAMESPACE=$NAMESPACE\`"
+  [ -z "${GROUP_NAME:-}" ] || variables="\`GROUP_NAME=$GROUP_NAME\`, \`GROUP_NAMESPACES=$GROUP_NAMESPACES\`"
+  echo "approve this merge request, and run a pipeline on the default branch with \`RIGHT_SIZE=apply\`, $variables" \
     "and \`COMMIT\` set to the commit that you approved"
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Right-sizes $NAMESPACE through a pull request. Run it in the root of a clone.
+# Right-sizes $NAMESPACE, or the $GROUP_NAMESPACES of $GROUP_NAME, through one pull request. Run it in the root of a clone.
 #
 #   right-size.sh propose [FLAGS of recommend]   on the deployed branch: opens or updates one pull request
 #   right-size.sh apply [FLAGS of rollout]       on the approved commit: runs the canary, and merges what has passed
@@ -10,15 +10,16 @@
 set -euo pipefail
 
 methods=${MERGE_METHOD:-merge squash rebase} # in the order of preference
-: "${NAMESPACE:?set NAMESPACE}" "${HOLD_TIMEOUT:=10m}" "${CHECK_TIMEOUT:=30m}" "${MERGE_METHOD:=merge}" "${REQUIRE_CANARY:=true}"
+: "${NAMESPACE:=}" "${GROUP_NAME:=}" "${GROUP_NAMESPACES:=}" "${HOLD_TIMEOUT:=10m}" "${CHECK_TIMEOUT:=30m}" "${MERGE_METHOD:=merge}" "${REQUIRE_CANARY:=true}"
 : "${ALL_VALUES:=true}" "${SUBJECT_PREFIX:=}" "${SIGNOFF:=false}" "${PLAN_FLAGS:=}" "${FORGE_FILE:=}"
-branch=right-size/$NAMESPACE
+group=${GROUP_NAME:-${NAMESPACE:?set NAMESPACE, or GROUP_NAME and GROUP_NAMESPACES}}
+branch=right-size/$group
 # The last commit that this script pushed to a branch without other people's work. Authors and messages survive an amend.
-own_ref=refs/kapr/proposed/$NAMESPACE
+own_ref=refs/kapr/proposed/$group
 # Below it, NUMBER/TIME is the proposal of a pull request that was closed then. The time is 0 if this script closed it.
-closed_refs=refs/kapr/closed/$NAMESPACE
-# For jq: the TYPE/NAME of an item.
-name='def name: "\(.workload.kind | ascii_downcase)/\(.workload.name)";'
+closed_refs=refs/kapr/closed/$group
+# For jq: the NAMESPACE/TYPE/NAME of an item.
+name='def name: "\(.workload.namespace)/\(.workload.kind | ascii_downcase)/\(.workload.name)";'
 number='' state='' head='' base='' # of the pull request
 child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false has_pushed=false
 
@@ -113,7 +114,7 @@ forward() { # EXIT-CODE
 # to a file rather than into $(...).
 kapr() {
   local code=0
-  kubectl-kapr "$1" --namespace "$NAMESPACE" "${@:2}" <&0 &
+  kubectl-kapr "$@" <&0 &
   child=$!
   wait "$child" || code=$?
   # A signal ends the wait, but kapr may still be cleaning up.
@@ -122,6 +123,24 @@ kapr() {
   [ -z "$signal_code" ] || exit "$signal_code"
   return "$code"
 }
+
+# Runs a command that reads the cluster for each part of the group. One that fails does not stop the others: the exit code is
+# 10 if any has that, the last failure's if all fail, and 8 if some do.
+in_group() { # COMMAND [FLAGS]
+  local part code failures=0 last=0 needs_attention=false
+  for part in "${parts[@]}"; do
+    code=0
+    [[ ${#parts[@]} = 1 ]] || say "$1 $part"
+    kapr "$1" "$part" "${@:2}" >"$scratch/part" || code=$?
+    cat "$scratch/part"
+    if [[ -s $scratch/part && ${*: -2} = '-o yaml' ]]; then echo ---; fi
+    case $code in 0) ;; 10) needs_attention=true ;; *) failures=$((failures + 1)) last=$code ;; esac
+  done
+  if $needs_attention; then return 10; elif ((failures > 0 && failures < ${#parts[@]})); then return 8; fi
+  return "$last"
+}
+
+status_of() { kapr status "${1#*/}" --namespace "${1%%/*}" -o json >"$scratch/status"; } # NAMESPACE/TYPE/NAME
 
 # Exit code 8 means that some workloads were skipped, and are listed. If all are, it is 7.
 commit() {
@@ -154,7 +173,7 @@ describe() { # [NOTE]
   pass_on flags --history "${plan_flags[@]}"
   # The second plan only adds the usage. A short history must not look like a refusal.
   if kapr plan "${from_git[@]}" "${flags[@]}" -o markdown >"$scratch/plan" &&
-    kapr plan --from git --history 14d "${plan_flags[@]}" -o markdown >"$scratch/usage"; then
+    kapr plan "$scope" --from git --history 14d "${plan_flags[@]}" -o markdown >"$scratch/usage"; then
     mv "$scratch/usage" "$scratch/plan"
   else
     set -- "${1:+$1 }**Risks may be missing:** the values were not compared with the full usage history. The job's log has the reason."
@@ -193,8 +212,8 @@ refresh() { git switch --quiet --detach "origin/$branch" && publish "$@"; } # [N
 
 # ---- propose
 
-# Those that the commits of `kapr commit -f` name, as TYPE/NAME.
-proposed_workloads() { git log --format='%(trailers:key=Kapr-Workload,valueonly)' "$1" | sed -n 's|^[^/]*/||p' | sort -u; } # RANGE
+# Those that the commits of `kapr commit -f` name, as NAMESPACE/TYPE/NAME.
+proposed_workloads() { git log --format='%(trailers:key=Kapr-Workload,valueonly)' "$1" | sed '/^$/d' | sort -u; } # RANGE
 
 proposed_values() { # RANGE
   git log --format=%B "$1" | awk '/^Kapr-Workload: / { workload = $2 } /^Kapr-Proposed: / { print workload, $2 }' | sort -u
@@ -234,9 +253,9 @@ keep_branch() { # REASON
 # `recommend` compares usage with the pods, so a new proposal would lack the values that only the pods have.
 keep_if_on_pods() { # WORKLOADS
   local workload
-  kapr status -o json >"$scratch/records"
+  in_group status -o json >"$scratch/records"
   for workload in $(jq -r "$name"'.items[] | name' "$scratch/records" | grep -Fx "$1"); do
-    kapr status "$workload" -o json >"$scratch/status"
+    status_of "$workload"
     if jq -e 'any(.pods[]; .lostWhenReplaced)' "$scratch/status" >/dev/null; then
       keep_branch "the pods of $workload have values that the template lacks"
     fi
@@ -246,11 +265,11 @@ keep_if_on_pods() { # WORKLOADS
 # An empty proposal can also mean that data is missing, or that kapr has refused the values.
 close_if_needless() { # WORKLOADS [FLAGS of recommend]
   local unsettled
-  kapr recommend "${@:2}" -o json >"$scratch/findings"
-  unsettled=$(jq -r --arg proposed "$1" "$name"'
+  in_group recommend "${@:2}" -o json >"$scratch/findings"
+  unsettled=$(jq -rs --arg proposed "$1" "$name"'
     def is_settled: .ignored or .skipped == null and all(.containers[];
       .recommended == {} and .notResizable == null and (.reasons | has("requests.cpu") and has("requests.memory")));
-    [.workloads[] | select(is_settled | not) | name | select(IN($proposed | splits("\n")))] | join(", ")' "$scratch/findings")
+    [.[].workloads[] | select(is_settled | not) | name | select(IN($proposed | splits("\n")))] | join(", ")' "$scratch/findings")
   [ -z "$unsettled" ] || keep_branch "kapr lacks data or refuses the values for $unsettled"
   forge_close "These workloads no longer need a change."
   git push --quiet origin "HEAD:$closed_refs/$number/0"
@@ -266,7 +285,7 @@ try_values() { # START-COMMIT <RECOMMENDATIONS
 }
 
 propose() {
-  local start deployed tip file proposed='' note=''
+  local start deployed tip file code=0 proposed='' note=''
   pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--lower-limits|--overcommit-memory|--all-values' "$@"
   if $ALL_VALUES && [[ " $* " != *' --all-values '* ]]; then set -- "$@" --all-values; fi
   fetch
@@ -287,7 +306,9 @@ propose() {
 
   # kapr would take the last proposal for a newer version of this one.
   git update-ref -d "refs/remotes/origin/$branch"
-  kapr recommend "$@" -o yaml >"$scratch/values"
+  in_group recommend "$@" -o yaml >"$scratch/documents" || code=$?
+  case $code in 0) ;; 8) has_left_out=true ;; *) exit "$code" ;; esac
+  sed '$d' "$scratch/documents" >"$scratch/values"
   if [ -s "$scratch/values" ] && ! try_values "$start" <"$scratch/values"; then
     say "trying each workload alone, to leave out those that kapr refuses"
     awk -v to="$scratch/one." '/^---$/ { close(file); n++; next } { file = sprintf("%s%05d", to, n); print >file }' "$scratch/values"
@@ -306,9 +327,9 @@ propose() {
   is_open || stop_if_declined "$start"
 
   # A squash merge makes the title a subject, and Conventional Commits start that in lower case.
-  local title="${SUBJECT_PREFIX}Right-size $NAMESPACE"
-  [[ $SUBJECT_PREFIX != [a-z]*': ' ]] || title="${SUBJECT_PREFIX}right-size $NAMESPACE"
-  if $has_left_out; then note="Workloads that kapr refuses were left out. The job's log has the reasons."; fi
+  local title="${SUBJECT_PREFIX}Right-size $group"
+  [[ $SUBJECT_PREFIX != [a-z]*': ' ]] || title="${SUBJECT_PREFIX}right-size $group"
+  if $has_left_out; then note="Workloads that kapr refuses or cannot read were left out. The job's log has the reasons."; fi
   describe "$note"
   if is_open; then withdraw_text || stop 1 "$branch stays as it is: the text of its pull request cannot be edited"; fi
   if ! git push --atomic --force-with-lease="refs/heads/$branch:$tip" origin "HEAD:refs/heads/$branch" "+HEAD:$own_ref"; then
@@ -362,7 +383,7 @@ take_out_rejected() {
   local before refs=("HEAD:refs/heads/$branch")
   before=$(git rev-parse HEAD)
   fetch
-  commit --from git
+  commit "$scope" --from git
   [ "$(remote_commit "$own_ref")" != "$before" ] || refs+=("+HEAD:$own_ref")
   if [ "$(git rev-parse HEAD)" != "$before" ]; then
     withdraw_text
@@ -383,16 +404,16 @@ merge() {
 # A job that is killed under `adopt` leaves its workloads paused, and no release reaches their pods.
 require_released() {
   local workload held=()
-  kapr status -o json >"$scratch/records"
+  in_group status -o json >"$scratch/records"
   for workload in $(jq -r "$name"'.items[] | select(.run and .run.state != "Persisted") | name' "$scratch/records"); do
-    kapr status "$workload" -o json >"$scratch/status"
+    status_of "$workload"
     # A killed job seems to be at work until its lease expires.
     if jq -e '.run.holdsWorkload and (.holder.atWork != true or (.run.origin | startswith("git HEAD ")))' "$scratch/status" >/dev/null; then
-      held+=("$workload")
+      held+=("kubectl kapr resume ${workload#*/} -n ${workload%%/*} --supersede")
     fi
   done
-  [ "${#held[@]}" = 0 ] || stop 8 "the pull request is merged, but an unfinished adopt still holds ${held[*]}.
-Unless its job is still running: kubectl kapr resume ${held[*]} -n $NAMESPACE --supersede"
+  [ "${#held[@]}" = 0 ] || stop 8 "the pull request is merged, but an unfinished adopt still holds workloads.
+Unless its job is still running:$(printf '\n  %s' "${held[@]}")"
 }
 
 apply() {
@@ -439,8 +460,8 @@ undo_unless_merged() { # EXIT-CODE
     *) [ ! -e "$scratch/merged" ] || return 0 ;; # Without an answer, rely on that of forge_merge.
   esac
   fetch || true
-  if ! kapr rollback --from git --yes; then
-    say "the rollback is incomplete: see kubectl kapr status -n $NAMESPACE"
+  if ! kapr rollback "$scope" --from git --yes; then
+    say "the rollback is incomplete: see kubectl kapr status $scope"
     note+=" **The rollback is incomplete.**"
   fi
   if is_open; then refresh "$note" || true; fi
@@ -451,9 +472,9 @@ undo_unless_merged() { # EXIT-CODE
 # If something needs attention, the page of the job shows the report.
 verify() {
   local status=0
-  kapr status --verify --exit-code "$@" || status=$?
+  in_group status --verify --exit-code "$@" || status=$?
   if [ -n "${GITHUB_STEP_SUMMARY:-}" ] && [ "$status" = 10 ]; then
-    kapr report --verify --output markdown "$@" >>"$GITHUB_STEP_SUMMARY" || say "no report was written"
+    in_group report --verify --output markdown "$@" >>"$GITHUB_STEP_SUMMARY" || say "no report was written"
   fi
   return "$status"
 }
@@ -472,7 +493,15 @@ finish() {
   exit "$code"
 }
 
-from_git=(--from git) commit_flags=(--subject-prefix="$SUBJECT_PREFIX")
+[[ -z $GROUP_NAME || $GROUP_NAME =~ ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$ ]] || stop 2 "GROUP_NAME may have only lower-case letters, digits and dashes"
+[[ -n $GROUP_NAME || -z $GROUP_NAMESPACES ]] || stop 2 "GROUP_NAMESPACES needs a GROUP_NAME"
+[ -n "$GROUP_NAME" ] || GROUP_NAMESPACES=$NAMESPACE
+read -ra namespaces <<<"${GROUP_NAMESPACES//[,$'\n']/ }"
+[[ ${namespaces[*]} =~ ^(\*|[a-z0-9][-a-z0-9\ ]*)$ ]] || stop 2 "GROUP_NAMESPACES must be a list of namespaces, or * for all"
+# The parts are read in turn. The scope is that of the commands that read the branch, which has only the group's values.
+parts=("${namespaces[@]/#/--namespace=}") scope=--all-namespaces
+if [ "${namespaces[*]}" = '*' ]; then parts=("$scope"); elif [ "${#parts[@]}" = 1 ]; then scope=${parts[0]}; fi
+from_git=("$scope" --from git) commit_flags=(--subject-prefix="$SUBJECT_PREFIX")
 read -ra plan_flags <<<"${PLAN_FLAGS//$'\n'/ }"
 case $SIGNOFF in true) commit_flags+=(--signoff) ;; false) ;; *) stop 2 "SIGNOFF must be true or false" ;; esac
 case $ALL_VALUES in true | false) ;; *) stop 2 "ALL_VALUES must be true or false" ;; esac

@@ -19,7 +19,7 @@ on:
 permissions: {}
 
 env:
-  # Separated by spaces. Each gets its own pull request.
+  # Separated by spaces. Each entry gets its own pull request: a namespace, a group such as web=shop,cart, or all=*.
   NAMESPACES: shop
   # How long the workloads are held for the merge queue and the sync. A later sync replaces their pods.
   HOLD_TIMEOUT: 10m
@@ -71,21 +71,25 @@ jobs:
     permissions:
       pull-requests: read
     outputs:
-      namespaces: ${{ steps.list.outputs.namespaces }}
-      namespace: ${{ steps.approval.outputs.namespace }}
+      groups: ${{ steps.list.outputs.groups }}
+      name: ${{ steps.approval.outputs.name }}
+      namespaces: ${{ steps.approval.outputs.namespaces }}
       commit: ${{ steps.approval.outputs.commit }}
     steps:
     - id: list
-      run: jq -rn '"namespaces=\([env.NAMESPACES | scan("\\S+")])"' >>"$GITHUB_OUTPUT"
+      run: |
+        jq -rn '"groups=\([env.NAMESPACES | scan("\\S+") | split("=") | {name: first, namespaces: last}])"' >>"$GITHUB_OUTPUT"
     - id: approval
       if: inputs.branch
       env:
         GH_TOKEN: ${{ github.token }}
         BRANCH: ${{ inputs.branch }}
+        ALL_GROUPS: ${{ steps.list.outputs.groups }}
       run: |
         fail() { echo "$1" >&2 && exit 1; }
         repo=repos/$GITHUB_REPOSITORY
-        namespace=$(jq -ern 'first(env.NAMESPACES | scan("\\S+") | select("right-size/" + . == env.BRANCH))') || fail "NAMESPACES lacks this branch"
+        group=$(jq -er 'first(.[] | select("right-size/" + .name == env.BRANCH)) | "name=\(.name)\nnamespaces=\(.namespaces)"' <<<"$ALL_GROUPS") ||
+          fail "NAMESPACES lacks this branch"
         pull=$(gh api "$repo/pulls?head=$GITHUB_REPOSITORY_OWNER:$BRANCH&base=$GITHUB_REF_NAME" \
           --jq 'map(select(.head.repo.id == .base.repo.id))[0] // empty | "\(.number) \(.head.sha)"')
         [ -n "$pull" ] || fail "$BRANCH has no open pull request"
@@ -94,7 +98,7 @@ jobs:
           group_by(.user.login)[] | last | select(.state == "APPROVED" and .commit_id == $commit).user.login' <<<"$reviews"); do
           # author_association cannot tell: a private member may appear as CONTRIBUTOR, and a MEMBER may have only read access.
           if [[ $(gh api "$repo/collaborators/$reviewer/permission" --jq .permission) =~ ^(admin|write)$ ]]; then
-            printf '%s\n' "namespace=$namespace" "commit=${pull#* }" >>"$GITHUB_OUTPUT"
+            printf '%s\n' "$group" "commit=${pull#* }" >>"$GITHUB_OUTPUT"
             exit 0
           fi
         done
@@ -106,9 +110,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        namespace: ${{ fromJSON(needs.select.outputs.namespaces) }}
+        group: ${{ fromJSON(needs.select.outputs.groups) }}
     env:
-      NAMESPACE: ${{ matrix.namespace }}
+      GROUP_NAME: ${{ matrix.group.name }}
+      GROUP_NAMESPACES: ${{ matrix.group.namespaces }}
       # What GITHUB_TOKEN pushes or merges starts no checks and no deploy by itself. If you need those, set the secret.
       GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
     runs-on: self-hosted
@@ -116,8 +121,8 @@ jobs:
     permissions:
       contents: write
       pull-requests: write
-    # A group spans the repository, and a new job cancels the one that waits in it. So each namespace has its own.
-    concurrency: right-size/${{ matrix.namespace }}
+    # A concurrency group spans the repository, and a new job cancels the one that waits in it. So each branch has its own.
+    concurrency: right-size/${{ matrix.group.name }}
     steps:
     - uses: actions/checkout@v5
       with:
@@ -141,9 +146,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        namespace: ${{ fromJSON(needs.select.outputs.namespaces) }}
+        group: ${{ fromJSON(needs.select.outputs.groups) }}
     env:
-      NAMESPACE: ${{ matrix.namespace }}
+      GROUP_NAME: ${{ matrix.group.name }}
+      GROUP_NAMESPACES: ${{ matrix.group.namespaces }}
     runs-on: self-hosted
     environment: propose
     permissions:
@@ -165,7 +171,8 @@ jobs:
     needs: select
     if: needs.select.outputs.commit
     env:
-      NAMESPACE: ${{ needs.select.outputs.namespace }}
+      GROUP_NAME: ${{ needs.select.outputs.name }}
+      GROUP_NAMESPACES: ${{ needs.select.outputs.namespaces }}
       COMMIT: ${{ needs.select.outputs.commit }}
       GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
     runs-on: self-hosted
@@ -177,7 +184,7 @@ jobs:
       actions: read
       checks: read
       statuses: read
-    concurrency: right-size/${{ needs.select.outputs.namespace }}
+    concurrency: right-size/${{ needs.select.outputs.name }}
     steps:
     - uses: actions/checkout@v5
       with:

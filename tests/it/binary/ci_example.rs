@@ -259,3 +259,19 @@ async fn the_settings_for_commit_messages_reach_the_commits_and_the_title() {
     assert!(workflow.file("gh.log").contains("title=chore: right-size shop"));
     finish(workflow.job("propose").env("SIGNOFF", "yes"), 2);
 }
+
+#[rstest::rstest]
+#[case::list("absent,shop")]
+#[case::all("*")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs jq"]
+async fn a_group_has_one_branch_with_its_name(#[case] namespaces: &str) {
+    let workflow = Workflow::start(SCRIPT, "propose deployment/web").await;
+    std::fs::remove_file(workflow.team.home.dir.path().join("state")).unwrap();
+    finish(workflow.job("propose").env("GROUP_NAME", "team").env("GROUP_NAMESPACES", namespaces), 0);
+
+    let workloads = workflow.remote(&["log", "--format=%(trailers:key=Kapr-Workload)", "main..right-size/team"]);
+    assert!(workloads.contains("shop/deployment/api") && workloads.contains("shop/deployment/web"), "{workloads}");
+    assert!(workflow.file("gh.log").contains("Right-size team"));
+    finish(workflow.job("propose").env("GROUP_NAME", "team"), 2);
+}
