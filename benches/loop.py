@@ -1,7 +1,8 @@
 """The weekly loop from a laptop. Run it with `benches/run loop [--help]`.
 
-One kustomization has all Deployments, each with one pod. Every command reaches the API server through a proxy on
-loopback that delays each answer. The sync does not, like that of a controller in the cluster.
+One kustomization has all Deployments, each with one pod. With --charts, each of 30 namespaces has a Helm release of
+two Deployments instead. Every command reaches the API server through a proxy on loopback that
+delays each answer. The sync does not, like that of a controller in the cluster.
 """
 
 import argparse
@@ -11,6 +12,7 @@ import os
 import re
 import resource
 import shlex
+import shutil
 import subprocess
 import tempfile
 import threading
@@ -23,6 +25,8 @@ from urllib.parse import urlsplit
 
 DELAY_SECONDS = 0.1
 TIMEOUT_SECONDS = 900
+CHART_NAMESPACES = 30
+CHART_WORKLOADS = ["api", "worker"]
 KAPR = os.environ["KAPR_BENCH_BINARY"]
 AUDIT_LOG = Path(os.environ["KAPR_TEST_CLUSTER"], "log/audit.jsonl")
 
@@ -131,7 +135,14 @@ def set_up(namespace: str, count: int) -> None:
         Path(f"apps/{name}.yaml").write_text(DEPLOYMENT.replace("NAME", name))
     entries = "".join(f"  - {name}.yaml\n" for name in names)
     Path("apps/kustomization.yaml").write_text(f"namespace: {namespace}\nresources:\n{entries}")
+    start_repository()
 
+    run(f"kubectl create namespace {namespace}")
+    run("kubectl apply --server-side -k apps")
+    wait_until(lambda: len(fields(namespace, "deployments", "status.readyReplicas")) == count)
+
+
+def start_repository() -> None:
     run("git init -b main")
     run("git config user.name team")
     run("git config user.email team@example.com")
@@ -142,9 +153,63 @@ def set_up(namespace: str, count: int) -> None:
     run("git fetch")
     run("git switch -c resize")
 
-    run(f"kubectl create namespace {namespace}")
-    run("kubectl apply --server-side -k apps")
-    wait_until(lambda: len(fields(namespace, "deployments", "status.readyReplicas")) == count)
+
+def write_chart(name: str) -> None:
+    resources = "{requests: {cpu: 90m, memory: 64Mi}}"
+    Path(name, "templates").mkdir(parents=True)
+    Path(name, "Chart.yaml").write_text(f"apiVersion: v2\nname: {name}\nversion: 1.0.0\n")
+    Path(name, "values.yaml").write_text("".join(f"{one}:\n  resources: {resources}\n" for one in CHART_WORKLOADS))
+    for workload in CHART_WORKLOADS:
+        template = DEPLOYMENT.replace("NAME", workload).replace(resources, f"{{{{ toJson .Values.{workload}.resources }}}}")
+        Path(name, "templates", f"{workload}.yaml").write_text(template)
+
+
+def set_up_charts(namespaces: list[str]) -> None:
+    documents = (
+        RECOMMENDATION.replace("{name: NAME}", f"{{name: NAME, namespace: {namespace}}}").replace("NAME", name)
+        for namespace in namespaces
+        for name in CHART_WORKLOADS
+    )
+    Path("values.yaml").write_text("".join(documents))
+    Path("work").mkdir()
+    os.chdir("work")
+    for namespace in namespaces:
+        write_chart(namespace)
+    start_repository()
+
+    for namespace in namespaces:
+        run(f"helm install {namespace} ./{namespace} -n {namespace} --create-namespace")
+    wait_until(lambda: len(fields(namespaces[-1], "deployments", "status.readyReplicas")) == len(CHART_WORKLOADS))
+
+
+def count_renders(log: Path) -> None:
+    """Puts a `helm` on the PATH that appends a line to the log for each render."""
+    wrapper = log.with_name("bin") / "helm"
+    wrapper.parent.mkdir()
+    wrapper.write_text(f'#!/bin/sh\ncase " $* " in *" template "*) echo >>{log} ;; esac\nexec {shutil.which("helm")} "$@"\n')
+    wrapper.chmod(0o755)
+    os.environ["PATH"] = f"{wrapper.parent}:{os.environ['PATH']}"
+
+
+def charts_loop(server: str) -> None:
+    namespaces = [f"team-{index:02}-{os.getpid()}" for index in range(CHART_NAMESPACES)]
+    log = Path("renders").absolute()
+    set_up_charts(namespaces)
+    count_renders(log)
+
+    renders = [measure(f"helm template {name} ./{name} -n {name}") for name in namespaces * 2]
+    baseline = sum(cost.cpu_seconds for cost in renders)
+    print(f"two renders of each chart: {baseline:.2f} s of CPU")
+    lines = {
+        "commit -f": f"{KAPR} commit -f ../values.yaml --strict --yes",
+        "plan": f"{KAPR} plan -A --from git -o markdown",
+    }
+    for name, line in lines.items():
+        log.write_text("")
+        cost = measure(f"{line} --server {server}")
+        each = len(log.read_text()) / len(namespaces)
+        cpu = f"{cost.cpu_seconds:6.2f} s of CPU ({cost.cpu_seconds / baseline:4.2f}x)"
+        print(f"{name:13}{cost.seconds:6.1f} s {cost.requests:6} requests {cpu} {each:4.1f} renders for each chart", flush=True)
 
 
 def fields(namespace: str, kind: str, path: str) -> list[str]:
@@ -213,8 +278,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("workloads", type=int, nargs="*", default=[20, 200])
     parser.add_argument("--kill", action="store_true", help="kill adopt halfway, and run the resume that status prints")
+    parser.add_argument("--charts", action="store_true", help="commit and plan 30 Helm releases instead; needs helm")
     arguments = parser.parse_args()
     server = start_proxy()
+    if arguments.charts:
+        with tempfile.TemporaryDirectory() as directory:
+            os.chdir(directory)
+            charts_loop(server)
+        return
 
     first: dict[str, Cost] = {}
     for count in arguments.workloads:
