@@ -1,6 +1,6 @@
 //! Reasons why no edit can be placed for a workload. An `origin` is the label of the source that renders it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde_json::Value;
@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::consumers::{Consumer, Usage};
 use super::json;
 use crate::core::base::name_list::name_list;
+use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::source::diagnostic::{Diagnostic, InputError};
 
@@ -99,7 +100,16 @@ impl Absence {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SharedBlock {
     pub container: String,
-    pub sharers: BTreeSet<Sharer>,
+    pub sharers: BTreeMap<Sharer, SharedAmounts>,
+}
+
+/// What a sharer has in git.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct SharedAmounts {
+    /// Before the edit. Empty if no render shows the container.
+    pub current: Resources,
+    /// The keys that the edit would change.
+    pub keys: BTreeSet<ResourceKey>,
 }
 
 /// A container that takes its resources from the same place as another.

@@ -134,33 +134,41 @@ impl Chooser<'_> {
             return self.place(present, values, evidence).await;
         }
 
+        let planner = self.planner.allowing_followers(true);
+        let mut choice = Chooser { planner: &planner, ..*self }.restore(present, &values, &evidence).await?;
+        if let Choice::Placed(item) = &mut choice {
+            item.undo.clone_from(&present.undo);
+            let lower = lowered(&values, present.workload.iter().map(|live| &live.template));
+            let warning =
+                if lower.is_empty() { String::new() } else { format!("; they get less: {}", format_values(&lower)) };
+            item.placement.shared_with.extend(item.sharers.iter().map(|sharer| {
+                format!("{sharer}, whose pods are replaced unless it is rolled back and held too{warning}")
+            }));
+        }
+        Ok(choice)
+    }
+
+    /// Places old values, also for the containers that share their key, which had them too.
+    pub(super) async fn restore(
+        &self,
+        present: &WorkloadState,
+        values: &ContainerResources,
+        evidence: &CommitEvidence,
+    ) -> CommandResult<Choice> {
         let mut sharers = BTreeSet::new();
         loop {
-            let planner = self.planner.allowing_followers(true).sharing(sharers.clone(), self.args.allow_shared);
-            let mut choice =
+            let planner = self.planner.sharing(sharers.clone(), self.args.allow_shared);
+            let choice =
                 Chooser { planner: &planner, ..*self }.place(present, values.clone(), evidence.clone()).await?;
+            let known = sharers.len();
             if let Choice::Refused(_, refusal) = &choice
                 && let PlacementError::SideEffect { shared: Some(shared), .. } = &refusal.error
-                && !shared.sharers.is_subset(&sharers)
             {
-                sharers.extend(shared.sharers.iter().cloned());
-                continue;
+                sharers.extend(shared.sharers.keys().cloned());
             }
-
-            if let Choice::Placed(item) = &mut choice {
-                item.undo.clone_from(&present.undo);
-                let named = sharers
-                    .iter()
-                    .map(|sharer| format!("{sharer}, whose pods are replaced unless it is rolled back and held too"));
-                let lower = lowered(&values, present.workload.iter().map(|live| &live.template));
-                let warning = if lower.is_empty() {
-                    String::new()
-                } else {
-                    format!("; they get less: {}", format_values(&lower))
-                };
-                item.placement.shared_with.extend(named.map(|sharer| sharer + &warning));
+            if sharers.len() == known {
+                return Ok(choice);
             }
-            return Ok(choice);
         }
     }
 

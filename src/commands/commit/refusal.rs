@@ -31,7 +31,7 @@ pub(super) fn ignore_hints<'a>(workloads: impl IntoIterator<Item = &'a WorkloadR
 /// Whether each container that shares the block has validated the same values.
 async fn all_want_the_same(chooser: &Chooser<'_>, shared: &SharedBlock, item: &CommitItem) -> CommandResult<bool> {
     let wanted = item.recommendation.containers().get(&shared.container).copied().unwrap_or_default();
-    for sharer in &shared.sharers {
+    for sharer in shared.sharers.keys() {
         let Some(workload) = sharer.workload(&item.recommendation.workload.namespace) else { return Ok(false) };
         let validated = WorkloadState::find(chooser.session, &workload).await?.standing.values();
         if !validated.get(&sharer.container).is_some_and(|own| wanted.changes_from(own).is_empty()) {
@@ -113,7 +113,7 @@ fn with_hints(
 }
 
 fn shared_block_hint(shared: &SharedBlock, workload: &WorkloadRef) -> &'static str {
-    if shared.sharers.iter().all(|sharer| sharer.workload(&workload.namespace).as_ref() == Some(workload)) {
+    if shared.sharers.keys().all(|sharer| sharer.workload(&workload.namespace).as_ref() == Some(workload)) {
         "give each container that shares these resources the same values in the file"
     } else {
         "a shared key keeps the highest amount that any of its workloads needs; to lower only this one, give it a key of its own"

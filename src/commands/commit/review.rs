@@ -91,6 +91,8 @@ impl Chooser<'_> {
         let chooser = Chooser { planner: &planner, ..*self };
         let Fitted { mut choice, values } = if review.is_proposal {
             Box::pin(chooser.place_fitted(present, proposed, &all, values, &evidence)).await?
+        } else if values.is_empty() && kept.is_empty() {
+            Fitted { choice: Box::pin(chooser.restore(present, &all, &evidence)).await?, values }
         } else {
             Fitted { choice: chooser.place(present, all, evidence).await?, values }
         };

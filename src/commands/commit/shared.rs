@@ -4,24 +4,25 @@
 //! Several workloads may take their resources from one block of a custom resource, or from one key of a chart.
 //!
 //! - Each key gets the highest amount that any of them needs, and is committed once.
-//! - A workload needs its current amount where the file has no value for it, or where that has failed. So an increase
-//!   goes through, and a decrease only if all of them propose one. `--allow-shared` changes the others anyway.
+//! - A workload needs its current amount where the file has no value for it, or where that has failed. That is
+//!   the highest of git's, its template's and its validated amount. So an increase goes through, and a decrease only
+//!   if all of them propose one. `--allow-shared` changes the others anyway.
 //! - Two containers of one workload that share a block must have the same values in the file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::choice::{Choice, Chooser};
 use super::output::CommitItem;
 use super::review::Proposed;
 use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
-use crate::core::model::resources::{ContainerResources, Resources, format_values};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
 use crate::core::model::shared_block::highest;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::standing::ProposalVerdict;
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
-use crate::repository::error::{PlacementError, SharedBlock, Sharer};
+use crate::repository::error::{PlacementError, SharedAmounts, SharedBlock, Sharer};
 use crate::workflows::validated_values::WorkloadState;
 
 pub(super) struct Fitted {
@@ -121,21 +122,37 @@ impl Chooser<'_> {
         let live = present.workload.as_ref().and_then(|workload| workload.template.get(container));
         let Some(own) = values.get(container) else { return Ok(None) };
 
-        let mut wanted = vec![*own];
-        let mut listed = BTreeSet::new();
-        for sharer in sharers {
-            if let Some(values) = self.wanted_by(proposed, &present.reference.namespace, sharer).await? {
-                // Different containers of one pod are no instances of the same thing.
-                if is_in(sharer, &present.reference) && values != *own {
-                    continue;
-                }
-                wanted.push(values);
-                listed.insert(sharer.clone());
-            } else if !is_in(sharer, &present.reference) && !self.args.allow_shared {
-                wanted.push(Resources::default());
-                listed.insert(sharer.clone());
+        let namespace = &present.reference.namespace;
+        let mut proposals = BTreeMap::new();
+        for sharer in sharers.keys() {
+            let proposal = self.wanted_by(proposed, namespace, sharer).await?;
+            // Different containers of one pod are no instances of the same thing.
+            let is_listed = if is_in(sharer, &present.reference) {
+                proposal == Some(*own)
+            } else {
+                proposal.is_some() || !self.args.allow_shared
+            };
+            if is_listed {
+                proposals.insert(sharer, proposal.unwrap_or_default());
             }
         }
+
+        let mut wanted = vec![*own];
+        for (sharer, proposal) in &proposals {
+            let amounts = &sharers[*sharer];
+            let current = self.current_amounts(namespace, sharer, amounts).await?;
+            let mut needed = *proposal;
+            for key in ResourceKey::ALL {
+                let is_added = own.get(key).is_none() && proposals.values().any(|other| other.get(key).is_some());
+                let is_shared = own.get(key).is_some() && amounts.keys.contains(&key);
+                if is_shared || is_added {
+                    needed.set(key, proposal.get(key).or(current.get(key)));
+                }
+            }
+            wanted.push(needed);
+        }
+
+        let listed = proposals.into_keys().cloned().collect::<BTreeSet<_>>();
         let shared = highest(&live.copied().unwrap_or_default(), &wanted);
         if listed.is_empty() || shared.is_empty() {
             return Ok(None);
@@ -146,6 +163,27 @@ impl Chooser<'_> {
             values.insert(name.clone(), shared);
         }
         Ok(Some(listed))
+    }
+
+    /// The highest of a sharer's amounts in git, in its template and of its validated runs.
+    async fn current_amounts(
+        &self,
+        namespace: &str,
+        sharer: &Sharer,
+        in_git: &SharedAmounts,
+    ) -> CommandResult<Resources> {
+        let mut current = in_git.current;
+        let Some(workload) = sharer.workload(namespace) else { return Ok(current) };
+
+        let present = WorkloadState::find(self.session, &workload).await?;
+        let validated = present.standing.values_with(None);
+        let template = present.workload.as_ref().map(|live| &live.template);
+        for values in template.into_iter().chain([&validated]).filter_map(|all| all.get(&sharer.container)) {
+            for (key, amount) in values.present() {
+                current.set(key, current.get(key).max(Some(amount)));
+            }
+        }
+        Ok(current)
     }
 
     /// The values that the files have for a sharer, unless they have failed.

@@ -96,7 +96,16 @@ impl Chooser<'_> {
             trailers: proposal.trailers(),
             ..commit_message::Review::default()
         });
-        let choice = Chooser { planner: &planner, ..*self }.place(present, values, evidence).await?;
+        let chooser = Chooser { planner: &planner, ..*self };
+        // Only the values of the merge base are known to suit the containers that share their key.
+        let mut choice = if standing.values().is_empty() {
+            Box::pin(chooser.restore(present, &values, &evidence)).await?
+        } else {
+            chooser.place(present, values, evidence).await?
+        };
+        if let Choice::Placed(item) = &mut choice {
+            item.placement.shared_with.extend(item.sharers.iter().map(ToString::to_string));
+        }
         if is_only_task && choice.writes_nothing() {
             let message = format!("kapr cannot take {} out of the branch", format_values(&rejected.values));
             return Err(CommandError::refused(message).hint("`git revert` the commit that changes its owner"));
@@ -106,7 +115,10 @@ impl Chooser<'_> {
 
     /// Once rolled-back values are merged, no branch changes them. Finding nothing to take out is then no success.
     async fn reject_merged_values(&self, present: &WorkloadState) -> CommandResult<()> {
-        let undone = present.undo.as_ref().map(Undo::withdrawn_values).unwrap_or_default();
+        let withdrawn = present.undo.as_ref().map(Undo::withdrawn_values).unwrap_or_default();
+        // A run may also have taken the pods back to the amounts of git, which need no undo.
+        let restored = present.standing.all_restored().map(|restored| restored.values).unwrap_or_default();
+        let undone = restrict_to_keys(&withdrawn, &restored);
         if undone.is_empty() || !present.standing.timelines.rejections().iter().any(Rejection::is_withdrawal) {
             return Ok(());
         }

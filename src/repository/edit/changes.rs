@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::Value;
 
 use crate::manifest::path::{Segment, dotted};
-use crate::repository::error::Sharer;
+use crate::repository::error::{SharedAmounts, Sharer};
 use crate::repository::json::{self, JsonPath, differences, string};
 
 /// A field that differs.
@@ -15,6 +15,21 @@ struct Change {
     /// The position of the object in the render.
     object: usize,
     path: JsonPath,
+}
+
+impl Change {
+    /// The container in `namespace` whose request or limit it sets.
+    fn sharer(&self, objects: &[Value], namespace: &str) -> Option<Sharer> {
+        let workload = &objects[self.object];
+        let (_, container) = json::containers(workload).find(|(own, _)| self.path.starts_with(own))?;
+        let is_amount = json::resource_key(&self.path).is_some() && !json::get(workload, &self.path).is_null();
+        let is_in_namespace = json::namespace(workload).is_none_or(|own| own == namespace);
+        (is_amount && is_in_namespace).then(|| Sharer::of(workload, string(&container["name"])))
+    }
+}
+
+fn has_request_above_limit(container: &Value) -> bool {
+    json::resources(&container["resources"]).request_above_limit().is_some()
 }
 
 pub(super) struct Changes<'a> {
@@ -136,18 +151,40 @@ impl<'a> Changes<'a> {
 
     /// Removes the requests and limits of the `expected` containers in a namespace. Returns the other containers, if
     /// only their requests and limits differ.
-    pub(super) fn take_sharers(&mut self, expected: &BTreeSet<Sharer>, namespace: &str) -> BTreeSet<Sharer> {
+    pub(super) fn take_sharers(
+        &mut self,
+        expected: &BTreeSet<Sharer>,
+        namespace: &str,
+    ) -> BTreeMap<Sharer, SharedAmounts> {
         let new = self.new;
-        let sharer = |Change { object, path }: &Change| {
-            let workload = &new[*object];
-            let (_, container) = json::containers(workload).find(|(own, _)| path.starts_with(own))?;
-            let is_amount = json::resource_key(path).is_some() && !json::get(workload, path).is_null();
-            let is_in_namespace = json::namespace(workload).is_none_or(|own| own == namespace);
-            (is_amount && is_in_namespace).then(|| Sharer::of(workload, string(&container["name"])))
-        };
+        self.fields.retain(|change| change.sharer(new, namespace).is_none_or(|sharer| !expected.contains(&sharer)));
 
-        self.fields.retain(|change| sharer(change).is_none_or(|sharer| !expected.contains(&sharer)));
-        self.fields.iter().map(sharer).collect::<Option<_>>().unwrap_or_default()
+        let mut sharers = BTreeMap::<Sharer, SharedAmounts>::new();
+        for change in &self.fields {
+            let Some(sharer) = change.sharer(new, namespace) else { return BTreeMap::new() };
+            // The path ends with the section and the resource.
+            let block = &change.path[..change.path.len() - 2];
+            let amounts = sharers.entry(sharer).or_default();
+            amounts.current = json::resources(json::get(&self.old[change.object], block));
+            amounts.keys.extend(json::resource_key(&change.path));
+        }
+        sharers
+    }
+
+    /// Describes a container whose request the edit puts above its limit.
+    pub(super) fn new_request_above_limit(&self, is_exempt: impl Fn(usize, &str) -> bool) -> Option<String> {
+        let changed = self.fields.iter().map(|change| change.object).collect::<BTreeSet<_>>();
+        for object in changed {
+            for (path, container) in json::containers(&self.new[object]) {
+                let name = string(&container["name"]);
+                let was_valid = !has_request_above_limit(json::get(&self.old[object], &path));
+                if was_valid && has_request_above_limit(container) && !is_exempt(object, name) {
+                    let owner = self.name(object).unwrap_or_default();
+                    return Some(format!("a request of container {name} of {owner} to more than its limit"));
+                }
+            }
+        }
+        None
     }
 
     /// Whether nothing but requests and limits differs.

@@ -7,11 +7,12 @@ use super::locations::{EditLocation, Preference, in_json_patch};
 use super::patches::{self, Addition};
 use super::risks::Risks;
 use super::verify::Verifier;
+use crate::core::model::resources::ResourceKey;
 use crate::manifest::inject::InjectedChange;
 use crate::manifest::path::{Segment, Shape};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::select::Lookup;
-use crate::repository::error::{PlacementError, SharedBlock};
+use crate::repository::error::{PlacementError, SharedAmounts, SharedBlock};
 use crate::repository::json;
 use crate::repository::operated::{needs_item, translate};
 use crate::repository::render::build::Build;
@@ -75,6 +76,8 @@ impl Risks {
                 && !lookup.options.allow_shared
             {
                 let field = format!("the resources of {first}");
+                let whole_block = SharedAmounts { keys: ResourceKey::ALL.into(), ..SharedAmounts::default() };
+                let sharers = sharers.into_iter().map(|sharer| (sharer, whole_block.clone())).collect();
                 let shared = Some(SharedBlock { container: container.clone(), sharers });
                 return Err(PlacementError::SideEffect { file: selected.pipeline.label(), field, shared });
             }

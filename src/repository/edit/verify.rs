@@ -15,7 +15,7 @@ use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
-use crate::repository::error::Sharer;
+use crate::repository::error::{SharedAmounts, Sharer};
 use crate::repository::files::{Edits, Snapshot, base_name, child, default_values, folder, is_kustomization, join};
 use crate::repository::json::JsonPath;
 use crate::repository::operated::needs_item;
@@ -53,7 +53,7 @@ pub(crate) enum EditVerdict {
         /// The desired containers whose own resources change in another way than intended.
         blocks: BTreeSet<String>,
         /// The other containers whose resources change, if nothing else does.
-        sharers: BTreeSet<Sharer>,
+        sharers: BTreeMap<Sharer, SharedAmounts>,
     },
 }
 
@@ -109,7 +109,7 @@ impl Verifier<'_> {
             };
             let [old_siblings, new_siblings] = [old, new].map(|stage| stage.siblings(old_tree.files));
             if let Some(field) = Changes::between(&old_siblings, &new_siblings, |_, _| false, rerender).first() {
-                return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
+                return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeMap::new() };
             }
         }
         let focus = self.lookup.definitions().union(edited).copied().collect();
@@ -136,14 +136,10 @@ impl Verifier<'_> {
 
     /// Sorts the unexpected changes of the last build, which has the workload at `position`.
     fn judge(&self, mut changes: Changes<'_>, before: &Value, workload: &Value, position: usize) -> EditVerdict {
-        let is_invalid = |container: &Value| json::resources(&container["resources"]).request_above_limit().is_some();
-        for (path, container) in json::containers(workload) {
-            let name = json::string(&container["name"]);
-            // A desired container may get its limit from a later edit.
-            if is_invalid(container) && !is_invalid(json::get(before, &path)) && !self.targets.contains_key(name) {
-                let field = format!("a request of container {name} to more than its limit");
-                return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeSet::new() };
-            }
+        // A desired container may get its limit from a later edit.
+        let is_desired = |object, name: &str| object == position && self.targets.contains_key(name);
+        if let Some(field) = changes.new_request_above_limit(is_desired) {
+            return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeMap::new() };
         }
 
         let follower = |path: &[Segment]| match self.block_with(path) {

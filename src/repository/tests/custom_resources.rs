@@ -81,9 +81,9 @@ fn a_shared_block_needs_values_for_all_its_containers() {
     let workloads = ["db-0", "db-1"].map(|name| stateful_set(name, "main", ONE_CORE));
     let mut tree = operated(CACHE, &format!("{{resources: {ONE_CORE}}}"), &workloads);
     let Err(PlacementError::SideEffect { shared: Some(shared), .. }) = new_spec(&tree) else { panic!("a refusal") };
-    assert_eq!(shared.sharers, [Sharer::of(&workloads[1], "main")].into());
+    tree.options.sharers = shared.sharers.into_keys().collect();
+    assert_eq!(tree.options.sharers, [Sharer::of(&workloads[1], "main")].into());
 
-    tree.options.sharers = shared.sharers;
     assert_eq!(new_spec(&tree).unwrap()["resources"]["requests"]["cpu"], "250m");
 }
 

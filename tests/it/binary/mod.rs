@@ -14,6 +14,7 @@ mod ci_example;
 mod commit;
 #[cfg(unix)]
 mod commit_habits;
+mod commit_shared;
 mod connection_flags;
 mod credential_trust;
 mod eviction;
