@@ -191,7 +191,10 @@ impl<'a> Outlook<'a> {
             // An outer `adopt` may hold it.
             let is_held = held.contains(&label) || watched.state.record.active().is_some_and(Run::is_adopting);
             let keeps_pods = is_held && !forecast.changes_other_fields && watched.edited_values().is_empty();
-            if forecast.changes_template && !keeps_pods && watched.is_updated_by_replacement() {
+            let template = &watched.live.template;
+            let has_values = template.gives_all(&forecast.template) && forecast.template.gives_all(template);
+            let changes_live_template = forecast.changes_template && (forecast.changes_other_fields || !has_values);
+            if changes_live_template && !keeps_pods && watched.is_updated_by_replacement() {
                 announcements.restarted.push(label);
             }
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::core::model::suggestion::commit_all;
 use crate::core::model::suggestion::{Suggestion, Verb};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
@@ -57,6 +58,16 @@ impl Notes {
         }
     }
 
+    /// With one `commit` for several namespaces.
+    fn joined_steps(&self) -> Vec<(Suggestion, ConnectionFlags)> {
+        let Some((_, flags)) = self.steps.first() else { return Vec::new() };
+        let can_join = self.steps.iter().all(|(step, own)| own == flags && own.without_git(step).is_none());
+        match commit_all(self.steps.iter().map(|(step, _)| step)) {
+            Some(all) if can_join => vec![(all, flags.clone())],
+            Some(_) | None => self.steps.clone(),
+        }
+    }
+
     fn table(&self, rows: &[&Row], columns: usize) -> String {
         let mut table = Table::new(COLUMNS, false);
         for row in rows {
@@ -97,7 +108,7 @@ impl SharedNotes {
         let adopted = persisted.filter_map(|row| notes.adopted.get(&row.label)).collect::<Vec<_>>();
         let _ =
             writeln!(summary, "{}", text::wrap_hanging(&totals(&rows, &adopted, notes.has_other_restarts), columns));
-        for (step, flags) in &notes.steps {
+        for (step, flags) in &notes.joined_steps() {
             let _ = writeln!(summary, "{:<12}  {}", command_label(step), flags.show(step.clone()));
             if let Some(export) = flags.without_git(step) {
                 let _ = writeln!(summary, "{WITHOUT_GIT:<12}  {}", flags.show(export));

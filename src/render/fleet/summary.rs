@@ -11,6 +11,7 @@ use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_t
 use crate::core::base::exit::Exit;
 use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Purpose;
+use crate::core::model::suggestion::commit_all;
 use crate::core::model::suggestion::{Suggestion, Verb, command};
 use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::Checks;
@@ -280,6 +281,9 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             }
         }
         let files = shared_selection(&merged, totals, matches).filter(|_| default_verb != Verb::Rollout);
+        if files.is_none() {
+            merged = with_one_commit(merged, flags);
+        }
         // The gate refuses a merge until the whole branch is validated.
         merged.retain(|(_, next)| {
             !(next.verb == Verb::Adopt && next.reads_branch() && first_with(needs_rerun).is_some())
@@ -306,6 +310,20 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         add("to check tomorrow", &line);
     }
     text
+}
+
+/// Replaces the commits of one context with one for all namespaces, unless an `export` must stand beside each.
+fn with_one_commit<'a>(
+    commands: Vec<(&'a FleetItem, Suggestion)>,
+    flags: &ConnectionFlags,
+) -> Vec<(&'a FleetItem, Suggestion)> {
+    let (mut commits, others) = commands.iter().cloned().partition::<Vec<_>, _>(|(_, next)| next.verb == Verb::Commit);
+    let has_one_context = commits.windows(2).all(|pair| pair[0].0.member.context == pair[1].0.member.context);
+    let needs_names = commits.iter().any(|(_, commit)| flags.without_git(commit).is_some());
+    match commit_all(commits.iter().map(|(_, commit)| commit)) {
+        Some(all) if has_one_context && !needs_names => [vec![(commits.swap_remove(0).0, all)], others].concat(),
+        Some(_) | None => commands,
+    }
 }
 
 /// The flags with which one command does what all of `commands` do.

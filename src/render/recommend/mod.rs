@@ -169,9 +169,11 @@ pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
 
 /// Only a history that has begun is worth waiting for.
 fn steps_without_history(view: &RecommendView) -> Vec<Hint> {
+    // Data of another workload shows that the server is the right one.
+    let has_data = view.workloads.iter().any(|workload| workload.skipped.is_none());
     let found = view.workloads.iter().find_map(|workload| match workload.skipped {
         Some(SkipReason::NoHistory(_) | SkipReason::ShortHistory) => Some((workload, "wait for a day of data")),
-        Some(SkipReason::NotInStore { coverage, .. }) => Some((workload, coverage.next_step())),
+        Some(SkipReason::NotInStore { coverage, .. }) if !has_data => Some((workload, coverage.next_step())),
         _ => None,
     });
     let Some((first, step)) = found else { return Vec::new() };
@@ -193,7 +195,9 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
     let again = Suggestion::kapr("recommend").with_flags(&format!("{}{}", view.arguments, view.prometheus_flags));
     let mut steps = Vec::<Hint>::new();
     let has_synced = changed().any(|workload| workload.is_synced_from_git);
-    if has_synced || needs_new_pods {
+    // A whole cluster has many owners, who review the values in one pull request.
+    let leads_to_git = has_synced || needs_new_pods || view.all_namespaces;
+    if leads_to_git {
         steps.push(format!("in the repository of the manifests{flags}:").into());
         steps.push(new_branch(view.until).into());
         steps.push(hint![
@@ -205,7 +209,7 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
     if changed().any(|workload| !workload.is_synced_from_git) {
         let scope = if has_synced {
             "for workloads without Argo CD or Flux, "
-        } else if needs_new_pods {
+        } else if leads_to_git {
             "or, without git, "
         } else {
             ""

@@ -289,7 +289,8 @@ async fn execute_member(
     let (session, deadline) = (target.session, Instant::now() + patience);
     let screen = Screen::new(Box::new(reporter), session.clock.clone());
     let warn = |warnings: &[String]| {
-        for warning in warnings {
+        // The fleet's plan has shown these, once for all workloads that have them.
+        for warning in warnings.iter().filter(|warning| !member.notes.contains(warning)) {
             screen.report_now(&RunEvent::Notice { level: Level::Warning, message: sanitize(warning).into_owned() });
         }
     };

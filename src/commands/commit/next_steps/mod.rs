@@ -339,9 +339,12 @@ impl Checkout {
             by_namespace.insert(&workload.namespace, adopt.on(workload));
         }
         // With names, one command covers only one namespace.
-        let adopts = match self.files.as_ref().filter(|_| is_all && !workloads.is_empty()) {
-            Some(files) => vec![Suggestion::kapr("adopt").with_flags(files)],
-            None => by_namespace.into_values().collect(),
+        let adopts = match (&self.files, &self.git_flags) {
+            (Some(files), _) if is_all && !workloads.is_empty() => vec![Suggestion::kapr("adopt").with_flags(files)],
+            (_, Some(flags)) if is_all && by_namespace.len() > 1 => {
+                vec![from_git("adopt", "").in_all_namespaces().with_flags(flags)]
+            }
+            _ => by_namespace.into_values().collect(),
         };
         held_steps(&adopts.into_iter().map(|adopt| self.flags.show(adopt)).collect::<Vec<_>>(), deploy)
     }
@@ -414,9 +417,10 @@ fn held_steps(adopts: &[String], deploy: &DeployStep) -> Vec<String> {
     let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
     match (deploy, adopts) {
         (_, []) => vec![text.clone()],
-        (DeployStep::Command(_), [adopt]) => vec![format!("{adopt} -- {text}")],
+        // Each `adopt` runs the next one while it holds its own workloads.
+        (DeployStep::Command(_), _) => vec![format!("{} -- {text}", adopts.join(" -- "))],
         // `adopt --hold` blocks until the hold ends, so the deploy command must run in another terminal.
-        _ => {
+        (DeployStep::Instruction(_), _) => {
             let holds = adopts.iter().map(|adopt| format!("  {adopt} --hold"));
             let first = format!("in a separate terminal{}:", if adopts.len() > 1 { " for each line" } else { "" });
             let last = ["while the workloads are held:".to_owned(), format!("  {text}")];

@@ -124,11 +124,7 @@ fn all_namespaces_are_held_before_a_command_that_deploys_them_together() {
         DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
     let want = [
         "git -C /src/shop push",
-        "in a separate terminal for each line:",
-        "  kubectl kapr adopt deployment/web -n a --hold",
-        "  kubectl kapr adopt deployment/web -n b --hold",
-        "while the workloads are held:",
-        "  kubectl apply -f /src/shop/all.yaml",
+        "kubectl kapr adopt deployment/web -n a -- kubectl kapr adopt deployment/web -n b -- kubectl apply -f /src/shop/all.yaml",
     ];
     assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
 }

@@ -267,6 +267,18 @@ pub(crate) fn resume_all(workloads: &[WorkloadRef]) -> Option<Suggestion> {
     })
 }
 
+/// The one `commit` in place of those for several namespaces. Their commits share a push, so one `adopt` must hold
+/// all of their workloads, and only one `commit` can suggest that.
+pub(crate) fn commit_all<'a>(commands: impl IntoIterator<Item = &'a Suggestion>) -> Option<Suggestion> {
+    let commands = commands.into_iter().collect::<Vec<_>>();
+    let first = *commands.first()?;
+    let are_commits = commands.iter().all(|one| one.verb == Verb::Commit && one.has_operands() && one.flags.is_empty());
+    let has_namespaces = commands.iter().any(|one| one.namespace != first.namespace);
+    let has_one_purpose = commands.iter().all(|one| one.purpose == first.purpose);
+    let purpose = if has_one_purpose { first.purpose } else { Purpose::OfVerb };
+    (are_commits && has_namespaces).then(|| Suggestion::kapr("commit").in_all_namespaces().with_purpose(purpose))
+}
+
 /// Gives the upgrade to the `adopt` among a workload's commands, or else to the `commit`.
 pub(crate) fn add_helm_upgrade(commands: &mut [Suggestion], upgrade: &Suggestion) {
     let upgrade = Some(Box::new(upgrade.clone()));
