@@ -416,6 +416,17 @@ require_released() {
 Unless its job is still running:$(printf '\n  %s' "${held[@]}")"
 }
 
+# A list of namespaces is read with --all-namespaces, which would also reach those of other teams.
+require_own_namespaces() {
+  local others
+  [ "${#parts[@]}" -gt 1 ] || return 0
+  fetch
+  kapr plan "$scope" --from git -o json >"$scratch/review" || [ -s "$scratch/review" ] || stop 1 "cannot read what $branch changes"
+  others=$(jq -rs '[.[].review.decisions[]?.object.namespace // empty] - $ARGS.positional | unique | join(", ")' \
+    --args "${namespaces[@]}" <"$scratch/review")
+  [ -z "$others" ] || stop 7 "$branch changes workloads in $others, which GROUP_NAMESPACES does not list"
+}
+
 apply() {
   local approved status=0
   pass_on plan_flags '-y|--yes|-o|--output|--dry-run|--supersede|--follow|--reason|--timeout' "$@"
@@ -427,6 +438,7 @@ apply() {
     require_released
     stop 0 "the pull request is already merged"
   fi
+  require_own_namespaces
   is_applying=true
   require_mergeable
   choose_method

@@ -63,6 +63,21 @@ impl Git {
         Ok(listed.lines().map(str::to_owned).collect())
     }
 
+    /// Whether HEAD lacks the commit, and a remote branch with another name has it.
+    pub(crate) async fn is_of_other_branch(&self, commit: &str) -> bool {
+        let contains = format!("--contains={commit}");
+        let names = self.query("for-each-ref", &[&contains, "--format=%(refname:lstrip=3)", "refs/remotes"]).await;
+        let names = names.unwrap_or_default();
+        let own = self.branch().await;
+        if names.is_empty() || names.lines().any(|name| Some(name) == own.as_deref()) {
+            return false;
+        }
+
+        // Git has resolved it above, so it is no option.
+        let lacking = self.query("rev-list", &["--max-count=1", commit, "^HEAD", "--"]).await;
+        lacking.is_ok_and(|commits| !commits.is_empty())
+    }
+
     /// The tree that a merge would have. `None` if there is a conflict, or git is older than 2.38.
     pub(crate) async fn merged_tree(&self, one: &str, other: &str) -> Option<String> {
         let tree = self.query("merge-tree", &["--write-tree", "--no-messages", one, other]).await.ok()?;

@@ -10,6 +10,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::record::journal::GIT_ORIGIN;
 use crate::error::CommandResult;
 use crate::repository::files::is_documentation;
 use crate::repository::git::Git;
@@ -23,6 +24,8 @@ pub(super) struct Waiting {
     workload: WorkloadRef,
     label: String,
     run: u32,
+    /// The commit from which the run took them.
+    commit: String,
     values: ContainerResources,
 }
 
@@ -78,6 +81,10 @@ impl Survey {
     pub(super) async fn branch_warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
         let mut warnings = self.unverified_warnings();
         for waiting in self.waiting(session).await? {
+            // With `-A`, each team may have a branch of its own.
+            if self.all_namespaces && git.is_of_other_branch(&waiting.commit).await {
+                continue;
+            }
             let rollback = command("rollback", &waiting.workload).to_data();
             warnings.push(format!("{waiting}, which this branch does not have; if they were taken out: {rollback}"));
         }
@@ -131,11 +138,13 @@ impl Survey {
             let missing = present.standing.missing_from(&live.template);
             for (run, values) in &present.standing.validated {
                 let values: ContainerResources = values.settings().filter(|setting| missing.has(setting)).collect();
-                if !values.is_empty() && present.record.summary_of(*run).is_some_and(|run| run.started.is_from_git()) {
+                let origin = present.record.summary_of(*run).map(|run| run.started.origin.clone()).unwrap_or_default();
+                if let Some(commit) = origin.strip_prefix(GIT_ORIGIN).filter(|_| !values.is_empty()) {
                     waiting.push(Waiting {
                         workload: present.reference.clone(),
                         label: present.reference.label(self.all_namespaces),
                         run: *run,
+                        commit: commit.to_owned(),
                         values,
                     });
                 }
