@@ -49,7 +49,15 @@ impl<'a> ChangedValues<'a> {
         let has_moved =
             self.run.outcome().is_some_and(|outcome| self.run.started.only_lacked_room(outcome, &self.run.steps));
         let baseline = (is_newer && !has_moved).then_some(&self.usual_baseline);
-        baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline))
+        let all = baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline));
+        all.filter(|change| !self.only_ends_earlier_cut(*change))
+    }
+
+    /// Whether the run has only taken its pods from an earlier cut back to the template. A new pod never had that cut.
+    fn only_ends_earlier_cut(&self, (name, key, value, old): Change<'_>) -> bool {
+        let started = &self.run.started;
+        let in_template = started.template.get(name).and_then(|values| values.get(key));
+        started.task.before().is_none() && in_template == Some(value) && old.is_some_and(|old| old < value)
     }
 
     /// The run's values that the pod was created with, and still has. So too the undone edits on a pod that the run has not
