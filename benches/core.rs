@@ -121,6 +121,7 @@ fn workload() -> WorkloadView {
         managed_by: None,
         deployer: None,
         annotations: kapr::core::model::team_settings::TeamAnnotations::default(),
+        progress: Box::default(),
     }
 }
 

@@ -34,7 +34,7 @@ rules:
   verbs: ["list"]
 - apiGroups: [""]
   resources: ["events"]
-  verbs: ["create"]
+  verbs: ["list", "create"]
 - apiGroups: [""]
   resources: ["pods/resize"]
   verbs: ["patch"]

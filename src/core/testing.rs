@@ -146,6 +146,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         deployer: None,
         is_applied_server_side: false,
         annotations: TeamAnnotations::default(),
+        progress: Box::default(),
     }
 }
 

@@ -58,11 +58,19 @@ pub(crate) type StatusCallback<'a> =
 impl<S: Store + Sync> StatusReader<'_, S> {
     /// The status of an existing workload.
     pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
+        let mut status = self.read(workload).await?;
+        Box::pin(self.diagnose(&mut status, workload)).await;
+        Ok(status)
+    }
+
+    /// [`Self::diagnose`] must follow.
+    pub(crate) async fn read(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
         let owner = RecordOwner::of(workload);
-        let (stored, pods, usage) = tokio::join!(
+        let (stored, pods, usage, reports) = tokio::join!(
             self.read_record_and_lease(&owner, None),
             self.cluster.pods(workload),
-            Box::pin(self.cluster.usage(workload))
+            Box::pin(self.cluster.usage(workload)),
+            Box::pin(self.cluster.reports(&workload.reference.namespace))
         );
         let (stored, mut pods) = (stored?, pods?.pods);
         pods.retain(|pod| workload.owns(pod));
@@ -73,17 +81,21 @@ impl<S: Store + Sync> StatusReader<'_, S> {
         let observed = ObservedWorkload::Present(Box::new(workload.clone()));
         let mut status = self.build_status(&workload.reference, stored, &pods, &observed, None, &BTreeMap::new());
         status.no_usage = no_usage;
+        status.reports = reports.of(&workload.reference);
         // Only the suggested command depends on this read, so its errors are ignored.
         if let Some(values) = status.values_to_adopt(&workload.template)
             && let Ok(Some(snapshot)) = self.cluster.snapshot(&workload.reference).await
         {
             status.check_adoption(&snapshot, &values);
         }
-        Box::pin(self.refine_suggestions(&mut status, workload)).await;
         Ok(status)
     }
 
-    async fn refine_suggestions(&self, status: &mut Status, workload: &WorkloadView) {
+    /// Finds what is wrong, and reads what the next step depends on.
+    pub(crate) async fn diagnose(&self, status: &mut Status, workload: &WorkloadView) {
+        status.find_troubles(Some(workload), self.clock.now());
+        status.choose_remedy(workload, &RemedyFacts::default(), self.server_minor);
+
         let namespace = &workload.reference.namespace;
         let mut facts = RemedyFacts::default();
         if let Some(pod) = status.pod_with(|kind| matches!(kind, TroubleKind::OomKilled { .. })) {

@@ -41,10 +41,21 @@ pub(crate) fn state(follow_up: &FollowUp) -> Option<&'static str> {
     })
 }
 
+/// `Regressed` or `Suspect`. A workload that cannot be checked has no known symptom.
+pub(crate) fn symptom(follow_up: &FollowUp) -> Option<&'static str> {
+    state(follow_up).filter(|_| follow_up.troubled().next().is_some())
+}
+
+/// In place of their rows.
+pub(crate) fn count(rows: &[Row<'_>]) -> String {
+    let confirmed = rows.iter().filter(|row| row.follow_up.held() == Held::Confirmed).count();
+    format!("lowered values: {confirmed} Confirmed, {} Unconfirmed", rows.len() - confirmed)
+}
+
 /// A row for each lowered value, with the workloads that need attention last. A symptom, or what is missing, is below its row.
 pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &ConnectionFlags, columns: usize) -> String {
     if rows.is_empty() {
-        return "no lowered value stands, so there is nothing to verify\n".to_owned();
+        return "no value has been lowered, so there is no decrease to verify\n".to_owned();
     }
     rows.sort_by_key(|row| (row.follow_up.needs_attention(), row.follow_up.held()));
     let mut table = Table::new(COLUMNS, false);

@@ -61,6 +61,7 @@ pub(crate) fn workload() -> WorkloadView {
         deployer: None,
         is_applied_server_side: false,
         annotations: crate::core::model::team_settings::TeamAnnotations::default(),
+        progress: Box::default(),
     }
 }
 
@@ -238,8 +239,9 @@ pub(crate) fn held_lease() -> LeaseHolder {
 }
 
 pub(crate) fn build_status(record: Record, pods: Vec<PodView>, holder: LeaseHolder, now: Timestamp) -> Status {
+    let replicas = pods.len().try_into().unwrap();
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
-    let workload = ObservedWorkload::Present(Box::new(workload()));
+    let workload = ObservedWorkload::Present(Box::new(WorkloadView { replicas, ..workload() }));
     let observation = Observation::new(now, &pods, &workload);
     let server_minor = 37;
     status(reference(), record.into(), holder, server_minor, &observation, &BTreeMap::new())

@@ -103,7 +103,7 @@ async fn the_list_counts_the_restored_pods_after_a_rollback() {
     shop.screen(CUT_CPU, 0).await;
     shop.screen(ROLL_BACK, 0).await;
 
-    let list = shop.screen("status", 0).await;
+    let list = shop.screen("status -o wide", 0).await;
     assert!(list.contains("RolledBack  100%  2/2"), "{list}");
 }
 

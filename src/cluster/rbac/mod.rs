@@ -139,6 +139,7 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("scaledobjects.keda.sh", LIST, "find the target of a paused ScaledObject, which has no HPA"),
     optional("namespaces", &["get"], "read the namespace's kapr.dev annotations"),
     optional("events", &["create"], "emit Events when a run starts or ends"),
+    optional("events", LIST, "name the cause of a finding in status"),
     optional("limitranges", LIST, "fit a VPA recommendation to the namespace's limits"),
     optional("controllerrevisions.apps", LIST, "date releases, and identify a DaemonSet's current pods"),
     optional("resourcequotas", LIST, "check that quotas allow resizing all pods"),

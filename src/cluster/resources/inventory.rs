@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use super::argo::listed_rollout;
 use super::owners::controller;
 use super::pod_metrics::UsageListing;
-use super::workloads::{ReplicaSetInfo, RevisionInfo, listed_view, with_replica_sets, with_revisions};
+use super::reports::ReportListing;
+use super::workloads::{ReplicaSetInfo, RevisionInfo, listed_view, view_of_json, with_replica_sets, with_revisions};
 use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::cache::pod_watch::list_pods;
 use crate::cluster::wire::convert::pod_view;
@@ -22,7 +23,7 @@ use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::current_usage::NoUsage;
 use crate::core::model::pod::PodView;
-use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
 /// Objects for each request. A page is reduced before the next one is read.
 const PAGE_SIZE: u32 = 250;
@@ -35,6 +36,7 @@ pub(crate) struct Inventory {
     /// The lists that have failed.
     pub gaps: Vec<ClusterError>,
     pub no_usage: Option<NoUsage>,
+    pub reports: ReportListing,
 }
 
 pub(crate) struct ListedWorkload {
@@ -83,7 +85,8 @@ impl KubeCluster {
         let api = namespace.map_or_else(|| PodsApi::all_namespaces(&self.read), |name| PodsApi::new(&self.read, name));
         let lister = Lister { client: &self.read, namespace, selector };
         let mut gaps = Vec::new();
-        let (usage, pods, views) = tokio::join!(
+        let (reports, usage, pods, views) = tokio::join!(
+            Box::pin(ReportListing::read(&self.read, namespace)),
             UsageListing::read(&self.write, namespace, ""),
             list_pods(&api, "", &self.interner, listed_pod),
             Box::pin(lister.workloads(&mut gaps)),
@@ -103,7 +106,50 @@ impl KubeCluster {
             let pods = pods.map(|pod| pod.view).collect();
             workloads.insert(view.uid.clone(), ListedWorkload { view, pods });
         }
-        Ok(Inventory { workloads, other_pods: by_owner.into_values().flatten().collect(), gaps, no_usage })
+        Ok(Inventory { workloads, other_pods: by_owner.into_values().flatten().collect(), gaps, no_usage, reports })
+    }
+
+    /// A `CronJob` with the pods of its Jobs. Any other workload stays as it is.
+    pub(crate) async fn with_jobs(&self, workload: WorkloadView) -> Result<WorkloadView, ClusterError> {
+        if workload.reference.kind != WorkloadKind::CronJob {
+            return Ok(workload);
+        }
+        let lister = Lister { client: &self.read, namespace: Some(&workload.reference.namespace), selector: "" };
+        let jobs = lister.views(WorkloadKind::Job).await?;
+        let own = jobs.iter().filter(|job| cron_job_of(job) == Some(&workload.uid)).collect::<Vec<_>>();
+        Ok(workload.with_jobs(&own))
+    }
+}
+
+fn cron_job_of(job: &WorkloadView) -> Option<&String> {
+    job.progress.cron_job.as_ref().map(|owner| &owner.uid)
+}
+
+impl Inventory {
+    /// Gives each `CronJob` the pods of its Jobs, which leave the list unless they are `named`.
+    pub(crate) fn group_jobs(&mut self, named: &[WorkloadRef]) {
+        let mut by_cron_job = BTreeMap::<String, Vec<String>>::new();
+        for (uid, ListedWorkload { view, .. }) in &self.workloads {
+            if view.reference.kind == WorkloadKind::CronJob {
+                by_cron_job.entry(uid.clone()).or_default();
+            } else if let Some(owner) = cron_job_of(view).filter(|owner| self.workloads.contains_key(*owner)) {
+                by_cron_job.entry(owner.clone()).or_default().push(uid.clone());
+            }
+        }
+
+        for (uid, job_uids) in by_cron_job {
+            let Some(cron_job) = self.workloads.remove(&uid) else { continue };
+            let jobs = job_uids.iter().map(|uid| &self.workloads[uid]).collect::<Vec<_>>();
+            let view = cron_job.view.with_jobs(&jobs.iter().map(|job| &job.view).collect::<Vec<_>>());
+            let pods = jobs.iter().flat_map(|job| &job.pods).filter(|pod| view.owns(pod)).cloned().collect();
+
+            for job in job_uids {
+                if !named.contains(&self.workloads[&job].view.reference) {
+                    self.workloads.remove(&job);
+                }
+            }
+            self.workloads.insert(uid, ListedWorkload { view, pods });
+        }
     }
 }
 
@@ -113,8 +159,8 @@ impl Lister<'_> {
             self.views(WorkloadKind::Deployment),
             self.views(WorkloadKind::StatefulSet),
             self.views(WorkloadKind::DaemonSet),
-            self.views(WorkloadKind::Job),
-            self.rollouts(),
+            Box::pin(self.jobs()),
+            self.objects(WorkloadKind::Rollout),
             self.replica_sets(),
             self.revisions(),
         );
@@ -148,13 +194,27 @@ impl Lister<'_> {
         listed.map(|()| views).map_err(|error| list_error(kind, &error))
     }
 
-    async fn rollouts(&self) -> Result<Vec<Value>, ClusterError> {
-        let kind = WorkloadKind::Rollout;
-        let mut rollouts = Vec::new();
+    /// With the `CronJob`s. The Jobs of a selected one need not have its labels.
+    async fn jobs(&self) -> Result<Vec<WorkloadView>, ClusterError> {
+        let (jobs, cron_jobs) = tokio::join!(self.views(WorkloadKind::Job), self.objects(WorkloadKind::CronJob));
+        let mut views = jobs?;
+        let cron_jobs = unless_forbidden(cron_jobs)?.iter().filter_map(cron_job_view).collect::<Vec<_>>();
+        if !self.selector.is_empty() && !cron_jobs.is_empty() {
+            let all = Lister { selector: "", ..*self }.views(WorkloadKind::Job).await?;
+            let is_selected = |job: &WorkloadView| cron_jobs.iter().any(|owner| cron_job_of(job) == Some(&owner.uid));
+            views.retain(|job| !is_selected(job));
+            views.extend(all.into_iter().filter(is_selected));
+        }
+        views.extend(cron_jobs);
+        Ok(views)
+    }
+
+    async fn objects(&self, kind: WorkloadKind) -> Result<Vec<Value>, ClusterError> {
+        let mut objects = Vec::new();
         let api = scoped_api::<DynamicObject>(self.client, kind, self.namespace);
-        match each_item(&api, paged(self.selector), |object| rollouts.push(json!(object))).await {
+        match each_item(&api, paged(self.selector), |object| objects.push(json!(object))).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
-            listed => listed.map(|()| rollouts).map_err(|error| list_error(kind, &error)),
+            listed => listed.map(|()| objects).map_err(|error| list_error(kind, &error)),
         }
     }
 
@@ -187,6 +247,11 @@ impl Lister<'_> {
         });
         listed.await.ok().map(|()| by_owner)
     }
+}
+
+fn cron_job_view(object: &Value) -> Option<WorkloadView> {
+    let [namespace, name] = ["namespace", "name"].map(|field| object["metadata"][field].as_str().map(str::to_owned));
+    view_of_json(&WorkloadRef { kind: WorkloadKind::CronJob, namespace: namespace?, name: name? }, object).ok()
 }
 
 fn or_gap<T: Default>(listed: Result<T, ClusterError>, gaps: &mut Vec<ClusterError>) -> T {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::keda::autoscalers;
 use super::owners::controller;
 use super::revisions::{StoredTemplate, controller_revisions, in_order};
-use super::{argo, operators};
+use super::{argo, operators, progress};
 use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
@@ -42,7 +42,7 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
         return manifest(client, reference).await?.map(|object| view_of_json(reference, &object)).transpose();
     }
     let Some(object) = get(client, reference).await? else { return Ok(None) };
-    let view = view(reference, &object);
+    let view = with_status(view(reference, &object), &object);
     Ok(Some(match reference.kind {
         WorkloadKind::Deployment | WorkloadKind::Rollout => {
             let sets = list_replica_sets(client, &view).await?;
@@ -51,7 +51,7 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
         WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => {
             let stored = controller_revisions(client, &view).await;
             let revisions = stored.map(|stored| stored.iter().filter_map(RevisionInfo::of).collect());
-            with_revisions(with_status(view, &object), revisions)
+            with_revisions(view, revisions)
         }
         WorkloadKind::ReplicaSet => with_owner(client, view, &object.metadata).await,
         WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => view,
@@ -59,16 +59,18 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
 }
 
 /// For a kind whose template may be anywhere.
-fn view_of_json(reference: &WorkloadRef, object: &Value) -> Result<WorkloadView, ClusterError> {
+pub(super) fn view_of_json(reference: &WorkloadRef, object: &Value) -> Result<WorkloadView, ClusterError> {
     let template = WorkloadKind::template_keys(reference.kind.name()).iter().fold(object, |node, key| &node[key]);
     let plain =
         json!({"metadata": object["metadata"], "spec": {"replicas": object["spec"]["replicas"], "template": template}});
     // The error could quote an environment variable.
-    let object = serde_json::from_value::<PartialWorkload>(plain).map_err(|_| ClusterError::Unknown {
+    let plain = serde_json::from_value::<PartialWorkload>(plain).map_err(|_| ClusterError::Unknown {
         operation: format!("cannot read {reference} in namespace {}", reference.namespace),
         reason: "its pod template is invalid".to_owned(),
     })?;
-    Ok(view(reference, &object))
+    let mut view = view(reference, &plain);
+    view.progress.last_success = object["status"]["lastSuccessfulTime"].as_str().and_then(|time| time.parse().ok());
+    Ok(view)
 }
 
 /// Adds a ReplicaSet's owning workload to its view.
@@ -341,8 +343,9 @@ impl RevisionInfo {
     }
 }
 
-/// Adds what the status of a StatefulSet or DaemonSet says.
-pub(super) fn with_status(view: WorkloadView, object: &PartialWorkload) -> WorkloadView {
+/// Adds what the status says.
+pub(super) fn with_status(mut view: WorkloadView, object: &PartialWorkload) -> WorkloadView {
+    progress::add_conditions(&mut view.progress, &view.reference, object);
     let status = object.status.as_ref();
     if view.reference.kind == WorkloadKind::StatefulSet {
         let template_hash = status.and_then(|status| status.update_revision.clone());
@@ -406,6 +409,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
             .any(|entry| entry.operation.as_deref() == Some("Apply")),
         add_on: AddOn::of(&meta_json),
         annotations: team_annotations(Holder::Workload, meta).or(&template_annotations),
+        progress: Box::new(progress::of_metadata(reference, meta)),
     }
 }
 

@@ -63,7 +63,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         resized_at: meta.resized_at(),
         resized_by: meta.resized_by().map(|manager| interner.intern(manager)),
         is_resized_by_hand: meta.is_resized_by_hand(),
-        eviction: true_condition("DisruptionTarget").and_then(kubelet_eviction),
+        eviction: true_condition("DisruptionTarget").and_then(kubelet_eviction).or_else(|| eviction_in_status(status?)),
         containers: containers(pod, interner),
     })
 }
@@ -109,6 +109,14 @@ fn kubelet_eviction(disruption: &Condition) -> Option<Box<KubeletEviction>> {
     let message = disruption.message.as_deref().unwrap_or_default();
     let is_by_kubelet = disruption.reason.as_deref() == Some("TerminationByKubelet");
     is_by_kubelet.then(|| Box::new(KubeletEviction::new(disruption.last_transition_time, message)))
+}
+
+/// A pod that has exceeded its own limit of storage gets no condition. Its last transition is then the eviction.
+fn eviction_in_status(status: &Status) -> Option<Box<KubeletEviction>> {
+    let at = status.conditions.iter().flatten().filter_map(|condition| condition.last_transition_time).max();
+    let message = status.message.as_deref().unwrap_or_default();
+    (status.reason.as_deref() == Some("Evicted"))
+        .then(|| Box::new(KubeletEviction::new(at.or(status.start_time), message)))
 }
 
 fn resize_condition(condition: &Condition) -> ResizeCondition {

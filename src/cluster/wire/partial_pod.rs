@@ -135,6 +135,9 @@ pub(crate) struct ResizePolicy {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Status {
     pub phase: Option<Box<str>>,
+    /// Why the pod has failed, such as `Evicted`.
+    pub reason: Option<Box<str>>,
+    pub message: Option<Box<str>>,
     pub observed_generation: Option<i64>,
     pub qos_class: Option<Box<str>>,
     #[serde(default, deserialize_with = "time")]

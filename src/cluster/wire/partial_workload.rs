@@ -22,6 +22,7 @@ pub(crate) struct Spec {
     pub selector: Option<LabelSelector>,
     pub template: Option<Template>,
     pub paused: Option<bool>,
+    pub suspend: Option<bool>,
     pub update_strategy: Option<UpdateStrategy>,
 }
 
@@ -51,6 +52,7 @@ pub(crate) struct Status {
     pub current_revision: Option<String>,
     pub update_revision: Option<String>,
     pub desired_number_scheduled: Option<i32>,
+    pub conditions: Option<Vec<partial_pod::Condition>>,
 }
 
 pub(crate) fn resource(kind: WorkloadKind) -> ApiResource {

@@ -47,6 +47,8 @@ const RESOURCE_REQUIREMENTS: &[Field] = &[Field(2, "requests", Map(&Quantity)), 
 
 const STATUS: &[Field] = &[
     Field(1, "phase", Text),
+    Field(4, "reason", Text),
+    Field(3, "message", Text),
     Field(17, "observedGeneration", Number),
     Field(9, "qosClass", Text),
     Field(7, "startTime", Time),

@@ -3,18 +3,15 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use jiff::Timestamp;
 
-use super::{
-    StatusArgs, detached, evictions, name_line, read_present, record_only_warning, table, table_or_notice, verify,
-    with_verdicts,
-};
+use super::findings::{Throttling, read_throttling};
+use super::{StatusArgs, detached, evictions, read_present, record_only_warning, verify};
 use crate::cli::args::formats;
 use crate::cli::args::global::OutputFormat;
-use crate::cli::args::workload::parse_all;
+use crate::cli::args::workload::parse_in_file;
 use crate::cli::session::{Session, show};
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::{warn, write_stderr};
+use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::inventory::{Inventory, ListedWorkload};
@@ -24,10 +21,11 @@ use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
 use crate::core::status::overview::WorkloadOverview;
+use crate::core::status::reports::Reports;
 use crate::core::status::scheduled_check_exit;
-use crate::core::status::trouble::troubles;
+use crate::core::status::trouble::Subject;
 use crate::error::{CommandError, CommandResult};
-use crate::render::followup::Row;
+use crate::render::followup::symptom;
 use crate::render::status::list::{self, StatusRow};
 use crate::render::status::overview::Overview;
 use crate::workflows::contexts::{combined_exit, warn_failed};
@@ -36,12 +34,12 @@ use crate::workflows::records::list_records_in;
 use crate::workflows::selection::{Listed, list_in_scope, require_namespace};
 
 #[derive(Default)]
-struct Listing {
+pub(super) struct Listing {
     /// `None` if the user may not list workloads, or the output has only runs.
-    overview: Option<Overview>,
-    runs: Vec<StatusRow>,
-    pending: Vec<PendingEviction>,
-    detached: Vec<detached::DetachedPod>,
+    pub overview: Option<Overview>,
+    pub runs: Vec<StatusRow>,
+    pub pending: Vec<PendingEviction>,
+    pub detached: Vec<detached::DetachedPod>,
     /// What fails the command, after the rest is shown.
     failure: Option<CommandError>,
     /// A namespace could not be read.
@@ -68,6 +66,9 @@ pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
         }
         all.add(listing, session.connection.context.as_ref().filter(|_| args.contexts_arg.contexts.len() > 1));
     }
+    if let Some((overview, key)) = all.overview.as_mut().zip(args.sort_by) {
+        overview.sort_by(key.into());
+    }
     warn(&Vec::from_iter(record_only_warning(&all.runs)));
 
     let exit = combined_exit(failed, sessions).map(|exit| if all.is_partial { Exit::PartiallyDone } else { exit });
@@ -78,7 +79,7 @@ pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     Ok(exits.filter(|_| args.exit_code).fold(exit?, Exit::max))
 }
 
-fn row_exit(row: &StatusRow) -> Exit {
+pub(super) fn row_exit(row: &StatusRow) -> Exit {
     match (&row.record, &row.final_check) {
         _ if row.needs_attention() => Exit::ChangesPending,
         (Ok(record), Some(check)) => scheduled_check_exit(record, check),
@@ -107,7 +108,7 @@ impl Listing {
     }
 
     async fn read_in(args: &StatusArgs, session: &Session, namespace: Option<&str>) -> CommandResult<Self> {
-        let names = parse_all(&args.selection.workload, &session.connection.namespace)?;
+        let names = parse_in_file(&args.selection.workload, &session.connection.namespace)?;
         let has_only_runs = session.output.no_headers || session.output.output == OutputFormat::Name;
         let (records, inventory, pending, detached) = tokio::join!(
             list_records_in(session, namespace),
@@ -135,13 +136,17 @@ impl Listing {
                 verify(args, session, namespace, &mut listing.runs).await?;
             }
         }
+        if let Some(inventory) = &mut inventory {
+            inventory.group_jobs(&names);
+        }
         if args.selection.selector.is_some() || !names.is_empty() {
             listing.select(&names, inventory.as_mut(), session).await;
         }
         read_present(session, &mut listing.runs, inventory.as_ref()).await;
 
-        let shown = inventory.filter(|_| !has_only_runs);
-        listing.overview = shown.map(|inventory| overview(&inventory, &listing.runs, &names, session.clock.now()));
+        if let Some(inventory) = inventory.filter(|_| !has_only_runs) {
+            listing.overview = Some(overview(args, session, &inventory, &listing.runs, &names).await?);
+        }
         Ok(listing)
     }
 
@@ -195,60 +200,6 @@ impl Listing {
         }
         detached::add_to_document(evictions::add_to_document(fields, &self.pending), &self.detached)
     }
-
-    fn text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
-        if session.output.output == OutputFormat::Name {
-            return self.runs.iter().map(|row| name_line(&row.workload)).collect();
-        }
-
-        let tables = match &self.overview {
-            None => table_or_notice(session, &self.runs, args.selection.all_namespaces),
-            Some(overview) if self.runs.is_empty() => overview.table(args.selection.all_namespaces, wide, columns),
-            Some(overview) => joined(
-                overview.table(args.selection.all_namespaces, wide, columns),
-                &table(session, &self.runs, args.selection.all_namespaces),
-            ),
-        };
-        let verified = self.runs.iter().filter_map(|row| {
-            Some(Row { context: row.context.as_deref(), workload: &row.workload, follow_up: row.follow_up.as_ref()? })
-        });
-        let mut text = with_verdicts(tables, args, session, verified.collect(), columns);
-        if !session.output.no_headers {
-            text.push_str(&list::holds(&self.runs, &session.connection_flags, columns));
-        }
-        let text = detached::add_to_text(text, session, &self.detached, columns);
-        let text = evictions::add_to_text(text, session, &self.pending, args.selection.all_namespaces, columns);
-
-        match &self.overview {
-            Some(overview) if !text.is_empty() || overview.other_pods > 0 => {
-                joined(text, &overview.summary(self.most_urgent(overview), &session.connection_flags, columns))
-            }
-            Some(_) => {
-                let scope = if args.selection.all_namespaces {
-                    String::new()
-                } else {
-                    format!(" in namespace {:?}", session.connection.namespace)
-                };
-                write_stderr(&format!("no workloads found{scope}\n"));
-                text
-            }
-            None => text,
-        }
-    }
-
-    /// The worst trouble, or else a run that needs attention, or else the first row.
-    fn most_urgent<'a>(&self, overview: &'a Overview) -> Option<&'a WorkloadOverview> {
-        let first = overview.rows.first()?;
-        let run = self.runs.iter().find(|run| row_exit(run) != Exit::Done).filter(|_| !first.is_in_trouble());
-        let of_run = run.and_then(|run| {
-            overview.rows.iter().find(|row| row.workload == run.workload && row.context == run.context)
-        });
-        of_run.or(Some(first))
-    }
-}
-
-fn joined(first: String, second: &str) -> String {
-    if first.is_empty() { second.to_owned() } else { first + "\n" + second }
 }
 
 /// `None` if no workload can be listed. With `-l`, a failed list would hide runs, so it fails the command.
@@ -275,22 +226,44 @@ async fn read_inventory(
     Ok(None)
 }
 
-fn overview(inventory: &Inventory, runs: &[StatusRow], names: &[WorkloadRef], now: Timestamp) -> Overview {
+async fn overview(
+    args: &StatusArgs,
+    session: &Session,
+    inventory: &Inventory,
+    runs: &[StatusRow],
+    names: &[WorkloadRef],
+) -> CommandResult<Overview> {
+    let mut throttling = Throttling::default();
+    if args.verify {
+        let workloads = inventory.workloads.values().map(|one| (&one.view.reference, one.pods.iter().collect()));
+        throttling = Box::pin(read_throttling(args, session, &workloads.collect::<Vec<_>>())).await?;
+    }
+
+    let now = session.clock.now();
     let no_record = Record::default();
-    let records = runs.iter().filter_map(|row| Some((&row.uid, row.record.as_ref().ok()?))).collect::<BTreeMap<_, _>>();
-    let mut overview = Overview::default();
+    let runs = runs.iter().map(|row| (&row.uid, row)).collect::<BTreeMap<_, _>>();
+    let mut overview = Overview { lacks_throttling: !args.verify || throttling.gap.is_some(), ..Overview::default() };
     for ListedWorkload { view, pods } in inventory.workloads.values() {
-        let row = WorkloadOverview::of(view, pods, records.get(&view.uid).copied().unwrap_or(&no_record), now);
+        let run = runs.get(&view.uid);
+        let record = run.and_then(|run| run.record.as_ref().ok()).unwrap_or(&no_record);
+        let throttled = throttling.by_workload.remove(&view.reference).unwrap_or_default();
+        let reports = Reports { throttled, ..inventory.reports.of(&view.reference) };
+
+        let symptom = run.and_then(|run| symptom(run.follow_up.as_ref()?));
+        let row = WorkloadOverview { symptom, ..WorkloadOverview::of(view, pods, record, &reports, now) };
         overview.rows.extend(Some(row).filter(|row| !row.has_finished() || names.contains(&row.workload)));
     }
 
     for pod in &inventory.other_pods {
-        let is_in_trouble = !troubles(None, &[&pod.view], &no_record, &[], now).is_empty();
+        let subject = Subject { workload: None, pods: &[&pod.view], reports: &Reports::default(), now };
+        let is_in_trouble = !subject.troubles(&no_record, &[]).is_empty();
         overview.other_pods += usize::from(is_in_trouble || pod.view.is_live());
         overview.others_in_trouble.extend(is_in_trouble.then(|| format!("{}/{}", pod.namespace, pod.view.name)));
     }
 
     overview.notes.extend(inventory.gaps.iter().map(|error| format!("the list is incomplete: {error}")));
     overview.notes.extend(inventory.no_usage.as_ref().map(ToString::to_string));
-    overview
+    overview.notes.extend(inventory.reports.gap.iter().map(|error| format!("HPAs are not checked: {error}")));
+    overview.notes.extend(throttling.gap);
+    Ok(overview)
 }

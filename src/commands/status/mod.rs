@@ -2,12 +2,14 @@
 
 mod detached;
 mod evictions;
+mod findings;
 mod list;
+mod screen;
 pub(crate) mod watch;
 
 use std::collections::BTreeSet;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use futures::stream::{StreamExt as _, iter};
 use jiff::Timestamp;
 
@@ -16,7 +18,7 @@ use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::args::selection::SelectionArgs;
-use crate::cli::args::workload::{full_name, parse_all};
+use crate::cli::args::workload::{full_name, parse_in_file};
 use crate::cli::session::{CONCURRENT_READS, Session, show};
 use crate::cli::ui::streams::{stdout_columns, write_stderr};
 use crate::clock::Clock;
@@ -32,6 +34,7 @@ use crate::core::record::standing::{Standing, Todo};
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::undo::Undo;
 use crate::core::status::followup::{FollowUp, Purpose};
+use crate::core::status::overview::SortBy;
 use crate::core::status::{Status, next_subcommands, scheduled_check_exit};
 use crate::engine::StatusReader;
 use crate::engine::final_check::read_cached;
@@ -62,7 +65,10 @@ pub struct StatusArgs {
     /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
-    /// Check in Prometheus whether lowered values have been enough since their runs or releases
+    /// Sort the list by the usage of the busiest pod, instead of by trouble and unused requests
+    #[arg(long, value_name = "RESOURCE", conflicts_with = "watch")]
+    pub sort_by: Option<SortKey>,
+    /// Check in Prometheus for throttling, and whether lowered values have been enough since their runs or releases
     #[arg(long, conflicts_with = "watch")]
     pub verify: bool,
     /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run
@@ -72,6 +78,21 @@ pub struct StatusArgs {
     pub contexts_arg: ContextsArg,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug)]
+pub enum SortKey {
+    Cpu,
+    Memory,
+}
+
+impl From<SortKey> for SortBy {
+    fn from(key: SortKey) -> Self {
+        match key {
+            SortKey::Cpu => Self::Cpu,
+            SortKey::Memory => Self::Memory,
+        }
+    }
 }
 
 impl StatusArgs {
@@ -92,7 +113,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     if args.is_list()? {
         return list::list(args, std::slice::from_ref(session)).await;
     }
-    let Some(reference) = workload_to_show(&args.selection, session).await? else {
+    let Some(reference) = named_workload(args, session).await? else {
         return watch::watch_records(session, args.selection.all_namespaces).await;
     };
 
@@ -102,7 +123,8 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
         return print_status(args, session, &status, None, &[], &[]);
     };
-    let mut status = reader.get(&workload).await?;
+    let workload = session.cluster.with_jobs(workload).await?;
+    let mut status = Box::pin(reader.read(&workload)).await?;
     if args.watch && status.record.active().is_some() {
         return watch::watch_workload(session, workload).await;
     }
@@ -116,6 +138,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         let mut followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
         follow_up = followed.pop().and_then(|followed| followed.follow_up);
     }
+    Box::pin(diagnose(args, session, &mut status, &workload)).await?;
     let needs_attention = follow_up.as_ref().is_some_and(FollowUp::needs_attention);
     if needs_attention && status.record.active().is_none() {
         // The follow-up check has the undo, and the values must not be kept.
@@ -123,6 +146,30 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     }
     let exit = print_status(args, session, &status, follow_up.as_ref(), &pending, &detached)?;
     Ok(if args.exit_code && needs_attention { exit.max(Exit::ChangesPending) } else { exit })
+}
+
+/// Unlike other commands, it also shows a `CronJob`.
+async fn named_workload(args: &StatusArgs, session: &Session) -> CommandResult<Option<WorkloadRef>> {
+    match parse_in_file(&args.selection.workload, &session.connection.namespace).as_deref() {
+        Ok([only]) => Ok(Some(only.clone())),
+        _ => workload_to_show(&args.selection, session).await,
+    }
+}
+
+async fn diagnose(
+    args: &StatusArgs,
+    session: &Session,
+    status: &mut Status,
+    workload: &WorkloadView,
+) -> CommandResult<()> {
+    if args.verify {
+        let mut throttling =
+            findings::read_throttling(args, session, &[(&workload.reference, status.pod_views())]).await?;
+        session.warn(throttling.gap.as_slice());
+        status.reports.throttled = throttling.by_workload.remove(&workload.reference).unwrap_or_default();
+    }
+    Box::pin(reader(session).diagnose(status, workload)).await;
+    findings::check_raise(session, status).await
 }
 
 /// The read-only status client.
@@ -178,24 +225,7 @@ fn with_verdicts(text: String, args: &StatusArgs, session: &Session, rows: Vec<R
     if !args.verify || session.output.no_headers || text.is_empty() {
         return text;
     }
-    let other_check = if rows.is_empty() { recommend_hint(args, session) } else { String::new() };
-    format!(
-        "{text}\n{}{other_check}",
-        verdicts::section(rows, args.selection.all_namespaces, &session.connection_flags, columns)
-    )
-}
-
-fn recommend_hint(args: &StatusArgs, session: &Session) -> String {
-    let namespace = &session.connection.namespace;
-    let names = parse_all(&args.selection.workload, namespace).unwrap_or_default();
-    let recommend = names.iter().fold(Suggestion::kapr("recommend"), Suggestion::operand);
-    let recommend =
-        if args.selection.all_namespaces { recommend.with_flags(" -A") } else { recommend.in_namespace(namespace) };
-    let server = args.prometheus.source().and_then(|source| source.as_url_flag()).unwrap_or_default();
-    format!(
-        "To look for throttling and killed child processes in Prometheus:\n  {}\n",
-        session.connection_flags.show(recommend.with_flags(&server))
-    )
+    format!("{text}\n{}", verdicts::section(rows, args.selection.all_namespaces, &session.connection_flags, columns))
 }
 
 fn name_line(workload: &WorkloadRef) -> String {

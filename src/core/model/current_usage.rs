@@ -14,6 +14,7 @@ use crate::core::base::time::elapsed;
 /// An older sample says nothing about the present. Adapters for Prometheus average over up to five minutes.
 const MAX_AGE: Duration = Duration::from_mins(10);
 
+const NEAR_LIMIT_PERCENT: u64 = 90;
 const MIB: u64 = 1 << 20;
 
 /// One pod in the metrics API.
@@ -130,6 +131,11 @@ impl CurrentUsage {
             slot.container
         ))
     }
+}
+
+/// Whether `status` reports this usage as a finding. A throttled container rarely gets all of its quota.
+pub(crate) const fn is_near_limit(used: u64, limit: u64) -> bool {
+    used.saturating_mul(100) >= limit.saturating_mul(NEAR_LIMIT_PERCENT)
 }
 
 impl fmt::Display for NoUsage {

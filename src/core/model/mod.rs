@@ -20,6 +20,7 @@ pub(crate) mod operator_owner;
 pub mod pod;
 pub(crate) mod pod_health;
 pub(crate) mod pod_level;
+pub mod progress;
 pub(crate) mod qos;
 pub mod quantity;
 pub mod recommendation;

@@ -98,6 +98,7 @@ pub struct KubeletEviction {
     pub at: Option<Timestamp>,
     /// If the node was short of memory, the containers that used more than their requests.
     pub above_memory_request: Vec<Box<str>>,
+    pub message: Box<str>,
 }
 
 impl KubeletEviction {
@@ -105,7 +106,7 @@ impl KubeletEviction {
     pub(crate) fn new(at: Option<Timestamp>, message: &str) -> Self {
         let (_, details) = message.split_once("low on resource: memory").unwrap_or_default();
         let containers = details.split("Container ").filter_map(|rest| Some(rest.split_once(" was using ")?.0.into()));
-        Self { at, above_memory_request: containers.collect() }
+        Self { at, above_memory_request: containers.collect(), message: message.trim().into() }
     }
 
     pub(crate) fn was_above_memory_request(&self, container: &str) -> bool {

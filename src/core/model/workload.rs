@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::add_on::AddOn;
 use super::pod::PodView;
+use super::progress::Progress;
 use super::resources::{ContainerResources, Resources};
 use super::template_revision::TemplateRevision;
 pub(crate) use super::workload_kind::HoldMethod;
@@ -89,6 +90,7 @@ pub struct WorkloadView {
     pub add_on: Option<AddOn>,
     /// kapr's annotations of the workload and its pod template.
     pub annotations: TeamAnnotations,
+    pub progress: Box<Progress>,
 }
 
 impl WorkloadView {

@@ -15,6 +15,7 @@ pub(crate) mod in_place;
 pub(crate) mod limit_range;
 pub mod next_pod;
 pub(crate) mod oom_denials;
+pub(crate) mod oom_raise;
 pub(crate) mod operator;
 pub mod plan;
 pub(crate) mod recommender;
@@ -364,17 +365,23 @@ impl PreflightReport {
         unresolved_shortages(&self.plan.pod_resizes(), &self.nodes, self.can_preempt())
     }
 
-    /// All warnings for the confirmation prompt: suspicious steps, side effects and capacity.
+    /// All warnings for the confirmation prompt. The most serious come last, above the question: what was not checked,
+    /// then what happens to the pods, then a lack of capacity, and then values that are below the usage.
     pub(crate) fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
-        let steps = spec.policy.steps.warnings(self.plan.eligible().count());
-        let shortages = self.shortages().into_iter().map(|shortage| shortage.to_string());
-        let cluster_warnings =
-            self.too_large_warning(spec).into_iter().chain(shortages).chain(self.side_effect_warnings(spec));
+        let mut warnings = spec.policy.steps.warnings(self.plan.eligible().count());
+        let about_usage = self.usage_warnings(spec);
+        let (of_usage, others): (Vec<_>, Vec<_>) =
+            self.side_effect_warnings(spec).into_iter().partition(|warning| about_usage.contains(warning));
+        warnings.extend(others);
+        warnings.extend(self.pod_warnings());
+        warnings.extend(self.shortages().iter().map(ToString::to_string));
+        warnings.extend(self.too_large_warning(spec));
+
         let history_warnings = self.usage_history.iter().flat_map(|history| {
             let warnings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
             warnings.map(|(_, message)| format!("container {}: {message}", history.container))
         });
-        steps.into_iter().chain(self.pod_warnings()).chain(cluster_warnings).chain(history_warnings).collect()
+        warnings.into_iter().chain(history_warnings).chain(of_usage).collect()
     }
 
     /// The side effects on pods, grouped by message.

@@ -20,8 +20,11 @@ impl PreflightReport {
             .collect()
     }
 
+    /// The most serious last: a memory limit.
     pub(super) fn usage_warnings(&self, spec: &RunSpec) -> Vec<String> {
-        spec.recommendation.containers().settings().filter_map(|value| self.usage.excess(&value)).collect()
+        let mut values = spec.recommendation.containers().settings().collect::<Vec<_>>();
+        values.sort_by_key(|value| (value.slot.key.is_limit(), !value.slot.key.is_cpu()));
+        values.iter().filter_map(|value| self.usage.excess(value)).collect()
     }
 
     /// Whether a memory limit is cut, and no such limit is below a usage or lacks one.

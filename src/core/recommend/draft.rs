@@ -21,6 +21,7 @@ use crate::core::model::suggestion::command;
 use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
+use crate::core::preflight::oom_raise::limit_after_kill;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
 use crate::core::record::evidence::oom::LastKill;
 use crate::core::record::journal::{Record, RunSummary};
@@ -318,12 +319,12 @@ impl Candidate {
                 "container {name} was OOM-killed without a limit of its own: check the memory of its node, and raise requests.memory"
             ));
         };
-        let with_margin = Proposal::with_margin(key, "", limit, constraints.options.margins.limit).value;
         let mut cuts = constraints.regressed.iter().map(|value| &value.cut);
         let before_cut = cuts.find(|cut| cut.slot.container == name && cut.slot.key == key).and_then(|cut| cut.old);
 
         let mut raised = Resources::default();
-        raised.set(key, Some(with_margin).max(before_cut));
+        let heaps = constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap);
+        raised.set(key, Some(limit_after_kill(limit, before_cut, heaps)));
         if current.get(ResourceKey::RequestsMemory) == Some(limit) {
             raised.set(ResourceKey::RequestsMemory, raised.get(key));
         }

@@ -18,6 +18,7 @@ use crate::core::analysis::auto::THROTTLING_THRESHOLD_PERCENT;
 use crate::core::analysis::usage::{is_fully_covered, short_duration};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::Maximums;
+use crate::core::preflight::oom_raise::limit_after_kill;
 use crate::core::preflight::runtime::{Heap, safe_limit};
 
 /// The value below which nothing is lowered. Idle usage says little about what a process needs to start or to serve a
@@ -70,9 +71,17 @@ impl Sizing<'_> {
             && let Some(limit) = starvation.limit
         {
             let label = format!("{} at", starvation.label);
-            bounds.push(Bound::minimum(
-                Proposal::with_margin(key, &label, limit, self.options.margins.limit).by(Rule::Starved),
-            ));
+            let raise = if key.is_cpu() {
+                Proposal::with_margin(key, &label, limit, self.options.margins.limit)
+            } else {
+                let mut cuts = self.regressed.iter().map(|value| &value.cut);
+                let before_cut = cuts.find(|cut| cut.slot.key == key).and_then(|cut| cut.old);
+                let amount = limit_after_kill(limit, before_cut, self.heaps.iter().copied());
+                let raise = Proposal::new(amount, format!("{label} {}", key.display(limit)));
+                // A limit that was raised since has not been killed.
+                if current > limit { raise.capped(current) } else { raise }
+            };
+            bounds.push(Bound::minimum(raise.by(Rule::Starved)));
         }
         bounds.extend(demand.starvation_floor(current).map(Bound::minimum));
         let stops = self.limit_floors(demand, current).into_iter().flatten().chain([floor(key)]);

@@ -10,7 +10,9 @@ pub mod history;
 pub(crate) mod overview;
 pub(crate) mod remedy;
 pub(crate) mod report;
+pub mod reports;
 mod suggestions;
+pub(crate) mod throttling;
 pub mod trouble;
 pub(crate) mod watch;
 
@@ -29,7 +31,7 @@ pub(crate) use self::suggestions::{admission_objection, next_subcommands, record
 use super::model::managed_by::Deployer;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
-use super::model::workload::WorkloadRef;
+use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::argo;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::Suggestion;
@@ -52,7 +54,7 @@ pub struct Status {
     pub workload: WorkloadRef,
     /// Why the workload is gone, if it is.
     pub gone: Option<String>,
-    /// The owner of a ReplicaSet.
+    /// The owner of a ReplicaSet or a Job.
     pub parent: Option<WorkloadRef>,
     /// The tool that manages its manifest, and that tool's object for it.
     pub deployer: Option<Deployer>,
@@ -80,6 +82,7 @@ pub struct Status {
     pub final_check: FinalCheck,
     /// The worst first.
     pub troubles: Vec<trouble::Trouble>,
+    pub reports: reports::Reports,
     pub(crate) remedy: Option<remedy::Remedy>,
     /// For the suggested commands of a plain Helm release.
     pub helm_upgrade: Option<Suggestion>,
@@ -152,6 +155,16 @@ impl Status {
         if is_unready { Checks { readiness: CheckResult::Failed, ..checks } } else { checks }
     }
 
+    pub(crate) fn pod_views(&self) -> Vec<&PodView> {
+        self.pods.iter().filter_map(|pod| pod.view.as_ref()).collect()
+    }
+
+    /// Finds them again once `reports` has more.
+    pub(crate) fn find_troubles(&mut self, workload: Option<&WorkloadView>, now: Timestamp) {
+        let subject = trouble::Subject { workload, pods: &self.pod_views(), reports: &self.reports, now };
+        self.troubles = subject.troubles(&self.record, &self.standing.cuts(now));
+    }
+
     /// `OOMKilled` or `CrashLoopBackOff`, if the pod is listed in `unhealthy`.
     pub(crate) fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
         let index = self.unhealthy.binary_search_by(|unhealthy| unhealthy.pod.cmp(&pod.name)).ok()?;
@@ -217,6 +230,7 @@ pub fn status(
     let pods = pod_statuses(observation, inspection.as_ref(), &keys, sources);
     let new_pod_values = sources.differences_from(run);
     let parent = view.and_then(|view| view.related.first()).filter(|_| workload.kind.may_have_parent());
+    let parent = parent.or(view.and_then(|view| view.progress.cron_job.as_ref()));
     let standing = Standing::of(&record, view, observation.pods.values());
     let undo = view.map(|view| Undo::of(run, &standing, view, observation.pods.values(), observation.now));
     let suggested = view.zip(undo.as_ref());
@@ -224,11 +238,11 @@ pub fn status(
         suggested.map(|(view, undo)| next_subcommands(view, &record, &holder, &standing, &final_check, undo));
     let mut subcommands = suggested.unwrap_or_else(|| vec!["history"]);
     subcommands.retain(|name| *name != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
-    let views = observation.pods.values().collect::<Vec<_>>();
     let mut status = Status {
         remedy: None,
         helm_upgrade: None,
-        troubles: trouble::troubles(view, &views, &record, &standing.cuts(now), now),
+        troubles: Vec::new(),
+        reports: reports::Reports::default(),
         adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
         standing,
         subcommands,
@@ -251,6 +265,7 @@ pub fn status(
         pods,
         new_pod_values,
     };
+    status.find_troubles(view, now);
     if let Some(view) = view {
         status.choose_remedy(view, &remedy::RemedyFacts::default(), server_minor);
     }

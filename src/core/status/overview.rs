@@ -4,7 +4,8 @@ use std::cmp::{Ordering, Reverse};
 
 use jiff::Timestamp;
 
-use super::trouble::{Trouble, TroubleKind, troubles};
+use super::reports::Reports;
+use super::trouble::{Subject, Trouble, TroubleKind};
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::{ResourceKey, Resources};
@@ -24,6 +25,15 @@ pub(crate) struct WorkloadOverview {
     pub memory: ResourceOverview,
     /// The worst first.
     pub troubles: Vec<Trouble>,
+    /// `Regressed` or `Suspect`, from the follow-up check.
+    pub symptom: Option<&'static str>,
+}
+
+/// The order of the list, as in `kubectl top`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SortBy {
+    Cpu,
+    Memory,
 }
 
 /// CPU in millicores, or memory in bytes.
@@ -122,7 +132,14 @@ impl ResourceOverview {
 
 impl WorkloadOverview {
     /// `pods` are the workload's own.
-    pub(crate) fn of(workload: &WorkloadView, pods: &[PodView], record: &Record, now: Timestamp) -> Self {
+    pub(crate) fn of(
+        workload: &WorkloadView,
+        pods: &[PodView],
+        record: &Record,
+        reports: &Reports,
+        now: Timestamp,
+    ) -> Self {
+        let subject = Subject { workload: Some(workload), pods: &pods.iter().collect::<Vec<_>>(), reports, now };
         Self {
             context: None,
             workload: workload.reference.clone(),
@@ -130,7 +147,8 @@ impl WorkloadOverview {
             replicas: workload.replicas,
             cpu: ResourceOverview::of(workload, pods, ResourceKey::RequestsCpu, ResourceKey::LimitsCpu),
             memory: ResourceOverview::of(workload, pods, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory),
-            troubles: troubles(Some(workload), &pods.iter().collect::<Vec<_>>(), record, &[], now),
+            troubles: subject.troubles(record, &[]),
+            symptom: None,
         }
     }
 
@@ -140,7 +158,8 @@ impl WorkloadOverview {
     }
 
     pub(crate) fn is_in_trouble(&self) -> bool {
-        self.troubles.iter().any(|trouble| !matches!(trouble.kind, TroubleKind::NoRequests { .. }))
+        self.symptom.is_some()
+            || self.troubles.iter().any(|trouble| !matches!(trouble.kind, TroubleKind::NoRequests { .. }))
     }
 
     /// Trouble first, then the largest unused requests, and without usage the largest requests.
@@ -148,10 +167,19 @@ impl WorkloadOverview {
         self.rank().cmp(&other.rank())
     }
 
+    /// The highest usage first, and without usage the largest request.
+    pub(crate) fn compare_by(&self, other: &Self, order: SortBy) -> Ordering {
+        match order {
+            SortBy::Cpu => other.cpu.busiest.cmp(&self.cpu.busiest),
+            SortBy::Memory => other.memory.busiest.cmp(&self.memory.busiest),
+        }
+    }
+
     fn rank(&self) -> impl Ord + '_ {
         let unused = weight(self.cpu.total.unused, self.memory.total.unused);
         let requested = weight(self.cpu.total.requested, self.memory.total.requested);
         (
+            !self.is_in_trouble(),
             self.troubles.is_empty(),
             self.troubles.first().map(Trouble::rank),
             Reverse((unused, requested)),

@@ -48,7 +48,10 @@ pub(crate) fn next_subcommands(
         _ if check.has_unhealthy_pods() => undo.into_iter().chain(["history"]).collect(),
         _ if check.evicting_run() == Some(run.started.run) => undo.into_iter().chain(["history"]).collect(),
         // It names the old value.
-        _ if check.evicting_run().is_some() => vec!["status --verify", "history"],
+        _ if check.evicting_run().is_some() && run.started.policy.analysis.prometheus.is_configured() => {
+            vec!["status --verify", "history"]
+        }
+        _ if check.evicting_run().is_some() => vec!["history"],
         (Some(RunOutcome::RollbackIncomplete { .. }), Todo::Nothing) if check.problems().is_empty() => vec!["history"],
         _ if !run.is_validated() && !is_rolled_back => recorded_subcommands(reference, managed_by, run, holder),
         _ if admission_objection(record, standing).is_some() => undo.into_iter().chain(["history"]).collect(),

@@ -14,7 +14,7 @@ use crate::core::status::history::HistoryEntry;
 use crate::render::analysis::timeline;
 use crate::render::rollout::{change, wording};
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use crate::render::term::text;
 
 const COLUMNS: &[Column] = &history_columns(Column::non_empty("WORKLOAD"), Column::new("REASON"));
@@ -29,7 +29,7 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 13] {
         Column::new("RUN"),
         Column::wide("REVISION"),
         Column::new("OUTCOME"),
-        Column::new("CHANGE"),
+        Column::non_empty("CHANGE"),
         Column::new("PODS"),
         Column::new("STARTED"),
         Column::wide("DURATION"),
@@ -40,9 +40,10 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 13] {
     ]
 }
 
-/// The columns to truncate on a narrow terminal, in order: REASON, BY, CHANGE, WORKLOAD.
-const TRUNCATION_ORDER: [(usize, TruncateAt); 4] =
-    [(10, TruncateAt::End), (9, TruncateAt::End), (5, TruncateAt::End), (1, TruncateAt::Middle)];
+/// The columns to truncate on a narrow terminal, in order: REASON, BY, WORKLOAD.
+const TRUNCATION_ORDER: [(usize, TruncateAt); 3] =
+    [(10, TruncateAt::End), (9, TruncateAt::End), (1, TruncateAt::Middle)];
+const CHANGE: usize = 5;
 
 /// Maximum pods listed as not restored.
 const MAX_NAMES: usize = 20;
@@ -98,10 +99,22 @@ fn render_rows<'a>(
             entry.cause().map(ToString::to_string).unwrap_or_default(),
         ]);
     }
-    if !wide {
-        table.fit(line_width, &TRUNCATION_ORDER);
+    if wide {
+        return table.to_string();
     }
-    table.to_string()
+
+    // A change is never cut off. If it does not fit beside the whole name of its workload, it goes below its row.
+    let mut beside = table.clone();
+    beside.fit(line_width, &TRUNCATION_ORDER[..2]);
+    if beside.width() <= line_width {
+        return beside.to_string();
+    }
+    let room = line_width.saturating_sub(DETAIL_INDENT.len());
+    let changes = table.take_column(CHANGE);
+    table.fit(line_width, &TRUNCATION_ORDER);
+    table.with_details(
+        changes.iter().map(|change| text::wrap(change, room, usize::MAX).into_iter().map(String::from).collect()),
+    )
 }
 
 fn reason(entry: &HistoryEntry) -> Option<String> {
@@ -257,7 +270,7 @@ const DENIED_CHANGE_WIDTH: usize = 20;
 
 const DENIED_COLUMNS: &[Column] = &[
     Column::new("REVISION"),
-    Column::new("CHANGE"),
+    Column::non_empty("CHANGE"),
     Column::new("DENIED"),
     Column::new("BY"),
     Column::new("RUN"),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::resume_all;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::spans_namespaces;
@@ -14,7 +15,7 @@ use crate::core::record::lease::{LeaseHolder, format_holder};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::status::followup::FollowUp;
-use crate::core::status::{recorded_subcommands, state_name, state_since, step_of};
+use crate::core::status::{recorded_subcommands, scheduled_check_exit, state_name, state_since, step_of};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
 use crate::render::rollout::wording;
@@ -42,6 +43,27 @@ pub(crate) struct StatusRow {
 impl StatusRow {
     pub(crate) fn needs_attention(&self) -> bool {
         self.follow_up.as_ref().is_some_and(FollowUp::needs_attention)
+    }
+
+    pub(crate) fn has_run(&self) -> bool {
+        self.record.as_ref().is_ok_and(|record| record.run.is_some())
+    }
+
+    /// Whether a person has something to do about its run or its cut.
+    pub(crate) fn needs_action(&self) -> bool {
+        let Ok(record) = &self.record else { return true };
+        let is_unsettled =
+            self.final_check.as_ref().is_some_and(|check| scheduled_check_exit(record, check) != Exit::Done);
+        let has_next_step = record.run.as_ref().and_then(|run| self.action(run)).is_some_and(|next| next != "history");
+        is_unsettled || has_next_step || self.needs_attention()
+    }
+
+    /// The most likely subcommand. A persisted run has none, because `status` cannot see whether git has its values.
+    fn action(&self, run: &Run) -> Option<&'static str> {
+        let next = self.next(run).first().copied()?;
+        let has_alarm = self.final_check.as_ref().is_some_and(|check| check.alarm().is_some());
+        let is_done = run.outcome() == Some(&RunOutcome::Persisted) && !has_alarm;
+        (!is_done || !matches!(next, "commit" | "persist status")).then_some(next)
     }
 
     /// The subcommands to suggest, most likely first.
@@ -87,13 +109,19 @@ const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
 ];
 
 /// Renders the table. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
-pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, line_width: usize, now: Timestamp) -> String {
+pub(crate) fn table<'a>(
+    rows: impl IntoIterator<Item = &'a StatusRow> + Clone,
+    all_namespaces: bool,
+    wide: bool,
+    line_width: usize,
+    now: Timestamp,
+) -> String {
     let line_width = if wide { usize::MAX } else { line_width };
     let mut page = Page::new(line_width);
     // An error does not fit in a column, so it goes below the table when the width is limited.
     let errors_below = line_width != usize::MAX;
     let mut table = Table::new(COLUMNS, wide);
-    for status in rows {
+    for status in rows.clone() {
         let [workload, run, revision, state, step, pods, holder, age, next] = row(status, wide, errors_below, now);
         let dash = || "-".to_owned();
         let context = status.context.clone().unwrap_or_else(dash);
@@ -104,7 +132,7 @@ pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, line_w
     }
     table.fit(line_width, &TRUNCATION_ORDER);
     page.table(&table);
-    for status in rows.iter().filter(|_| errors_below) {
+    for status in rows.into_iter().filter(|_| errors_below) {
         if let Err(reason) = &status.record {
             let (namespace, workload) = (&status.workload.namespace, status.workload.to_string());
             page.line(&text::sanitize(&format!("{namespace}/{workload}: {}", unreadable(reason))));
@@ -187,7 +215,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         pods_cell(status.final_check.as_ref(), run),
         holder,
         text::age_at(state_since(run, &status.holder), now),
-        status.next(run).first().copied().unwrap_or("-").to_owned(),
+        status.action(run).unwrap_or("-").to_owned(),
     ]
 }
 

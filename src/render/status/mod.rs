@@ -1,6 +1,7 @@
 //! Output of `status`, `history` and `denied`.
 
 mod drift;
+mod findings;
 pub(crate) mod history;
 pub(crate) mod json;
 pub(crate) mod list;

@@ -6,7 +6,7 @@ use crate::core::model::current_usage::display_used;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadKind;
-use crate::core::status::overview::{PodAmounts, ResourceOverview, UsageTotal, WorkloadOverview};
+use crate::core::status::overview::{PodAmounts, ResourceOverview, SortBy, UsageTotal, WorkloadOverview};
 use crate::core::status::trouble::TroubleKind;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::page::Page;
@@ -23,6 +23,22 @@ pub(crate) struct Overview {
     pub other_pods: usize,
     /// Those of them with a finding, as `namespace/name`.
     pub others_in_trouble: Vec<String>,
+    /// Throttling was not checked for every workload.
+    pub lacks_throttling: bool,
+    /// `None` for trouble first, and then the largest unused requests.
+    pub order: Option<SortBy>,
+}
+
+/// What the summary needs to know about the text above it.
+pub(crate) struct Ending<'a> {
+    /// Of what only `-o wide` lists.
+    pub counts: Vec<String>,
+    /// The rows in trouble may have left the screen.
+    pub repeats_trouble: bool,
+    pub all_namespaces: bool,
+    /// The workload to look at first.
+    pub next: Option<&'a WorkloadOverview>,
+    pub next_flags: String,
 }
 
 const fn columns(cpu: &'static str, memory: &'static str) -> [Column; 7] {
@@ -46,6 +62,7 @@ const TRUNCATION_ORDER: [(usize, TruncateAt); 4] =
     [(0, TruncateAt::Middle), (1, TruncateAt::Middle), (2, TruncateAt::Middle), (6, TruncateAt::End)];
 
 const MAX_NAMES: usize = 2;
+const MAX_REPEATED: usize = 8;
 
 fn label(kind: &TroubleKind) -> &str {
     match kind {
@@ -53,12 +70,26 @@ fn label(kind: &TroubleKind) -> &str {
         TroubleKind::Unschedulable { .. } => "Unschedulable",
         TroubleKind::CpuAtLimit { .. } => "CPU limit",
         TroubleKind::NotRunning { reason, .. } => reason,
+        TroubleKind::Restarting { .. } => "restarting",
+        TroubleKind::JobFailed { .. } => "Job failed",
+        TroubleKind::MissingPods { .. } => "missing pods",
+        TroubleKind::Throttled { .. } => "throttled",
+        TroubleKind::HpaAtMaximum { .. } => "HPA at maximum",
         TroubleKind::Evicted => "Evicted",
         TroubleKind::NotReady => "not ready",
         TroubleKind::NoPods => "no pods",
         TroubleKind::MemoryNearLimit { .. } => "memory high",
         TroubleKind::NoRequests { .. } => "no requests",
     }
+}
+
+/// The worst first. A symptom of a lowered value comes before what is no failure.
+fn labels(row: &WorkloadOverview) -> Vec<&str> {
+    let mut labels = row.troubles.iter().map(|trouble| label(&trouble.kind)).collect::<Vec<_>>();
+    let position = row.troubles.iter().take_while(|trouble| trouble.kind.is_failure()).count();
+    labels.splice(position..position, row.symptom);
+    labels.dedup();
+    labels
 }
 
 fn amounts_cell(key: ResourceKey, PodAmounts { used, request, limit }: PodAmounts, has_usage: bool) -> String {
@@ -76,6 +107,12 @@ impl Overview {
         self.notes.extend(other.notes);
         self.other_pods += other.other_pods;
         self.others_in_trouble.extend(other.others_in_trouble);
+        self.lacks_throttling |= other.lacks_throttling;
+    }
+
+    pub(crate) fn sort_by(&mut self, order: SortBy) {
+        self.rows.sort_by(|one, other| one.compare_by(other, order));
+        self.order = Some(order);
     }
 
     fn has_usage(&self) -> bool {
@@ -117,8 +154,7 @@ impl Overview {
         let has_usage = self.has_usage();
         let mut table = Table::new(headers, wide);
         for row in &self.rows {
-            let mut labels = row.troubles.iter().map(|trouble| label(&trouble.kind)).collect::<Vec<_>>();
-            labels.dedup();
+            let mut labels = labels(row);
             labels.truncate(if wide { usize::MAX } else { 1 });
             table.row([
                 row.context.as_deref().unwrap_or("-").to_owned(),
@@ -134,20 +170,23 @@ impl Overview {
         table
     }
 
-    /// `next` is the workload to look at first.
-    pub(crate) fn summary(
-        &self,
-        next: Option<&WorkloadOverview>,
-        flags: &ConnectionFlags,
-        line_width: usize,
-    ) -> String {
-        let mut page = Page::new(line_width).with_flags(&flags.for_member(next.and_then(|row| row.context.as_deref())));
+    pub(crate) fn summary(&self, ending: &Ending<'_>, flags: &ConnectionFlags, line_width: usize) -> String {
+        let context = ending.next.and_then(|row| row.context.as_deref());
+        let mut page = Page::new(line_width).with_flags(&flags.for_member(context));
         for note in &self.notes {
             page.line(&text::sanitize(note));
         }
+        if self.order.is_none() && self.rows.len() > 1 {
+            let second = if self.has_usage() { "unused requests" } else { "requests" };
+            page.field("order", &format!("trouble first, then the largest {second}; see --sort-by"));
+        }
+        let counts = ending.counts.iter().map(|count| format!("{count}; -o wide lists all"));
+        page.messages("not shown", counts);
 
-        let in_trouble = self.rows.iter().filter(|row| row.is_in_trouble()).count();
-        let mut lines = vec![format!("{}, {in_trouble} in trouble", text::plural(self.rows.len(), "workload"))];
+        let in_trouble = self.rows.iter().filter(|row| row.is_in_trouble()).collect::<Vec<_>>();
+        let unchecked = if self.lacks_throttling { "; throttling was not checked" } else { "" };
+        let workloads = text::plural(self.rows.len(), "workload");
+        let mut lines = vec![format!("{workloads}, {} in trouble{unchecked}", in_trouble.len())];
         let cpu = self.rows.iter().map(|row| row.cpu.total).fold(UsageTotal::default(), UsageTotal::plus);
         let memory = self.rows.iter().map(|row| row.memory.total).fold(UsageTotal::default(), UsageTotal::plus);
         if !self.rows.is_empty() {
@@ -160,7 +199,10 @@ impl Overview {
         let names = text::list(self.others_in_trouble.iter().map(String::as_str), MAX_NAMES);
         let others = if self.others_in_trouble.is_empty() { others } else { format!("{others}; in trouble: {names}") };
         page.messages("others", (self.other_pods > 0).then_some(others));
-        page.hints("next", next.map(|row| command("status", &row.workload)));
+        if ending.repeats_trouble || self.order.is_some() {
+            page.messages("trouble", trouble_lines(in_trouble, ending.all_namespaces));
+        }
+        page.hints("next", ending.next.map(|row| command("status", &row.workload).with_flags(&ending.next_flags)));
         page.into_text()
     }
 
@@ -168,8 +210,20 @@ impl Overview {
     pub(crate) fn add_to_json(&self, list: &mut Value) {
         list["workloads"] = self.rows.iter().map(row_json).collect();
         list["otherPods"] = json!({"count": self.other_pods, "inTrouble": self.others_in_trouble});
+        list["throttlingChecked"] = json!(!self.lacks_throttling);
         list["notes"] = json!(self.notes);
     }
+}
+
+/// The worst first.
+fn trouble_lines(mut rows: Vec<&WorkloadOverview>, all_namespaces: bool) -> Vec<String> {
+    rows.sort_by(|one, other| one.compare(other));
+    let shown = rows.iter().take(MAX_REPEATED).map(|row| {
+        let context = row.context.as_ref().map_or_else(String::new, |context| format!(" ({context})"));
+        format!("{}{context}: {}", row.workload.label(all_namespaces), labels(row).join(", "))
+    });
+    let more = (rows.len() > MAX_REPEATED).then(|| format!("and {} more", rows.len() - MAX_REPEATED));
+    shown.chain(more).collect()
 }
 
 fn total_text(key: ResourceKey, total: UsageTotal) -> String {
@@ -192,6 +246,7 @@ fn row_json(row: &WorkloadOverview) -> Value {
         "cpu": amounts_json(ResourceKey::RequestsCpu, &row.cpu),
         "memory": amounts_json(ResourceKey::RequestsMemory, &row.memory),
         "findings": row.troubles,
+        "inTrouble": row.is_in_trouble(),
     })
 }
 

@@ -1,4 +1,4 @@
-//! The pods of a workload as they are now, with or without a run: what is wrong with them, and their table.
+//! The table of a workload's pods as they are now, with or without a run.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,6 @@ use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodP
 use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::ResourceKey;
 use crate::core::status::Status;
-use crate::core::status::trouble::{Trouble, TroubleKind};
-use crate::render::rollout::state_style::{BAD, WARNING};
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
 use crate::render::term::text;
@@ -28,61 +26,6 @@ const COLUMNS: &[Column] = &[
 /// Beyond this many containers in all, alike pods share a row.
 const MAX_UNGROUPED: usize = 5;
 const MAX_GROUPS: usize = 10;
-const MAX_FINDINGS: usize = 3;
-const MAX_NAMES: usize = 2;
-
-/// The worst first.
-pub(super) fn findings(status: &Status, page: &mut Page) {
-    let mut lines = status
-        .troubles
-        .iter()
-        .take(MAX_FINDINGS)
-        .map(|trouble| format!("{} {}", if trouble.kind.is_failure() { BAD } else { WARNING }, describe(trouble)))
-        .collect::<Vec<_>>();
-    if !status.troubles.iter().any(|trouble| trouble.kind.is_failure()) {
-        lines.extend(status.final_check.alarm().map(|alarm| format!("{WARNING} {alarm}")));
-    }
-    for line in lines {
-        page.line(&text::sanitize(&line));
-    }
-}
-
-fn describe(Trouble { kind, pods, cut, .. }: &Trouble) -> String {
-    let memory = |bytes: u64| ResourceKey::LimitsMemory.display(bytes);
-    let count = text::plural(pods.len(), "pod");
-    let finding = match kind {
-        TroubleKind::OomKilled { container, limit: Some(limit) } => {
-            format!("container {container} was OOM-killed at its limit of {} in {count}", memory(*limit))
-        }
-        TroubleKind::OomKilled { container, limit: None } => {
-            format!("container {container} was OOM-killed without a limit of its own in {count}")
-        }
-        TroubleKind::NotRunning { container, reason } => {
-            format!("container {container} is not running ({reason}) in {count}")
-        }
-        TroubleKind::Evicted => format!("the kubelet has evicted {count}"),
-        TroubleKind::NotReady => format!("{count} not ready"),
-        TroubleKind::Unschedulable { reason } => format!("{count} cannot be scheduled ({reason})"),
-        TroubleKind::CpuAtLimit { container, limit } => format!(
-            "container {container} is at its CPU limit of {} in {count}",
-            ResourceKey::LimitsCpu.display(*limit)
-        ),
-        TroubleKind::MemoryNearLimit { container, limit } => {
-            let limit = memory(*limit);
-            format!("container {container} is near its memory limit of {limit}, counting page cache, in {count}")
-        }
-        TroubleKind::NoRequests { container } => return format!("container {container} has no requests"),
-        TroubleKind::NoPods => return "the controller has created no pod".to_owned(),
-    };
-    let finding = format!("{finding}: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES));
-
-    let Some(cut) = cut else { return finding };
-    let author = cut.by.run().map_or_else(|| "a release".to_owned(), |run| format!("run {run}"));
-    match cut.old {
-        Some(old) => format!("{finding}; {author} lowered the limit from {}", memory(old)),
-        None => format!("{finding}; {author} added the limit"),
-    }
-}
 
 /// What pods must have in common to share a row. The order puts those in trouble first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::drift::{LOST_MARKER, drift_tables};
 use super::list::present_state;
-use super::pods;
+use super::{findings, pods};
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::model::suggestion::{Suggestion, Verb, command, hint};
@@ -21,12 +21,10 @@ use crate::core::record::standing::Todo;
 use crate::core::rollout::undo::Undo;
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::followup::FollowUp;
-use crate::core::status::remedy::Remedy;
 use crate::core::status::{PodStatus, Status, admission_objection, state_name, state_since, step_of};
 use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::followup;
-use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::state_style::{BAD, StateCounts, WARNING};
 use crate::render::rollout::{checks, wording};
 use crate::render::term::page::Page;
@@ -46,49 +44,30 @@ const MAX_DENIED_REVISIONS: usize = 5;
 /// The human-readable status, at most `line_width` wide.
 pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { line_width }).with_flags(view.flags);
-    pods::findings(view.status, &mut page);
-    if let Some(remedy) = &view.status.remedy {
-        page.line(&text::sanitize(&remedy_heading(remedy)));
-        for command in remedy.commands() {
-            page.line(&format!("  {}", text::sanitize(&view.flags.show(command.clone()))));
-        }
-    }
+    let status = view.status;
+    findings::add(status, view.flags, &mut page);
     page.gap();
+
     // The findings must stay on the screen.
-    let is_brief = !wide
-        && view.status.troubles.iter().any(|trouble| trouble.kind.is_failure())
-        && view.status.record.active().is_none();
+    let is_brief = !wide && status.record.run.as_ref().is_some_and(Run::is_ended);
     header(view, &mut page);
-    match &view.status.record.run {
-        Some(run) => run_fields(view, run, is_brief, &mut page),
+    match &status.record.run {
+        Some(run) if is_brief => page.field("run", &format!("{}: {}", run.started.run, state(view, run))),
+        Some(run) => run_fields(view, run, &mut page),
         None => page.field("run", "none"),
     }
+    result_fields(status, &mut page);
     next_step_fields(view, &mut page);
     page.gap();
-    pods::table(view.status, wide, view.now, &mut page);
-    page.gap();
-    let is_terse = is_brief && view.status.fix().is_some();
-    if !is_terse {
-        drift_tables(view, wide, &mut page);
-        lost_values(view.status, &mut page);
-    }
-    footer(view, &mut page);
-    page.into_text()
-}
 
-fn remedy_heading(remedy: &Remedy) -> String {
-    let heading = match remedy {
-        Remedy::UndoCut(_) => "To undo the cut".to_owned(),
-        Remedy::RaiseLimit(_) => "To raise the limit".to_owned(),
-        Remedy::RaisePodLimit(_) => "To raise the limit of the whole pod, until it is replaced".to_owned(),
-        Remedy::RaiseInTemplate(change) => format!("To raise the limit, {change}"),
-        Remedy::MovePods(change) => format!("The raise does not fit its node. If another has room, {change}"),
-        Remedy::LowerRequest(change) => format!("Add a node. Or, if less is enough, {change}"),
-        Remedy::DeletePods(_) => "The template has changed since. To replace the pod".to_owned(),
-        Remedy::AddHeadroom(_) => "Unless that is page cache, raise the limit".to_owned(),
-        Remedy::Inspect(_) => "To find the cause".to_owned(),
-    };
-    heading + if remedy.commands().is_empty() { "." } else { ":" }
+    pods::table(status, wide, view.now, &mut page);
+    page.gap();
+    if !is_brief {
+        drift_tables(view, wide, &mut page);
+        lost_values(status, &mut page);
+    }
+    footer(view, is_brief, &mut page);
+    page.into_text()
 }
 
 fn header(view: &StatusView<'_>, page: &mut Page) {
@@ -136,7 +115,7 @@ fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
     }
 }
 
-fn run_fields(view: &StatusView<'_>, run: &Run, is_brief: bool, page: &mut Page) {
+fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     let status = view.status;
     let started = &run.started;
     let (by, age) = (text::sanitize(&run.by), text::age_at(run.at, view.now));
@@ -152,11 +131,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, is_brief: bool, page: &mut Page)
     page.fields(label, &wording::changes(&started.target, &run.distinct_baselines(), "→"));
     page.field("state", &state(view, run));
     let (results, scope) = (status.checks(run), CheckScope::of_run(run));
-    if is_brief && run.is_validated() {
-        page.field("checks", &checks::of_run(results, &scope, false, Detail::Brief(page.line_width())).join("; "));
-    } else {
-        page.fields("checks", &checks::lines(results, &scope));
-    }
+    page.fields("checks", &checks::lines(results, &scope));
     if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
         if status.holder.may_be_alive()
             && let Some(countdown) = wording::countdown(waiting, view.now)
@@ -178,6 +153,10 @@ fn run_fields(view: &StatusView<'_>, run: &Run, is_brief: bool, page: &mut Page)
     if let Stage::RollingBack { cause, .. } = &run.stage {
         page.messages("cause", [cause]);
     }
+}
+
+/// Why the last run has ended, and what the final check has found.
+fn result_fields(status: &Status, page: &mut Page) {
     if let Some(result) = status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref()) {
         page.messages("cause", wording::cause(result));
         // The state line has the crashes.
@@ -303,7 +282,7 @@ fn lost_values(status: &Status, page: &mut Page) {
     }
 }
 
-fn footer(view: &StatusView<'_>, page: &mut Page) {
+fn footer(view: &StatusView<'_>, is_brief: bool, page: &mut Page) {
     let status = view.status;
     if !status.new_pod_values.is_empty() {
         let new_pod_values = wording::values(&status.new_pod_values);
@@ -315,7 +294,7 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
         };
         page.line(&format!("{prefix} get {new_pod_values}"));
     }
-    if let Some(last) = last_finished(status) {
+    if let Some(last) = last_finished(status).filter(|_| !is_brief) {
         let is_outgrown = last.is_validated() && last.started.is_outgrown();
         let label = if is_outgrown { wording::OUTGROWN } else { wording::short_state(outcome_name(&last.outcome)) };
         let run = last.started.run;

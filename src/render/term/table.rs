@@ -8,6 +8,7 @@ use comfy_table::{ColumnConstraint, Width, presets};
 use super::text;
 
 /// A table whose columns are shown according to their `ColumnVisibility`.
+#[derive(Clone)]
 pub(crate) struct Table {
     columns: &'static [Column],
     wide: bool,
@@ -123,6 +124,11 @@ impl Table {
             text.extend(details.iter().map(|line| format!("{DETAIL_INDENT}{}\n", text::sanitize(line))));
         }
         text
+    }
+
+    /// Leaves placeholders, so that a column which is shown only with values goes away.
+    pub(crate) fn take_column(&mut self, index: usize) -> Vec<String> {
+        self.rows.iter_mut().map(|row| std::mem::replace(&mut row[index], "-".to_owned())).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -111,6 +111,6 @@ async fn a_command_in_a_reason_is_shown_as_it_was_typed() {
     let workdir = TestDir::new();
     let _cluster = staging_cluster(&workdir).await;
     run(&workdir, ROLLOUT, "--reason=after kubectl rollout undo");
-    let status = run(&workdir, "status deploy/web", CONTEXT_FLAG).stdout;
+    let status = run(&workdir, "status deploy/web -o wide", CONTEXT_FLAG).stdout;
     assert!(status.contains("after kubectl rollout undo\n"), "{status}");
 }

@@ -34,7 +34,7 @@ async fn defaulted_pod_level_requests_follow_a_resize_and_its_rollback() {
         let output = run(&[&["rollout", &format!("--set=app=requests.cpu={cpu}")], &fast[..]].concat());
         assert_eq!(output.code, Some(0), "{}", output.stderr);
         assert_cpu(cpu);
-        let status = run(&["status"]);
+        let status = run(&["status", "-o=wide"]);
         let reported = format!("3 pods: requests.cpu {cpu}, requests.memory 64Mi, limits.memory 256Mi\n");
         assert!(status.stdout.contains(&reported), "{}", status.stdout);
         let undone = run(&["rollback", "--yes"]);

@@ -49,7 +49,7 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
         assert_contains(&kapr(&workdir, &line).stdout, &["startup was not tested", "--verify-startup"]);
     }
     let checks = ["resize applied: passed", "readiness: passed", "metrics: not checked", "startup: not checked"];
-    assert_contains(&kapr(&workdir, "status deployment/web -n shop").stdout, &checks);
+    assert_contains(&kapr(&workdir, "status deployment/web -n shop -o wide").stdout, &checks);
     assert_contains(&kapr(&workdir, "report deployment/web -n shop -o markdown").stdout, &checks);
 
     let pod = cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].as_str().unwrap().to_owned();
@@ -69,7 +69,7 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
         assert_contains(&printed.stdout, &["100Mi"]);
         assert_contains(&printed.stderr, &["Warning", &pod]);
     }
-    let status = kapr(&workdir, "status deployment/web -n shop").stdout;
+    let status = kapr(&workdir, "status deployment/web -n shop -o wide").stdout;
     assert_contains(&status, &["OOMKilled", "readiness: failed"]);
     assert!(!status.contains('✔') && !status.contains("kapr adopt"), "{status}");
     assert_eq!(kapr(&workdir, "adopt deployment/web -n shop -y --allow-unhealthy").code, Some(0));

@@ -228,7 +228,7 @@ async fn a_heap_that_shrinks_at_the_next_start_is_not_checked(#[values("", "--ve
     let (exit_code, output) =
         cluster.run(&format!("rollout deployment/web --set limits.memory=512Mi --yes {flag}")).await;
     assert_eq!(exit_code, 0, "{output:?}");
-    for text in [output.stdout, cluster.run("status deployment/web").await.1.stdout] {
+    for text in [output.stdout, cluster.run("status deployment/web -o wide").await.1.stdout] {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("the smaller heap of container app"), "{text}");
     }

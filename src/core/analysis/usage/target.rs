@@ -82,9 +82,11 @@ impl UsageTarget {
         Self::new(&workload.namespace, PodNames::of(workload), span, figures.into())
     }
 
-    /// Whether it is for the follow-up check.
+    /// Whether it is for `status --verify`.
     pub(super) fn has_only_timelines(&self) -> bool {
-        self.figures.iter().all(|figure| matches!(figure, Figure::Timeline(_) | Figure::OomKills))
+        self.figures
+            .iter()
+            .all(|figure| matches!(figure, Figure::Timeline(_) | Figure::OomKills | Figure::ThrottlingNow))
     }
 
     /// Adds what the risks of these values need, so that a plan finds the same ones as `recommend`.

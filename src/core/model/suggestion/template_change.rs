@@ -15,6 +15,7 @@ pub(crate) struct TemplateChange {
     /// Where to edit them, if `kubectl` cannot or a tool would revert that.
     source: Option<String>,
     is_paused: bool,
+    is_for_next_job: bool,
     pub commands: Vec<Suggestion>,
 }
 
@@ -26,7 +27,13 @@ impl TemplateChange {
             commands.extend(set_resources(&workload.reference, values));
             commands.extend(stuck_pods_deletion(workload, pods));
         }
-        Self { values: values.clone(), source, is_paused: workload.is_paused, commands }
+        Self {
+            values: values.clone(),
+            source,
+            is_paused: workload.is_paused,
+            is_for_next_job: workload.reference.kind == WorkloadKind::CronJob,
+            commands,
+        }
     }
 }
 
@@ -35,6 +42,7 @@ fn source_of(workload: &WorkloadView) -> Option<String> {
     workload.owner().or_else(|| match workload.managed_by {
         Some(ManagedBy::Helm) => Some("the release's values".to_owned()),
         Some(tool @ (ManagedBy::ArgoCd | ManagedBy::Flux)) => Some(tool.source().to_owned()),
+        None if kind == WorkloadKind::CronJob => None,
         None => (!kind.is_built_in() || !kind.rolls_out_template()).then(|| "the manifest".to_owned()),
     })
 }
@@ -54,6 +62,9 @@ impl fmt::Display for TemplateChange {
         match &self.source {
             Some(source) => write!(f, "set {} in {source} and deploy that", format_values(&self.values))?,
             None => f.write_str("change the template")?,
+        }
+        if self.is_for_next_job {
+            return f.write_str(", from which the next Job starts");
         }
         let condition = if self.is_paused { " once you end its pause or partition" } else { "" };
         write!(f, ", which replaces the pods{condition}")

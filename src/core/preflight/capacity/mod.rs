@@ -153,6 +153,15 @@ enum ShortageScope {
 }
 
 impl Shortage {
+    /// The name of its quota, and the amount at which that would have room.
+    pub(crate) fn sufficient_quota(&self, quotas: &[QuotaUsage]) -> Option<(&str, Resources)> {
+        let ShortageScope::Quota(name) = &self.scope else { return None };
+        let used = quotas.iter().find(|quota| quota.name == *name)?.used.get(self.key)?;
+        let mut hard = Resources::default();
+        hard.set(self.key, Some(used.saturating_add(self.requested)));
+        Some((name, hard))
+    }
+
     /// The number of pods that would be Deferred. A quota rejects pods instead.
     pub const fn deferred(&self) -> usize {
         match self.scope {

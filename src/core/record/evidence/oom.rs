@@ -19,39 +19,46 @@ pub(crate) struct LastKill {
     pub at: Timestamp,
     /// The limit at that time, if it has been raised or restored since.
     pub earlier_limit: Option<u64>,
+    /// kapr has resized the pod since, and the record of that run is gone.
+    is_limit_unknown: bool,
 }
 
 impl LastKill {
     pub(crate) fn of(runs: &[RunSummary], pod: &PodView, name: &str, now: Timestamp) -> Option<Self> {
         let exit = pod.containers.get(name)?.last_termination().filter(|exit| exit.is_oom_kill())?;
         let at = exit.finished_at.unwrap_or(now);
-        Some(Self { at, earlier_limit: runs.iter().find_map(|run| limit_raised_by(run, pod, name, at)) })
+        Some(Self {
+            at,
+            earlier_limit: runs.iter().find_map(|run| limit_raised_by(run, pod, name, at)),
+            is_limit_unknown: runs.is_empty() && pod.is_resized_by_kapr() && pod.resized_at >= Some(at),
+        })
     }
 
-    /// Also counts a later resize by another client, if the pod has more than the template. Only the time of the
-    /// last resize is known, so it must be the only one.
+    /// Also counts a raise of the template since a pod has ended, and a later resize by another client, if the pod has
+    /// more than the template. Only the time of the last resize is known, so it must be the only one.
     pub(crate) fn given_template(mut self, pod: &PodView, name: &str, workload: Option<&WorkloadView>) -> Self {
         let (Some(workload), Some(container)) = (workload, pod.containers.get(name)) else { return self };
-        if pod.is_resized_by_kapr()
-            || pod.generation > 2
-            || pod.resized_at < Some(self.at)
-            || pod.resize_pending.is_some()
-        {
-            return self;
-        }
-
         let in_template = workload
             .template
             .get(name)
             .and_then(|values| values.get(ResourceKey::LimitsMemory))
             .or(workload.pod_level.get(ResourceKey::LimitsMemory));
         let current = container.desired.get(ResourceKey::LimitsMemory).or(pod.pod_level.get(ResourceKey::LimitsMemory));
-        self.earlier_limit = self.earlier_limit.or(in_template.filter(|limit| Some(*limit) < current));
+        let is_resized_once_since = !pod.is_resized_by_kapr()
+            && pod.generation <= 2
+            && pod.resized_at >= Some(self.at)
+            && pod.resize_pending.is_none();
+
+        if !pod.is_live() && current < in_template {
+            self.earlier_limit = self.earlier_limit.or(current);
+        } else if is_resized_once_since {
+            self.earlier_limit = self.earlier_limit.or(in_template.filter(|limit| Some(*limit) < current));
+        }
         self
     }
 
     pub(crate) fn at_current_limit(self) -> Option<Timestamp> {
-        self.earlier_limit.is_none().then_some(self.at)
+        (self.earlier_limit.is_none() && !self.is_limit_unknown).then_some(self.at)
     }
 }
 

@@ -78,6 +78,7 @@ impl FakeCluster {
             deployer: None,
             is_applied_server_side: false,
             annotations: crate::core::model::team_settings::TeamAnnotations::default(),
+            progress: Box::default(),
         };
         let mut cluster = Self {
             pods: (0..pods).map(|n| (PodUid::new(&format!("uid-{n}")), new_pod(n))).collect(),

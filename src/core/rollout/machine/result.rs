@@ -8,7 +8,6 @@ use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
-use crate::core::analysis::caveat::GapReason;
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::{ContainerResources, contains_values, restrict_to_keys, template_differences};
@@ -76,10 +75,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         next.retain(|command| command.verb != Verb::Rollback);
         next.insert(0, raise);
     }
-    let has_no_prometheus =
-        rollout.run.started.not_checked.iter().any(|gap| matches!(gap.reason, GapReason::NoPrometheus(_)));
+    let has_prometheus = rollout.run.started.policy.analysis.prometheus.is_configured();
     if validated
-        && !has_no_prometheus
+        && has_prometheus
         && !lowered(&rollout.run.started.target, &rollout.run.distinct_baselines()).is_empty()
     {
         let server = rollout.run.started.policy.analysis.prometheus.as_url_flag();

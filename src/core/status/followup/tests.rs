@@ -281,8 +281,9 @@ fn an_eviction_counts_if_it_was_for_memory(
 ) {
     let mut week = Week::after_cut(ResourceKey::RequestsMemory, 72).with(Signal::MemoryPeak, |_| mebibytes * MIB);
     week.evictions.incidents.insert("web-0".into(), [at(200)].into());
-    week.workload.pods[0].eviction =
-        in_status.map(|above_memory_request| Box::new(KubeletEviction { at: Some(at(200)), above_memory_request }));
+    week.workload.pods[0].eviction = in_status.map(|above_memory_request| {
+        Box::new(KubeletEviction { message: "".into(), at: Some(at(200)), above_memory_request })
+    });
     assert_eq!(week.follow_up().held() == Held::Regressed, is_harm, "{}", week.verdict());
 }
 

@@ -52,7 +52,7 @@ async fn verify_runs_the_possible_checks_and_names_the_others() {
     for expected in ["not checked: metrics (no Prometheus)", "startup         validated", "readiness-only  validated"] {
         assert!(output.stdout.contains(expected), "{output:?}");
     }
-    let status = workdir.run(&["status", "deployment/w0", "-n=shop"]);
+    let status = workdir.run(&["status", "deployment/w0", "-n=shop", "-o=wide"]);
     assert!(status.stdout.contains("metrics: not checked (no Prometheus"), "{status:?}");
 }
 
@@ -114,6 +114,6 @@ async fn a_standby_trial_pod_of_adopt_is_recorded() {
     let start = ["rollout", "-n=shop", "deployment/web", "--limits=memory=100Mi"];
     assert_eq!(workdir.run(&[&start[..], &QUICK[..]].concat()).code, Some(0));
     assert_eq!(workdir.run(&["adopt", "-n=shop", "deployment/web", "--verify-startup", "--yes"]).code, Some(0));
-    let status = workdir.run(&["status", "deployment/web", "-n=shop"]);
+    let status = workdir.run(&["status", "deployment/web", "-n=shop", "-o=wide"]);
     assert!(status.stdout.contains("startup: passed; cannot check the leader's"), "{status:?}");
 }

@@ -63,6 +63,9 @@ fn of_container(reading: &Reading<'_>) -> ContainerUsage {
     if reading.wants(Figure::CpuSamples) {
         cpu::measure_samples(reading, &mut usage);
     }
+    if reading.wants(Figure::ThrottlingNow) {
+        usage.summary.throttled_percent_now = throttling::in_last_hour(reading);
+    }
     if !reading.wants(Figure::MemoryPeak) {
         return usage;
     }

@@ -18,10 +18,12 @@ const MIN_THROTTLED_RATE: f64 = 0.2;
 
 const PERCENT: f64 = 100.0;
 
+/// In percent. A shorter period counts as a whole.
+pub(super) fn in_last_hour(reading: &Reading<'_>) -> Option<u64> {
+    reading.highest(UsageQuery::ThrottledShare, reading.last(HOUR.min(reading.period.span)), PERCENT)
+}
+
 pub(super) fn measure(reading: &Reading<'_>, presence: &Presence<'_>, starts: &Starts<'_>, summary: &mut UsageSummary) {
-    if reading.wants(Figure::ThrottlingNow) {
-        summary.throttled_percent_now = reading.highest(UsageQuery::ThrottledShare, reading.last(HOUR), PERCENT);
-    }
     if !reading.wants(Figure::Throttling) {
         return;
     }

@@ -1,20 +1,25 @@
 //! From a workload's findings to the next step.
 
+mod capacity;
+mod scheduling;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::json;
 
+use super::reports::Reports;
 use super::trouble::{Trouble, TroubleKind};
-use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass, has_older_template};
+use crate::core::model::pod::{ContainerRole, ContainerState, PodPhase, PodView, QosClass, has_older_template};
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Setting, Slot, format_set_flags};
 use crate::core::model::suggestion::template_change::{TemplateChange, stuck_pods_deletion};
 use crate::core::model::suggestion::{Suggestion, Verb, command};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::capacity::NodeCapacity;
+use crate::core::preflight::oom_raise::{limit_after_kill, limit_for_heaps};
 use crate::core::preflight::operator::operator_managed_error;
 use crate::core::preflight::plan::plan;
-use crate::core::preflight::runtime::{Heap, safe_limit};
+use crate::core::preflight::runtime::Heap;
 use crate::core::record::evidence::oom::with_limit;
 use crate::core::record::journal::Record;
 use crate::core::record::run::cause::Cause;
@@ -26,10 +31,13 @@ use crate::core::rollout::undo::Undo;
 
 const MIB: u64 = 1 << 20;
 
+/// In millicores. A probe that fails at this limit has another cause.
+const AMPLE_CPU: u64 = 1000;
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Remedy {
     UndoCut(Suggestion),
-    RaiseLimit(Suggestion),
+    RaiseLimit(Raise),
     RaisePodLimit(Suggestion),
     /// No resize can give the pods the higher limit.
     RaiseInTemplate(TemplateChange),
@@ -39,9 +47,24 @@ pub(crate) enum Remedy {
     /// The template has been changed, but the controller waits for these pods.
     DeletePods(Suggestion),
     /// Nothing has failed, and the usage may be page cache.
-    AddHeadroom(Suggestion),
+    AddHeadroom(Raise),
+    /// `rollout` would refuse the raise. `commands` overcome that if `is_cured`, and otherwise explain it.
+    Refused {
+        reason: String,
+        commands: Vec<Suggestion>,
+        is_cured: bool,
+    },
+    RaiseQuota(Suggestion),
+    RaiseMaxReplicas(Suggestion),
     /// No change of the values is known to help.
     Inspect(Suggestion),
+}
+
+/// A `rollout` of higher limits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Raise {
+    pub values: ContainerResources,
+    command: Suggestion,
 }
 
 /// What is read only for a finding.
@@ -66,6 +89,7 @@ pub(super) struct Diagnosis<'a> {
     pub record: &'a Record,
     pub standing: &'a Standing,
     pub undo: &'a Undo,
+    pub reports: &'a Reports,
     pub facts: &'a RemedyFacts,
     pub server_minor: u32,
 }
@@ -74,18 +98,25 @@ impl Remedy {
     pub(crate) fn commands(&self) -> &[Suggestion] {
         match self {
             Self::UndoCut(command)
-            | Self::RaiseLimit(command)
+            | Self::RaiseLimit(Raise { command, .. })
+            | Self::RaiseQuota(command)
+            | Self::RaiseMaxReplicas(command)
             | Self::RaisePodLimit(command)
             | Self::DeletePods(command)
-            | Self::AddHeadroom(command)
+            | Self::AddHeadroom(Raise { command, .. })
             | Self::Inspect(command) => std::slice::from_ref(command),
             Self::RaiseInTemplate(change) | Self::MovePods(change) | Self::LowerRequest(change) => &change.commands,
+            Self::Refused { commands, .. } => commands,
         }
     }
 
     /// Whether it comes before whatever the last run has left to do.
     pub(crate) const fn is_fix(&self) -> bool {
-        !matches!(self, Self::AddHeadroom(_) | Self::Inspect(_))
+        !matches!(self, Self::AddHeadroom(_) | Self::Inspect(_) | Self::Refused { is_cured: false, .. })
+    }
+
+    pub(crate) const fn raise(&self) -> Option<&Raise> {
+        if let Self::RaiseLimit(raise) | Self::AddHeadroom(raise) = self { Some(raise) } else { None }
     }
 }
 
@@ -96,38 +127,57 @@ impl<'a> Diagnosis<'a> {
     }
 
     fn remedy_of(&self, trouble: &Trouble) -> Option<Remedy> {
-        let reference = &self.workload.reference;
-        let Some(pod) = self.affected(trouble).next() else {
-            return Some(Remedy::Inspect(
-                Suggestion::list("events", &reference.namespace).with_flags(" --field-selector reason=FailedCreate"),
-            ));
-        };
-        let describe =
-            Remedy::Inspect(Suggestion::kubectl("describe pod").operand(&pod.name).in_namespace(&reference.namespace));
+        let Some(pod) = self.affected(trouble).next() else { return self.remedy_without_pod(trouble) };
+        let namespace = &self.workload.reference.namespace;
+        let describe = Remedy::Inspect(Suggestion::kubectl("describe pod").operand(&pod.name).in_namespace(namespace));
 
         match &trouble.kind {
             TroubleKind::OomKilled { container, .. } if is_bound_by_pod(pod, container) => {
                 self.pod_limit_raise(trouble, pod, container)
             }
-            TroubleKind::OomKilled { limit: Some(_), .. } | TroubleKind::CpuAtLimit { .. } => {
+            TroubleKind::OomKilled { limit: Some(_), .. }
+            | TroubleKind::CpuAtLimit { .. }
+            | TroubleKind::Throttled { .. } => {
                 self.deletion(pod).or_else(|| self.raise()).or_else(|| self.limit_range(trouble))
             }
             TroubleKind::Unschedulable { reason } => {
                 self.deletion(pod).or_else(|| self.lower_request(pod, reason)).or(Some(describe))
             }
-            TroubleKind::NotRunning { container, .. } if has_exited_by_itself(pod, container) => {
-                let logs = Suggestion::kubectl("logs").operand(&pod.name).in_namespace(&reference.namespace);
-                Some(Remedy::Inspect(logs.with_flags(&format!(" -c {container}"))))
+            TroubleKind::NotRunning { container, .. } | TroubleKind::Restarting { container } => {
+                let raise = self.starving_limit(trouble).and_then(|_| self.raise());
+                raise.or_else(|| self.log_of_failure(pod, container)).or(Some(describe))
             }
-            TroubleKind::OomKilled { .. }
-            | TroubleKind::NotRunning { .. }
-            | TroubleKind::Evicted
-            | TroubleKind::NotReady
-            | TroubleKind::NoPods => Some(describe),
             TroubleKind::MemoryNearLimit { container, limit } => self.headroom(container, *limit),
             // One sample is no ground for a request.
             TroubleKind::NoRequests { .. } => None,
+            TroubleKind::OomKilled { .. }
+            | TroubleKind::Evicted
+            | TroubleKind::NotReady
+            | TroubleKind::NoPods
+            | TroubleKind::MissingPods { .. }
+            | TroubleKind::JobFailed { .. }
+            | TroubleKind::HpaAtMaximum { .. } => Some(describe),
         }
+    }
+
+    /// `None` unless it has exited by itself. Otherwise the events have the cause. Exit codes from 128 are those of signals.
+    fn log_of_failure(&self, pod: &PodView, container: &str) -> Option<Remedy> {
+        let view = pod.containers.get(container)?;
+        view.last_termination().filter(|exit| (1..128).contains(&exit.exit_code))?;
+        let previous = if matches!(view.state, ContainerState::Running { .. }) { " --previous" } else { "" };
+        let logs = Suggestion::kubectl("logs").operand(&pod.name).in_namespace(&self.workload.reference.namespace);
+        Some(Remedy::Inspect(logs.with_flags(&format!(" -c {container}{previous}"))))
+    }
+
+    /// The CPU limit of a container that may be too slow to answer its probe. Its usage shows that only while it runs.
+    fn starving_limit(&self, trouble: &Trouble) -> Option<Setting> {
+        let container = trouble.kind.stopping_container().filter(|_| trouble.cause.probe.is_some())?;
+        let view = self.affected(trouble).find_map(|pod| pod.containers.get(container))?;
+        let amount = view.desired.without_zero_limits().get(ResourceKey::LimitsCpu)?;
+        let is_idle = view.usage.get(ResourceKey::LimitsCpu).is_some_and(|used| used < amount / 10);
+
+        let slot = Slot { container: container.clone(), key: ResourceKey::LimitsCpu };
+        (amount < AMPLE_CPU && !is_idle).then_some(Setting { slot, amount })
     }
 
     fn affected(&self, trouble: &Trouble) -> impl Iterator<Item = &'a PodView> {
@@ -172,7 +222,7 @@ impl<'a> Diagnosis<'a> {
         }
         let lacks_room = self.lacks_room(&values);
         if !lacks_room && !is_cut_spreading && self.can_resize(&values) {
-            return Some(Remedy::RaiseLimit(command));
+            return Some(Remedy::RaiseLimit(Raise { values, command }));
         }
 
         // Only a pod shows the template's init containers.
@@ -185,20 +235,30 @@ impl<'a> Diagnosis<'a> {
         Some(if lacks_room { Remedy::MovePods(change) } else { Remedy::RaiseInTemplate(change) })
     }
 
-    /// The limit before the cut, or else twice the limit and at least what a heap needs. `None` if a run is raising it.
+    /// `None` if a run is raising it.
     fn wanted_limit(&self, trouble: &Trouble) -> Option<Setting> {
-        let reached = reached_limit(&trouble.kind)?;
+        let reached = trouble.kind.reached_limit().or_else(|| self.starving_limit(trouble))?;
         let in_active_run = self.record.active().and_then(|run| run.started.target.amount(&reached.slot));
         if in_active_run > Some(reached.amount) {
             return None;
         }
 
-        let for_heap = if reached.slot.key.is_cpu() { 0 } else { self.limit_for_heap(&reached.slot.container) };
         // A resize cannot take an added limit away.
         let before_cut = trouble.cut.as_ref().and_then(|cut| cut.old);
-        let amount =
-            before_cut.unwrap_or(reached.amount.saturating_mul(2).max(for_heap)).min(self.ceiling(reached.slot.key));
+        let amount = if reached.slot.key.is_cpu() {
+            let factor = if self.has_been_raised_to(&reached) { 4 } else { 2 };
+            before_cut.unwrap_or(reached.amount.saturating_mul(factor))
+        } else {
+            limit_after_kill(reached.amount, before_cut, self.heaps(&reached.slot.container))
+        };
+        let amount = amount.min(self.ceiling(reached.slot.key));
         (amount > reached.amount).then_some(Setting { amount, ..reached })
+    }
+
+    /// Whether the last run has raised the limit to this amount, which has then not been enough.
+    fn has_been_raised_to(&self, limit: &Setting) -> bool {
+        let Some(run) = self.record.run.as_ref().filter(|run| run.started.target.has(limit)) else { return false };
+        run.distinct_baselines().iter().any(|before| before.amount(&limit.slot).is_some_and(|old| old < limit.amount))
     }
 
     /// The highest limit that a container may have.
@@ -207,15 +267,15 @@ impl<'a> Diagnosis<'a> {
         of_pods.chain(self.facts.max_limits.get(key)).min().unwrap_or(u64::MAX)
     }
 
-    fn limit_for_heap(&self, container: &str) -> u64 {
-        let sizes =
-            self.facts.heaps.iter().filter(|(name, _)| name == container).filter_map(|(_, heap)| heap.max.bytes());
-        sizes.max().map_or(0, |size| safe_limit(size).div_ceil(MIB).saturating_mul(MIB))
+    fn heaps<'b>(&'b self, container: &'b str) -> impl Iterator<Item = &'b Heap> {
+        self.facts.heaps.iter().filter(move |(name, _)| name == container).map(|(_, heap)| heap)
     }
 
     fn can_resize(&self, values: &ContainerResources) -> bool {
         let plan = plan(self.workload, self.pods.iter().copied(), values, &Policy::default(), self.server_minor);
-        operator_managed_error(self.workload).is_none() && plan.eligible().next().is_some()
+        self.workload.reference.kind.is_resizable()
+            && operator_managed_error(self.workload).is_none()
+            && plan.eligible().next().is_some()
     }
 
     fn lacks_room(&self, values: &ContainerResources) -> bool {
@@ -249,7 +309,7 @@ impl<'a> Diagnosis<'a> {
 
     /// For a limit that is at the namespace's maximum.
     fn limit_range(&self, trouble: &Trouble) -> Option<Remedy> {
-        let Setting { slot, amount } = reached_limit(&trouble.kind)?;
+        let Setting { slot, amount } = trouble.kind.reached_limit()?;
         let describe = Suggestion::kubectl("describe limitranges").in_namespace(&self.workload.reference.namespace);
         (self.facts.max_limits.get(slot.key)? <= amount).then_some(Remedy::Inspect(describe))
     }
@@ -266,7 +326,8 @@ impl<'a> Diagnosis<'a> {
             && self.can_resize(&values)
             && !self.lacks_room(&values);
         works.then(|| {
-            Remedy::AddHeadroom(command("rollout", &self.workload.reference).with_flags(&format_set_flags(&values)))
+            let command = command("rollout", &self.workload.reference).with_flags(&format_set_flags(&values));
+            Remedy::AddHeadroom(Raise { values, command })
         })
     }
 
@@ -274,7 +335,8 @@ impl<'a> Diagnosis<'a> {
     fn pod_limit_raise(&self, trouble: &Trouble, pod: &PodView, container: &str) -> Option<Remedy> {
         let pods = self.affected(trouble).filter(|pod| pod.is_live()).collect::<Vec<_>>();
         let limit = pods.iter().filter_map(|pod| pod.pod_level.get(ResourceKey::LimitsMemory)).max()?;
-        let for_heaps = pod.containers.iter().map(|(name, _)| self.limit_for_heap(name)).fold(0, u64::saturating_add);
+        let for_heaps =
+            pod.containers.iter().map(|(name, _)| limit_for_heaps(self.heaps(name))).fold(0, u64::saturating_add);
         let memory = json!({"memory": ResourceKey::LimitsMemory.exact(limit.saturating_mul(2).max(for_heaps))});
         let resources = if pod.qos == QosClass::Guaranteed {
             json!({"limits": memory, "requests": memory})
@@ -292,82 +354,11 @@ impl<'a> Diagnosis<'a> {
         let flags = format!(" --subresource resize -p '{}'", json!({"spec": spec}));
         Some(Remedy::RaisePodLimit(patch.in_namespace(&self.workload.reference.namespace).with_flags(&flags)))
     }
-
-    /// Never for a resource of which the running pods have too little.
-    fn lower_request(&self, pod: &PodView, reason: &str) -> Option<Remedy> {
-        let mut values = ContainerResources::new();
-        for key in ResourceKey::REQUESTS {
-            if !reason.contains(if key.is_cpu() { "Insufficient cpu" } else { "Insufficient memory" }) {
-                continue;
-            }
-            let mut reached = self.troubles.iter().filter_map(|trouble| reached_limit(&trouble.kind));
-            if reached.any(|limit| limit.slot.key.is_cpu() == key.is_cpu()) || self.is_outdated(pod) {
-                return None;
-            }
-            let request = self.fitting_request(pod, key)?;
-            if self.workload.template.given(&request.slot).is_some_and(|amount| amount <= request.amount) {
-                return None;
-            }
-            values.set(request);
-        }
-
-        if pod.qos == QosClass::Guaranteed {
-            values.values_mut().for_each(|container| container.limits = container.requests);
-        }
-
-        (!values.is_empty() && pod.pod_level.is_empty()).then(|| Remedy::LowerRequest(self.template_change(&values)))
-    }
-
-    /// For the container with the largest request: what a running pod has, or else a share of the most free room.
-    fn fitting_request(&self, pod: &PodView, key: ResourceKey) -> Option<Setting> {
-        let (name, largest) = pod.containers.iter().max_by_key(|(_, view)| view.desired.get(key))?;
-        let request = largest.desired.get(key)?;
-        let slot = Slot { container: name.to_string(), key };
-        let running = self
-            .pods
-            .iter()
-            .filter(|other| other.is_live() && other.is_ready())
-            .filter_map(|other| other.containers.get(name))
-            .collect::<Vec<_>>();
-        if let Some(amount) =
-            running.iter().filter_map(|view| view.desired.get(key)).filter(|amount| *amount < request).max()
-        {
-            return Some(Setting { slot, amount });
-        }
-
-        // One share is for the surge pod of a later update.
-        let shares = self.workload.replicas.saturating_sub(running.len() as u64).max(1) + 1;
-        let room = self.facts.nodes.iter().filter_map(|node| free_room(node, key)).max()?;
-        let others = pod.containers.iter().filter(|(other, view)| *other != name && view.role != ContainerRole::Init);
-        let share = (room / shares).checked_sub(others.filter_map(|(_, view)| view.desired.get(key)).sum())?;
-        let amount = share - share % if key.is_cpu() { 10 } else { 16 * MIB };
-        let used = running.iter().filter_map(|view| view.usage.get(key)).max().unwrap_or_default();
-        (amount > used && amount < request).then_some(Setting { slot, amount })
-    }
-}
-
-/// Otherwise the events have the cause, such as a liveness probe. Exit codes from 128 are those of signals.
-fn has_exited_by_itself(pod: &PodView, container: &str) -> bool {
-    pod.containers
-        .get(container)
-        .and_then(ContainerView::last_termination)
-        .is_some_and(|exit| (1..128).contains(&exit.exit_code))
 }
 
 fn free_room(node: &NodeCapacity, key: ResourceKey) -> Option<u64> {
     let requested = node.pods.iter().filter_map(|pod| pod.requests.get(key)).fold(0, u64::saturating_add);
     node.allocatable.get(key).filter(|_| node.has_all_pods)?.checked_sub(requested)
-}
-
-fn reached_limit(kind: &TroubleKind) -> Option<Setting> {
-    if let TroubleKind::OomKilled { container, limit } = kind {
-        return Some(Setting {
-            slot: Slot { container: container.clone(), key: ResourceKey::LimitsMemory },
-            amount: (*limit)?,
-        });
-    }
-    let TroubleKind::CpuAtLimit { container, limit } = kind else { return None };
-    Some(Setting { slot: Slot { container: container.clone(), key: ResourceKey::LimitsCpu }, amount: *limit })
 }
 
 /// Whether the container's own memory limit, if it has one, is not below that of its pod.
@@ -379,8 +370,8 @@ fn is_bound_by_pod(pod: &PodView, container: &str) -> bool {
 impl super::Status {
     /// Chooses the remedy, again once more facts are known.
     pub(crate) fn choose_remedy(&mut self, workload: &WorkloadView, facts: &RemedyFacts, server_minor: u32) {
-        let Some(undo) = self.undo.as_ref().filter(|_| !self.troubles.is_empty()) else { return };
-        let pods = &self.pods.iter().filter_map(|pod| pod.view.as_ref()).collect::<Vec<_>>();
+        let Some(undo) = &self.undo else { return };
+        let pods = &self.pod_views();
         self.remedy = Diagnosis {
             workload,
             pods,
@@ -388,6 +379,7 @@ impl super::Status {
             record: &self.record,
             standing: &self.standing,
             undo,
+            reports: &self.reports,
             facts,
             server_minor,
         }

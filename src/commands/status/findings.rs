@@ -1,0 +1,82 @@
+//! The parts of the findings that need more than the cluster's objects: throttling, and the preflight of a suggested raise.
+
+use std::collections::BTreeMap;
+
+use super::StatusArgs;
+use crate::cli::session::Session;
+use crate::cli::ui::progress;
+use crate::clock::Clock as _;
+use crate::core::base::name_list::name_list;
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::RunSpec;
+use crate::core::record::run::policy::Policy;
+use crate::core::status::Status;
+use crate::core::status::remedy::Remedy;
+use crate::core::status::throttling::Limited;
+use crate::engine::preflight::PreflightDepth;
+use crate::error::CommandResult;
+use crate::workflows::validated_values::recommendation_of;
+
+const MAX_NAMES: usize = 3;
+
+#[derive(Default)]
+pub(super) struct Throttling {
+    /// By container, in percent of its periods.
+    pub by_workload: BTreeMap<WorkloadRef, BTreeMap<String, u64>>,
+    /// Says for which workloads it is unknown.
+    pub gap: Option<String>,
+}
+
+/// A Prometheus that cannot be asked fails no command, but is named.
+pub(super) async fn read_throttling(
+    args: &StatusArgs,
+    session: &Session,
+    workloads: &[(&WorkloadRef, Vec<&PodView>)],
+) -> CommandResult<Throttling> {
+    let now = session.clock.now();
+    let limited = workloads.iter().filter_map(|(workload, pods)| Some((*workload, Limited::of(workload, pods, now)?)));
+    let limited = limited.collect::<Vec<_>>();
+    let (measured, targets): (Vec<_>, Vec<_>) =
+        limited.iter().filter_map(|one| Some((one, one.1.target.clone()?))).unzip();
+
+    let source = args.prometheus.resolve()?;
+    let preflight = session.preflight();
+    let mut by_workload = BTreeMap::new();
+    let mut keep = |index: usize, usage| {
+        let (workload, limited) = measured[index];
+        by_workload.insert((*workload).clone(), limited.throttled(&usage));
+    };
+    let mut notices = Vec::new();
+    let query = Box::pin(preflight.usage(&source, &targets, None, &mut notices, &progress::update, &mut keep));
+    let result = progress::during(session.mode(), "querying throttling", Some(0), query).await;
+
+    let unknown = limited
+        .iter()
+        .filter(|(workload, limited)| !by_workload.get(*workload).is_some_and(|known| limited.is_covered_by(known)));
+    let names = name_list(unknown.map(|(workload, _)| workload.label(args.selection.all_namespaces)), MAX_NAMES);
+    let reason = result.map_or_else(
+        |error| error.to_string(),
+        |()| "Prometheus has no data since the last change of the pods".to_owned(),
+    );
+    let gap = (!names.is_empty()).then(|| format!("throttling was not checked for {names}: {reason}"));
+    Ok(Throttling { by_workload, gap })
+}
+
+/// Replaces a suggested raise that `rollout` would refuse. A preflight that cannot be read changes nothing.
+pub(super) async fn check_raise(session: &Session, status: &mut Status) -> CommandResult<()> {
+    let Some(raise) = status.remedy.as_ref().and_then(Remedy::raise) else { return Ok(()) };
+    let spec = RunSpec {
+        recommendation: recommendation_of(&status.workload, raise.values.clone())?,
+        policy: Policy::default(),
+        has_explicit_pace: false,
+        origin: "--set".to_owned(),
+        branch: None,
+    };
+    let snapshot = session.read_only_snapshot();
+    let report = Box::pin(snapshot.preflight().check(&spec, PreflightDepth::Client)).await;
+    if let Some(remedy) = report.ok().and_then(|report| raise.if_refused(&report, &spec)) {
+        status.remedy = Some(remedy);
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! The list as text. It ends with what needs attention, because a terminal shows the last lines.
+
+use super::list::{Listing, row_exit};
+use super::{StatusArgs, detached, evictions, name_line, table_or_notice, with_verdicts};
+use crate::cli::args::global::OutputFormat;
+use crate::cli::session::Session;
+use crate::cli::ui::streams::write_stderr;
+use crate::clock::Clock as _;
+use crate::core::base::exit::Exit;
+use crate::core::status::overview::WorkloadOverview;
+use crate::render::followup::{self, Row};
+use crate::render::status::list;
+use crate::render::status::overview::{Ending, Overview};
+use crate::render::term::text::plural;
+
+/// The verdicts of more workloads are only counted, unless they need attention.
+const MAX_QUIET_VERDICTS: usize = 3;
+
+/// After more lines than this, the first rows have left a screen of 24.
+const MAX_LINES_ABOVE_TOTAL: usize = 16;
+
+impl Listing {
+    pub(super) fn text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
+        let all_namespaces = args.selection.all_namespaces;
+        if session.output.output == OutputFormat::Name {
+            return self.runs.iter().map(|row| name_line(&row.workload)).collect();
+        }
+
+        let mut counts = Vec::new();
+        let tables = match &self.overview {
+            None => table_or_notice(session, &self.runs, all_namespaces),
+            Some(overview) => {
+                let shown = self.runs.iter().filter(|row| wide || row.needs_action()).collect::<Vec<_>>();
+                let hidden = self.runs.iter().filter(|row| !wide && row.has_run() && !row.needs_action()).count();
+                let verb = if hidden == 1 { "needs" } else { "need" };
+                counts.extend((hidden > 0).then(|| format!("{} {verb} no action", plural(hidden, "run"))));
+
+                let runs = (!shown.is_empty())
+                    .then(|| list::table(shown.iter().copied(), all_namespaces, wide, columns, session.clock.now()));
+                let workloads = overview.table(all_namespaces, wide, columns);
+                runs.into_iter().fold(workloads, |text, runs| joined(text, &runs))
+            }
+        };
+
+        let mut text = self.add_verdicts(tables, args, session, &mut counts, columns);
+        if !session.output.no_headers {
+            text.push_str(&list::holds(&self.runs, &session.connection_flags, columns));
+        }
+        let text = detached::add_to_text(text, session, &self.detached, columns);
+        let text = evictions::add_to_text(text, session, &self.pending, all_namespaces, columns);
+
+        let Some(overview) = &self.overview else { return text };
+        if text.is_empty() && overview.other_pods == 0 {
+            let scope = if all_namespaces {
+                String::new()
+            } else {
+                format!(" in namespace {:?}", session.connection.namespace)
+            };
+            write_stderr(&format!("no workloads found{scope}\n"));
+            return text;
+        }
+        let verify_flags = args.prometheus.repeated().filter(|_| args.verify).map(|flags| format!(" --verify{flags}"));
+        let ending = Ending {
+            counts,
+            repeats_trouble: text.lines().count() > MAX_LINES_ABOVE_TOTAL,
+            all_namespaces,
+            next: self.most_urgent(overview),
+            next_flags: verify_flags.unwrap_or_default(),
+        };
+        joined(text, &overview.summary(&ending, &session.connection_flags, columns))
+    }
+
+    fn add_verdicts(
+        &self,
+        text: String,
+        args: &StatusArgs,
+        session: &Session,
+        counts: &mut Vec<String>,
+        columns: usize,
+    ) -> String {
+        let rows = self.runs.iter().filter_map(|row| {
+            Some(Row { context: row.context.as_deref(), workload: &row.workload, follow_up: row.follow_up.as_ref()? })
+        });
+        let (urgent, quiet): (Vec<_>, Vec<_>) = rows.partition(|row| row.follow_up.needs_attention());
+        let lists_all = session.output.output == OutputFormat::Wide || self.overview.is_none();
+        if lists_all || quiet.len() <= MAX_QUIET_VERDICTS {
+            return with_verdicts(text, args, session, quiet.into_iter().chain(urgent).collect(), columns);
+        }
+
+        counts.push(followup::count(&quiet));
+        if urgent.is_empty() { text } else { with_verdicts(text, args, session, urgent, columns) }
+    }
+
+    /// The worst trouble, or else a run that needs attention, or else the first row.
+    fn most_urgent<'a>(&self, overview: &'a Overview) -> Option<&'a WorkloadOverview> {
+        let first = overview.rows.iter().min_by(|one, other| one.compare(other))?;
+        let run = self.runs.iter().find(|run| row_exit(run) != Exit::Done).filter(|_| !first.is_in_trouble());
+        let of_run = run.and_then(|run| {
+            overview.rows.iter().find(|row| row.workload == run.workload && row.context == run.context)
+        });
+        of_run.or(Some(first))
+    }
+}
+
+fn joined(first: String, second: &str) -> String {
+    if first.is_empty() { second.to_owned() } else { first + "\n" + second }
+}

@@ -1,0 +1,217 @@
+//! What is wrong with a workload now, with or without a run.
+//!
+//! A workload that lacks ready pods always has a finding, unless they are in the first minutes of a normal start. `pods`
+//! judges those that exist, and `owner` those that are missing. Conditions and events then supply the cause.
+
+mod owner;
+mod pods;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::reports::{Probe, Reports};
+use crate::core::base::time::elapsed;
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ResourceKey, Setting, Slot};
+use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::standing::timeline::Cut;
+
+/// For how long an eviction or a failed Job counts, or an OOM kill from which the pod has recovered. It covers a daily peak.
+const RECENT: Duration = Duration::from_hours(24);
+
+/// For how long pods may be missing or starting.
+const START: Duration = Duration::from_mins(5);
+
+/// The worst first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(tag = "finding")]
+pub enum TroubleKind {
+    /// `limit` is in bytes. Without one, the node or the pod has run out of memory.
+    OomKilled {
+        container: String,
+        limit: Option<u64>,
+    },
+    /// With the scheduler's message.
+    Unschedulable {
+        reason: Arc<str>,
+    },
+    /// `limit` is in millicores.
+    CpuAtLimit {
+        container: String,
+        limit: u64,
+    },
+    /// With the reason, such as `CrashLoopBackOff`.
+    NotRunning {
+        container: String,
+        reason: Box<str>,
+    },
+    /// It has been restarted again and again, and runs at the moment.
+    Restarting {
+        container: String,
+    },
+    JobFailed {
+        job: String,
+    },
+    Evicted,
+    NotReady,
+    /// It has replicas, but its controller has created no pod.
+    NoPods,
+    /// It has some pods, but its controller has not created these. Zero if only an update is blocked.
+    MissingPods {
+        missing: u64,
+    },
+    /// `limit` is in millicores, and `percent` is the share of its recent CPU periods.
+    Throttled {
+        container: String,
+        limit: u64,
+        percent: u64,
+    },
+    #[serde(rename_all = "camelCase")]
+    HpaAtMaximum {
+        hpa: String,
+        max_replicas: u64,
+    },
+    /// `limit` is in bytes. The working set includes page cache, which the kernel can reclaim.
+    MemoryNearLimit {
+        container: String,
+        limit: u64,
+    },
+    /// It has neither a CPU nor a memory request.
+    NoRequests {
+        container: String,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Trouble {
+    #[serde(flatten)]
+    pub kind: TroubleKind,
+    /// Sorted.
+    pub pods: Vec<Box<str>>,
+    #[serde(flatten)]
+    pub cause: TroubleCause,
+    /// It keeps a pod from being ready now.
+    #[serde(skip)]
+    is_ongoing: bool,
+    /// The cut that has led to the limit that the container has reached.
+    #[serde(skip)]
+    pub cut: Option<Cut>,
+}
+
+/// What Kubernetes reports about a finding.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct TroubleCause {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// Of the container, in the pod that has the most.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restarts: Option<u32>,
+    /// The probe that has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub probe: Option<Probe>,
+}
+
+/// A workload as it is now.
+pub(crate) struct Subject<'a> {
+    /// `None` for a pod of no known workload.
+    pub workload: Option<&'a WorkloadView>,
+    pub pods: &'a [&'a PodView],
+    pub reports: &'a Reports,
+    pub now: Timestamp,
+}
+
+impl TroubleKind {
+    /// Whether pods are failing or have failed. The other findings only say that they may.
+    pub(crate) const fn is_failure(&self) -> bool {
+        !matches!(
+            self,
+            Self::CpuAtLimit { .. }
+                | Self::Throttled { .. }
+                | Self::HpaAtMaximum { .. }
+                | Self::MemoryNearLimit { .. }
+                | Self::NoRequests { .. }
+        )
+    }
+
+    /// The limit that has killed or slowed the container.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other findings are not about a limit")]
+    pub(crate) fn reached_limit(&self) -> Option<Setting> {
+        let (container, key, amount) = match self {
+            Self::OomKilled { container, limit } => (container, ResourceKey::LimitsMemory, (*limit)?),
+            Self::CpuAtLimit { container, limit } | Self::Throttled { container, limit, .. } => {
+                (container, ResourceKey::LimitsCpu, *limit)
+            }
+            _ => return None,
+        };
+        Some(Setting { slot: Slot { container: container.clone(), key }, amount })
+    }
+
+    /// The container, if it keeps stopping for another reason than an OOM kill.
+    pub(crate) const fn stopping_container(&self) -> Option<&String> {
+        if let Self::NotRunning { container, .. } | Self::Restarting { container } = self {
+            Some(container)
+        } else {
+            None
+        }
+    }
+}
+
+impl Trouble {
+    /// Orders the findings of different workloads too.
+    pub(super) const fn rank(&self) -> impl Ord + '_ {
+        (!self.is_ongoing, &self.kind)
+    }
+}
+
+impl Subject<'_> {
+    /// The worst first: what keeps pods down now, then what they have recovered from or may run into.
+    pub(crate) fn troubles(&self, record: &Record, cuts: &[Cut]) -> Vec<Trouble> {
+        let mut troubles = self.of_pods(&record.summaries(self.now), cuts);
+        troubles.extend(self.workload.map(|workload| self.of_owner(workload)).unwrap_or_default());
+        troubles.sort_by(|one, other| one.rank().cmp(&other.rank()));
+        troubles
+    }
+
+    fn of_pods(&self, runs: &[RunSummary], cuts: &[Cut]) -> Vec<Trouble> {
+        let mut by_kind = BTreeMap::<TroubleKind, Vec<&PodView>>::new();
+        for pod in self.pods {
+            for kind in self.failures(pod, runs).into_iter().chain(self.of_amounts(pod)) {
+                by_kind.entry(kind).or_default().push(pod);
+            }
+        }
+
+        let mut troubles = Vec::new();
+        for (kind, mut affected) in by_kind {
+            affected.sort_unstable_by_key(|pod| &pod.name);
+            let may_keep_down = kind.is_failure() || kind.reached_limit().is_some();
+            let reached = kind.reached_limit();
+            let causing_cuts = cuts.iter().filter(|cut| reached == Some(cut.setting()));
+            troubles.push(Trouble {
+                pods: affected.iter().map(|pod| pod.name.clone()).collect(),
+                cause: self.cause(&kind, &affected),
+                is_ongoing: may_keep_down && affected.iter().any(|pod| pod.is_live() && !pod.is_ready()),
+                cut: causing_cuts.max_by_key(|cut| cut.started).cloned(),
+                kind,
+            });
+        }
+        troubles
+    }
+
+    fn is_within(&self, span: Duration, time: Option<Timestamp>) -> bool {
+        time.is_some_and(|time| elapsed(time, self.now) < span)
+    }
+
+    /// Whether pods may still be on their way. New pods do not excuse a workload that has been down for longer.
+    fn may_be_starting(&self) -> bool {
+        let since = self.workload.and_then(|workload| workload.progress.unavailable_since);
+        since.is_none() || self.is_within(START, since)
+    }
+}
+
+#[cfg(test)]
+mod tests;

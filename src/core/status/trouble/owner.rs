@@ -1,0 +1,67 @@
+//! The findings that no pod shows: pods that are missing, a failed Job, and an HPA that has none left to add.
+
+use super::{RECENT, START, Subject, Trouble, TroubleCause, TroubleKind};
+use crate::core::model::progress::JobState;
+use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
+
+fn trouble(kind: TroubleKind, message: Option<String>) -> Trouble {
+    let is_ongoing = matches!(kind, TroubleKind::NoPods | TroubleKind::MissingPods { .. });
+    Trouble {
+        kind,
+        pods: Vec::new(),
+        cause: TroubleCause { message, ..TroubleCause::default() },
+        is_ongoing,
+        cut: None,
+    }
+}
+
+impl Subject<'_> {
+    pub(super) fn of_owner(&self, workload: &WorkloadView) -> Vec<Trouble> {
+        let mut troubles = Vec::from_iter(self.missing_pods(workload));
+        if let Some(JobState::Failed { job, at, reason }) = &workload.progress.job {
+            // The failure of a `CronJob` lasts until a later Job succeeds.
+            let counts =
+                workload.reference.kind == WorkloadKind::CronJob || at.is_none() || self.is_within(RECENT, *at);
+            troubles.extend(counts.then(|| trouble(TroubleKind::JobFailed { job: job.clone() }, Some(reason.clone()))));
+        }
+        if let Some(hpa) = &self.reports.hpa {
+            let kind = TroubleKind::HpaAtMaximum { hpa: hpa.name.clone(), max_replicas: hpa.max_replicas };
+            troubles.push(trouble(kind, hpa.metric.clone()));
+        }
+        troubles
+    }
+
+    fn missing_pods(&self, workload: &WorkloadView) -> Option<Trouble> {
+        let live = self.pods.iter().filter(|pod| pod.is_live()).count() as u64;
+        let missing = self.wanted_pods(workload).saturating_sub(live);
+        let in_event = self.reports.warnings.create_failure(workload).filter(|_| missing > 0);
+        let failure = workload.progress.create_failure.as_ref().or(in_event);
+
+        let is_excused = missing == 0 || self.is_creating_pods(workload);
+        if workload.terminating || (failure.is_none() && is_excused) {
+            return None;
+        }
+        let kind = if live == 0 { TroubleKind::NoPods } else { TroubleKind::MissingPods { missing } };
+        Some(trouble(kind, failure.cloned()))
+    }
+
+    fn wanted_pods(&self, workload: &WorkloadView) -> u64 {
+        let kind = workload.reference.kind;
+        if kind.runs_to_completion() || kind == WorkloadKind::CronJob {
+            // It has fewer pods near its end, and none while it waits for a retry.
+            let has_not_started = workload.progress.job == Some(JobState::Active) && self.pods.is_empty();
+            return workload.replicas.min(has_not_started.into());
+        }
+        // The canary pods of an Argo Rollout's update are not among its pods.
+        let is_split = kind.is_argo_rollout() && workload.update_scope == UpdateScope::All;
+        if is_split { workload.replicas.min(1) } else { workload.replicas }
+    }
+
+    /// Whether it has just been changed, or its controller waits for one pod before it creates the next.
+    fn is_creating_pods(&self, workload: &WorkloadView) -> bool {
+        let has_new_pod = self.pods.iter().any(|pod| self.is_within(START, pod.created_at));
+        let is_replacing = has_new_pod && self.pods.iter().any(|pod| pod.terminating);
+        let waits_for_a_pod = is_replacing || self.pods.iter().any(|pod| self.is_starting(pod));
+        self.may_be_starting() && (waits_for_a_pod || self.is_within(START, workload.progress.changed_at))
+    }
+}

@@ -1,0 +1,130 @@
+//! What is wrong with one workload, and the next step.
+
+use std::collections::BTreeSet;
+
+use crate::core::model::resources::ResourceKey;
+use crate::core::status::Status;
+use crate::core::status::remedy::Remedy;
+use crate::core::status::trouble::{Trouble, TroubleCause, TroubleKind};
+use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::state_style::{BAD, WARNING};
+use crate::render::term::page::Page;
+use crate::render::term::text;
+
+const MAX_FINDINGS: usize = 3;
+const MAX_NAMES: usize = 2;
+
+/// The worst first.
+pub(super) fn add(status: &Status, flags: &ConnectionFlags, page: &mut Page) {
+    let mut lines = status
+        .troubles
+        .iter()
+        .take(MAX_FINDINGS)
+        .map(|trouble| format!("{} {}", if trouble.kind.is_failure() { BAD } else { WARNING }, describe(trouble)))
+        .collect::<Vec<_>>();
+    if !status.troubles.iter().any(|trouble| trouble.kind.is_failure()) {
+        lines.extend(status.final_check.alarm().map(|alarm| format!("{WARNING} {alarm}")));
+    }
+    for line in lines {
+        page.line(&text::sanitize(&line));
+    }
+
+    let Some(remedy) = &status.remedy else { return };
+    page.line(&text::sanitize(&remedy_heading(status, remedy)));
+    for command in remedy.commands() {
+        page.line(&format!("  {}", text::sanitize(&flags.show(command.clone()))));
+    }
+}
+
+fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {
+    let memory = |bytes: u64| ResourceKey::LimitsMemory.display(bytes);
+    let count = text::plural(pods.len(), "pod");
+    let cause = cause_text(cause);
+    let finding = match kind {
+        TroubleKind::OomKilled { container, limit: Some(limit) } => {
+            format!("container {container} was OOM-killed at its limit of {} in {count}", memory(*limit))
+        }
+        TroubleKind::OomKilled { container, limit: None } => {
+            format!("container {container} was OOM-killed without a limit of its own in {count}")
+        }
+        TroubleKind::NotRunning { container, reason } => {
+            format!("container {container} is not running ({reason}) in {count}")
+        }
+        TroubleKind::Restarting { container } => format!("container {container} keeps restarting in {count}"),
+        TroubleKind::Throttled { container, limit, percent } => format!(
+            "container {container} was throttled in {percent}% of its recent periods, at its CPU limit of {}, in up to {count}",
+            ResourceKey::LimitsCpu.display(*limit)
+        ),
+        TroubleKind::Evicted => format!("the kubelet has evicted {count}"),
+        TroubleKind::NotReady => format!("{count} not ready"),
+        TroubleKind::Unschedulable { reason } => format!("{count} cannot be scheduled ({reason})"),
+        TroubleKind::CpuAtLimit { container, limit } => format!(
+            "container {container} is at its CPU limit of {} in {count}",
+            ResourceKey::LimitsCpu.display(*limit)
+        ),
+        TroubleKind::MemoryNearLimit { container, limit } => {
+            let limit = memory(*limit);
+            format!("container {container} is near its memory limit of {limit}, counting page cache, in {count}")
+        }
+        TroubleKind::NoRequests { container } => return format!("container {container} has no requests"),
+        TroubleKind::NoPods => return format!("the controller has created no pod{cause}"),
+        TroubleKind::MissingPods { missing: 0 } => return format!("the controller cannot create new pods{cause}"),
+        TroubleKind::MissingPods { missing } => {
+            return format!("the controller has not created {missing} of the pods{cause}");
+        }
+        TroubleKind::JobFailed { job } => return format!("Job {job} has failed{cause}"),
+        TroubleKind::HpaAtMaximum { hpa, max_replicas } => {
+            return format!("HorizontalPodAutoscaler {hpa} wants more than its maximum of {max_replicas} pods{cause}");
+        }
+    };
+    let finding = format!("{finding}: {}{cause}", text::list(pods.iter().map(|name| &**name), MAX_NAMES));
+
+    let Some(cut) = cut else { return finding };
+    let author = cut.by.run().map_or_else(|| "a release".to_owned(), |run| format!("run {run}"));
+    match cut.old {
+        Some(old) => format!("{finding}; {author} lowered the limit from {}", cut.slot.key.display(old)),
+        None => format!("{finding}; {author} added the limit"),
+    }
+}
+
+fn remedy_heading(status: &Status, remedy: &Remedy) -> String {
+    let is_guess = status.troubles.iter().all(|trouble| trouble.kind.reached_limit().is_none());
+    let heading = match remedy {
+        Remedy::UndoCut(_) => "To undo the cut".to_owned(),
+        Remedy::RaiseLimit(_) if is_guess => "If its CPU limit makes it too slow for the probe, raise that".to_owned(),
+        Remedy::RaiseInTemplate(change) if is_guess => {
+            format!("If its CPU limit makes it too slow for the probe, {change}")
+        }
+        Remedy::Refused { reason, is_cured: true, .. } => format!("{reason}. To raise the quota, and then the limit"),
+        Remedy::Refused { reason, .. } => format!("The limit should be higher, but {reason}. For the way around that"),
+        Remedy::RaiseQuota(_) => "To make room for the pods, raise the quota, or ask its owner to".to_owned(),
+        Remedy::RaiseMaxReplicas(_) => {
+            "If more pods can share that load, raise the maximum, also in its manifest".to_owned()
+        }
+        Remedy::RaiseLimit(_) => "To raise the limit".to_owned(),
+        Remedy::RaisePodLimit(_) => "To raise the limit of the whole pod, until it is replaced".to_owned(),
+        Remedy::RaiseInTemplate(change) => format!("To raise the limit, {change}"),
+        Remedy::MovePods(change) => {
+            let nodes = status.pod_views().into_iter().filter_map(|pod| pod.node.as_deref()).collect::<BTreeSet<_>>();
+            format!(
+                "The raise does not fit its node ({}). If another has room, {change}",
+                text::list(nodes.into_iter(), MAX_NAMES)
+            )
+        }
+        Remedy::LowerRequest(change) => format!("Add a node. Or, if less is enough, {change}"),
+        Remedy::DeletePods(_) => "The template has changed since. To replace the pod".to_owned(),
+        Remedy::AddHeadroom(_) => "Unless that is page cache, raise the limit".to_owned(),
+        Remedy::Inspect(_) => "To find the cause".to_owned(),
+    };
+    heading + if remedy.commands().is_empty() { "." } else { ":" }
+}
+
+/// What Kubernetes reports, with a semicolon before each part.
+fn cause_text(TroubleCause { message, restarts, probe }: &TroubleCause) -> String {
+    let restarts = restarts.map(|count| format!("it was restarted {}", text::plural(count as usize, "time")));
+    let probe = probe.map(|probe| match restarts {
+        Some(_) => format!("the kubelet has killed it because its {} probe failed", probe.name()),
+        None => format!("its {} probe fails", probe.name()),
+    });
+    restarts.into_iter().chain(probe).chain(message.clone()).flat_map(|part| ["; ".to_owned(), part]).collect()
+}
