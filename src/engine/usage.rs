@@ -1,23 +1,27 @@
 //! Execution of the usage history queries that `core` defines.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use jiff::Timestamp;
 use tokio::sync::Semaphore;
 
 use super::preflight::PreflightRunner;
 use crate::core::analysis::coverage::{Coverage, Detected};
+use crate::core::analysis::metric_names::MetricSet;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{Figure, Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
-use crate::metrics::{MetricsError, MetricsErrorKind, Prometheus, detect};
+use crate::metrics::{MetricsError, MetricsErrorKind, Prometheus, current_set, detect};
 
 /// The limit on concurrent history queries, each of which may scan weeks of data.
 const CONCURRENCY: usize = 4;
@@ -27,6 +31,8 @@ const CONCURRENT_READS: usize = 16;
 
 /// How far back the metric set is looked for, if no pod has series now.
 const MAX_PROBED_SPAN: Duration = Duration::from_hours(5 * 24);
+
+const PARTIAL_RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 
 /// The permits that apply the limit across the concurrent runs of a fleet.
 pub const fn query_permits() -> Semaphore {
@@ -107,23 +113,89 @@ impl PreflightRunner<'_> {
         let detected = Box::pin(self.detect_for_history(&source, scope, first.span)).await.map_err(unavailable)?;
         source.metric_set = detected.set;
 
-        let reader = UsageReader::new(targets, &source, now);
-        let connect = |namespace: &str| self.prometheus.connect(&source, self.connection, namespace);
-        let mut has_data = false;
-        Box::pin(read_usage(reader, connect, self.query_permits, progress, &mut |index, mut usage| {
-            has_data |= usage.coverage == Coverage::ThesePods;
-            if usage.coverage != Coverage::ThesePods && detected.coverage == Coverage::NoKnownMetrics {
+        let mut with_data = BTreeSet::new();
+        let mut without_data = BTreeMap::new();
+        self.read(&source, targets, now, progress, &mut |index, usage| {
+            if usage.coverage == Coverage::ThesePods {
+                with_data.insert(&targets[index].namespace);
+                consume(index, usage);
+            } else {
+                without_data.insert(index, usage);
+            }
+        })
+        .await?;
+
+        // The store may have other namespaces under other names.
+        let may_be_elsewhere = |target: &UsageTarget| {
+            let is_probed = target.namespace == first.namespace || with_data.contains(&target.namespace);
+            !is_probed && !target.figures.is_empty() && detected.coverage != Coverage::NoKnownMetrics
+        };
+        let open = without_data.keys().copied().filter(|index| may_be_elsewhere(&targets[*index])).collect();
+        let mut has_data = !with_data.is_empty();
+        for (set, indexes) in self.other_sets(&source, targets, open).await {
+            let others = indexes.iter().map(|index| targets[*index].clone()).collect::<Vec<_>>();
+            let source = PrometheusSource { metric_set: set, ..source.clone() };
+            self.read(&source, &others, now, progress, &mut |index, usage| {
+                has_data |= usage.coverage == Coverage::ThesePods;
+                without_data.remove(&indexes[index]);
+                consume(indexes[index], usage);
+            })
+            .await?;
+            notices.extend(Detected { set, coverage: Coverage::ThesePods }.notice());
+        }
+
+        for (index, mut usage) in without_data {
+            if detected.coverage == Coverage::NoKnownMetrics {
                 usage.coverage = Coverage::NoKnownMetrics;
             }
             consume(index, usage);
-        }))
-        .await
-        .map_err(unavailable)?;
+        }
 
         // The probe has seen only one namespace, and only its last days.
         let coverage = if has_data { Coverage::ThesePods } else { detected.coverage };
         notices.extend(Detected { coverage, ..detected }.notice().filter(|notice| !notices.contains(notice)));
         Ok(())
+    }
+
+    async fn read(
+        &self,
+        source: &PrometheusSource,
+        targets: &[UsageTarget],
+        now: Timestamp,
+        progress: QueryProgress<'_>,
+        consume: UsageConsumer<'_>,
+    ) -> Result<(), PreflightError> {
+        let reader = UsageReader::new(targets, source, now);
+        let connect = |namespace: &str| self.prometheus.connect(source, self.connection, namespace);
+        Box::pin(read_usage(reader, connect, self.query_permits, progress, consume)).await.map_err(unavailable)
+    }
+
+    /// Those of the targets at `indexes` whose namespace has another set than `source`. If a probe fails, its targets
+    /// are reported as having no data.
+    async fn other_sets(
+        &self,
+        source: &PrometheusSource,
+        targets: &[UsageTarget],
+        indexes: Vec<usize>,
+    ) -> Vec<(MetricSet, Vec<usize>)> {
+        let mut by_namespace = BTreeMap::<&str, Vec<usize>>::new();
+        for index in indexes {
+            by_namespace.entry(&targets[index].namespace).or_default().push(index);
+        }
+
+        let mut by_set = Vec::<(MetricSet, Vec<usize>)>::new();
+        for (namespace, indexes) in by_namespace {
+            let selector =
+                SeriesSelector { scope: SelectorScope::Namespace(namespace), source, lookback: Duration::ZERO };
+            let Ok(client) = self.prometheus.connect(source, self.connection, namespace) else { continue };
+            let Ok(Some(set)) = Box::pin(current_set(&client, &selector, self.clock.now())).await else { continue };
+            if let Some((_, known)) = by_set.iter_mut().find(|(known, _)| *known == set) {
+                known.extend(indexes);
+            } else if set != source.metric_set {
+                by_set.push((set, indexes));
+            }
+        }
+        by_set
     }
 
     async fn detect_for_history(
@@ -151,6 +223,7 @@ pub async fn read_usage(
     progress: QueryProgress<'_>,
     consume: UsageConsumer<'_>,
 ) -> Result<(), MetricsError> {
+    let stays_partial = &AtomicBool::new(false);
     let (mut clients, mut in_flight, mut finished) = (BTreeMap::new(), FuturesUnordered::new(), 0);
     loop {
         while in_flight.len() < CONCURRENCY
@@ -167,7 +240,7 @@ pub async fn read_usage(
             in_flight.push(async move {
                 // Held during the pause before a retry, so that a server that throttles gets fewer queries.
                 let _permit = permits.acquire().await;
-                (batch, with_retries(|| client.history_query(&query)).await)
+                (batch, complete_result(&client, &query, stays_partial).await)
             });
         }
         progress(finished, finished + in_flight.len() + reader.remaining());
@@ -197,6 +270,32 @@ pub async fn read_usage(
         } else {
             return Err(error);
         }
+    }
+}
+
+/// Repeats a query whose result is partial. Once that has not helped, a store is down, and `stays_partial` spares the
+/// other queries the wait.
+async fn complete_result(
+    client: &Prometheus,
+    query: &HistoryQuery,
+    stays_partial: &AtomicBool,
+) -> Result<HistoryResult, MetricsError> {
+    let mut delays = PARTIAL_RETRY_DELAYS.iter();
+    loop {
+        let result = with_retries(|| client.history_query(query)).await;
+        let is_partial = match &result {
+            Ok(result) => result.may_complete_later(),
+            Err(error) => error.kind == MetricsErrorKind::Partial,
+        };
+        if !is_partial || stays_partial.load(Ordering::Relaxed) {
+            return result;
+        }
+
+        let Some(delay) = delays.next() else {
+            stays_partial.store(true, Ordering::Relaxed);
+            return result;
+        };
+        tokio::time::sleep(*delay).await;
     }
 }
 

@@ -23,7 +23,7 @@ enum Search {
 }
 
 /// The first set that the selector's pods have now.
-pub(super) async fn current_set(
+pub(crate) async fn current_set(
     metrics: &dyn Metrics,
     selector: &SeriesSelector<'_>,
     now: Timestamp,

@@ -5,13 +5,14 @@ use std::time::Duration;
 use regex::{Captures, Regex};
 
 use crate::core::analysis::secrets::REDACTED;
+use crate::core::analysis::store_message::StoreProblem;
 
 /// Fewer characters of a secret would match unrelated text.
 const MIN_SECRET_START: usize = 8;
 
 /// A failed query and its server.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{server}: {kind}")]
+#[error("{server}: {kind}{}", self.problem().remedy())]
 pub struct MetricsError {
     /// The server's location, without secrets.
     pub server: String,
@@ -119,70 +120,92 @@ pub(super) fn without_query(message: &str) -> String {
     cause.map_or(&*message, |(_, cause)| cause).to_owned()
 }
 
-fn names_a_limit(message: &str) -> bool {
-    const KEYWORDS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
-    KEYWORDS.iter().any(|keyword| message.contains(keyword))
-}
-
 impl MetricsError {
     pub fn new(server: &str, kind: MetricsErrorKind) -> Self {
         Self { server: server.to_owned(), kind }
     }
 
-    /// Whether a smaller query may succeed: this one could not be evaluated, or hit a size limit or a timeout.
-    pub(crate) fn is_too_expensive(&self) -> bool {
+    /// What the server's own text says.
+    fn problem(&self) -> StoreProblem {
         match &self.kind {
-            MetricsErrorKind::Timeout(_)
-            | MetricsErrorKind::Execution(_)
-            | MetricsErrorKind::TooLong(_)
-            | MetricsErrorKind::TooLarge(_)
-            | MetricsErrorKind::Unavailable { status: 504, .. } => true,
-            // Servers agree on neither the status nor the wording.
-            MetricsErrorKind::BadQuery(message) | MetricsErrorKind::Unavailable { status: 500.., message, .. } => {
-                names_a_limit(message)
-            }
+            MetricsErrorKind::Forbidden { message, .. }
+            | MetricsErrorKind::BadQuery(message)
+            | MetricsErrorKind::Execution(message)
+            | MetricsErrorKind::Unavailable { message, .. } => StoreProblem::of(message),
+            MetricsErrorKind::Partial => StoreProblem::Temporary,
+            _ => StoreProblem::Unknown,
+        }
+    }
+
+    /// Whether a smaller query may succeed. The status decides only if the text does not.
+    pub(crate) fn is_too_expensive(&self) -> bool {
+        match (self.problem(), &self.kind) {
+            (StoreProblem::Temporary | StoreProblem::Aggregated, _) => false,
+            (StoreProblem::Size, _)
+            | (
+                StoreProblem::Effort,
+                MetricsErrorKind::BadQuery(_)
+                | MetricsErrorKind::Forbidden { status: 400, .. }
+                | MetricsErrorKind::Unavailable { status: 500.., .. },
+            )
+            | (
+                _,
+                MetricsErrorKind::Timeout(_)
+                | MetricsErrorKind::Execution(_)
+                | MetricsErrorKind::TooLong(_)
+                | MetricsErrorKind::TooLarge(_)
+                | MetricsErrorKind::Unavailable { status: 504, .. },
+            ) => true,
             _ => false,
         }
     }
 
     /// Whether the server may have been unable to parse the query.
     pub(super) fn may_be_syntax(&self) -> bool {
-        match &self.kind {
-            MetricsErrorKind::BadQuery(_) | MetricsErrorKind::Forbidden { status: 400, .. } => true,
-            MetricsErrorKind::Execution(message) => !names_a_limit(message),
-            _ => false,
-        }
+        let is_rejected = matches!(
+            self.kind,
+            MetricsErrorKind::BadQuery(_)
+                | MetricsErrorKind::Forbidden { status: 400, .. }
+                | MetricsErrorKind::Execution(_)
+        );
+        is_rejected && self.problem() == StoreProblem::Unknown
     }
 
     /// Whether the query has failed on the series that it selects.
     pub(super) fn suggests_series(&self) -> bool {
         match &self.kind {
             MetricsErrorKind::Partial | MetricsErrorKind::Execution(_) => true,
-            MetricsErrorKind::BadQuery(message) => names_a_limit(message),
-            _ => false,
+            MetricsErrorKind::BadQuery(_) => self.is_too_expensive(),
+            _ => self.problem() == StoreProblem::Size,
         }
     }
 
     /// Whether a proxy may have refused the request for its path.
-    pub(super) const fn may_be_blocked_path(&self) -> bool {
-        matches!(
-            self.kind,
-            MetricsErrorKind::NoApi(_)
-                | MetricsErrorKind::NotPrometheus(_)
-                | MetricsErrorKind::Forbidden { .. }
-                | MetricsErrorKind::Unavailable { status: 405 | 501, .. }
-        )
+    pub(super) fn may_be_blocked_path(&self) -> bool {
+        self.problem() == StoreProblem::Unknown
+            && matches!(
+                self.kind,
+                MetricsErrorKind::NoApi(_)
+                    | MetricsErrorKind::NotPrometheus(_)
+                    | MetricsErrorKind::Forbidden { .. }
+                    | MetricsErrorKind::Unavailable { status: 405 | 501, .. }
+            )
     }
 
     /// The pause before sending the same history query again, after it was retried `retries` times. `None` to give up.
     /// The client itself retries 429, 401 and any response with `Retry-After`.
     pub(crate) fn retry_delay(&self, retries: u32) -> Option<Duration> {
         let max_retries = match &self.kind {
-            _ if self.is_too_expensive() => 0,
+            _ if self.is_too_expensive() || self.problem() == StoreProblem::Aggregated => 0,
             MetricsErrorKind::Unavailable { status: 408 | 500.., retry_after: None, .. }
             | MetricsErrorKind::Truncated(_) => 3,
             // More often a wrong address than a dropped connection.
             MetricsErrorKind::Unreachable(_) => 2,
+            MetricsErrorKind::Execution(_) | MetricsErrorKind::BadQuery(_) | MetricsErrorKind::Forbidden { .. }
+                if self.problem() == StoreProblem::Temporary =>
+            {
+                3
+            }
             _ => 0,
         };
         (retries < max_retries).then(|| Duration::from_secs(1 << retries))
@@ -243,6 +266,15 @@ mod tests {
     #[case::no_query(r#"invalid parameter "query": bad"#, r#"invalid parameter "query": bad"#)]
     fn a_message_has_the_cause_without_the_query(#[case] message: &str, #[case] want: &str) {
         assert_eq!(without_query(message), want);
+    }
+
+    #[rstest]
+    #[case::size_with_400(MetricsErrorKind::Forbidden { status: 400, message: "too long query".into() }, true, false)]
+    #[case::outage_with_422(MetricsErrorKind::Execution("dial tcp: connection refused".into()), false, true)]
+    #[case::adaptive_metrics(MetricsErrorKind::Execution("Can't query aggregated metric up".into()), false, false)]
+    fn the_text_outranks_the_status(#[case] kind: MetricsErrorKind, #[case] splits: bool, #[case] is_retried: bool) {
+        let error = MetricsError::new("store", kind);
+        assert_eq!((error.is_too_expensive(), error.retry_delay(0).is_some()), (splits, is_retried));
     }
 
     #[test]

@@ -26,7 +26,7 @@ use jiff::Timestamp;
 
 pub(crate) use self::aws::AwsKeys;
 pub use self::clients::PrometheusClients;
-pub(crate) use self::detect::detect;
+pub(crate) use self::detect::{current_set, detect};
 pub(crate) use self::discover::{DiscoveryFailure, discover};
 pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;

@@ -38,6 +38,7 @@ pub mod series;
 pub mod sigv4;
 pub mod source;
 pub mod state;
+pub(crate) mod store_message;
 pub(crate) mod traffic;
 pub(crate) mod unit;
 pub mod usage;

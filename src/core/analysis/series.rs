@@ -11,6 +11,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::source::LabelNames;
+use super::store_message::StoreProblem;
 use super::{http, traffic};
 
 /// One sample of a series.
@@ -283,9 +284,15 @@ pub struct HistoryResult {
 }
 
 impl HistoryResult {
-    /// Whether the server has left out series beyond a limit. Only the text of its warning tells that from an outage.
+    /// Whether the server has left out series beyond a limit.
     pub(crate) fn is_truncated(&self) -> bool {
-        self.warnings.iter().any(|warning| warning.to_ascii_lowercase().contains("truncat"))
+        self.warnings.iter().any(|warning| StoreProblem::of(warning) == StoreProblem::Size)
+    }
+
+    /// Whether it is partial, and the same query may get all of it.
+    pub(crate) fn may_complete_later(&self) -> bool {
+        let is_final = |warning: &String| StoreProblem::of(warning) == StoreProblem::Aggregated;
+        !self.warnings.is_empty() && !self.is_truncated() && !self.warnings.iter().any(is_final)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! - Status 422, a size limit or a timeout: the batch is halved, and then the period, down to eight hours. If three
 //!   workloads still fail, the command fails.
-//! - A warning that the answer is truncated: the answer is dropped, and the batch is split in the same way. A workload
+//! - A warning that names a size limit: the answer is dropped, and the batch is split in the same way. A workload
 //!   that still fails is skipped.
 
 use std::collections::BTreeMap;
@@ -16,6 +16,7 @@ use super::query_kind::{Need, UsageQuery};
 use super::{UsageTarget, WorkloadUsage};
 use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::analysis::store_message::StoreProblem;
 
 const HOUR: i64 = 3600;
 
@@ -171,7 +172,9 @@ impl<'a> UsageReader<'a> {
     }
 
     pub(crate) fn record(&mut self, batch: &Batch, result: &HistoryResult) {
-        let reason = result.warnings.first().map(|warning| format!("Prometheus returned a partial result: {warning}"));
+        let reason = result.warnings.first().map(|warning| {
+            format!("Prometheus returned a partial result: {warning}{}", StoreProblem::of(warning).remedy())
+        });
         if result.is_truncated() {
             // The server works, so this is no reason to give up on the other workloads.
             if !self.queue_halves(batch) {
