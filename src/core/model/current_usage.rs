@@ -108,9 +108,16 @@ impl CurrentUsage {
         self.samples(slot).max()
     }
 
-    /// The warning for a new request or limit that is below the usage.
+    /// The warning for a new request or limit that is below the usage, or for a limit that `status` would report.
     pub(crate) fn excess(&self, Setting { slot, amount }: &Setting) -> Option<String> {
-        let peak = self.peak(slot).filter(|peak| peak > amount)?;
+        let peak = self.peak(slot)?;
+        if peak <= *amount {
+            let is_near = slot.key.is_limit() && *amount > 0 && is_near_limit(peak, *amount);
+            let used = display_used(slot.key, peak);
+            return is_near
+                .then(|| format!("container {} uses {used}, {}", slot.container, near_new_limit(slot.key, *amount)));
+        }
+
         let above = self.samples(slot).filter(|used| used > amount).count();
         let (value, harm) = match slot.key {
             ResourceKey::RequestsCpu => ("CPU request", "on a full node, such pods are slowed down"),
@@ -138,6 +145,15 @@ pub(crate) const fn is_near_limit(used: u64, limit: u64) -> bool {
     used.saturating_mul(100) >= limit.saturating_mul(NEAR_LIMIT_PERCENT)
 }
 
+/// Follows an amount of usage for which [`is_near_limit`] holds.
+pub(crate) fn near_new_limit(key: ResourceKey, limit: u64) -> String {
+    let resource = if key.is_cpu() { "CPU" } else { "memory" };
+    let limit = key.display(limit);
+    format!(
+        "which is {NEAR_LIMIT_PERCENT}% or more of its new {resource} limit of {limit}: `status` reports that as trouble"
+    )
+}
+
 impl fmt::Display for NoUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("usage is not shown: ")?;
@@ -157,6 +173,18 @@ mod tests {
 
     use super::*;
     use crate::core::testing::{parse_resources, pod};
+
+    #[rstest]
+    #[case::above("limits.memory=200Mi", true)]
+    #[case::near("limits.memory=248Mi", true)]
+    #[case::with_room("limits.memory=260Mi", false)]
+    #[case::near_a_request("requests.memory=248Mi", false)]
+    fn a_limit_that_status_would_report_gets_a_warning(#[case] values: &str, #[case] is_warned: bool) {
+        let mut usage = CurrentUsage::default();
+        usage.add("app", "web-1", parse_resources("requests.memory=230Mi").requests);
+        let values = crate::core::testing::containers(&[("app", values)]);
+        assert_eq!(values.settings().any(|value| usage.excess(&value).is_some()), is_warned);
+    }
 
     #[rstest]
     #[case::fresh(1000, 1030, true)]

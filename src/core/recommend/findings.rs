@@ -14,11 +14,9 @@ use super::{ContainerRecommendation, Note, NoteKind};
 use crate::core::analysis::metric_names::RSS;
 use crate::core::analysis::usage::risks::{Risk, RiskKind, display_usage, is_notably_above};
 use crate::core::analysis::usage::{DailyThrottling, HotPod, Patterns, is_fully_covered, short_duration};
+use crate::core::model::current_usage::is_near_limit;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ResourceKey, Resources};
-
-/// A memory peak at or above this percentage of the limit is a risk.
-const NEAR_LIMIT_PERCENT: u64 = 90;
 
 /// A start is worth a note if it uses twice the request, and at least this many millicores more.
 const MIN_STARTUP_EXCESS: u64 = 100;
@@ -53,7 +51,11 @@ pub(super) fn risk_note(risk: &Risk) -> Note {
     let kind = match risk.kind {
         RiskKind::RecurringPeak if risk.key.is_cpu() => NoteKind::RecurringPeak,
         RiskKind::Growth if risk.key.is_cpu() => NoteKind::Growth,
-        RiskKind::AboveLimit | RiskKind::AboveRequest | RiskKind::RecurringPeak | RiskKind::Growth => NoteKind::Risk,
+        RiskKind::AboveLimit
+        | RiskKind::NearLimit
+        | RiskKind::AboveRequest
+        | RiskKind::RecurringPeak
+        | RiskKind::Growth => NoteKind::Risk,
     };
     kind.note(risk.to_string())
 }
@@ -128,7 +130,7 @@ impl Sizing<'_> {
 
     fn is_near_limit(&self, demand: &Demand) -> bool {
         let limit = self.current.get(demand.limit_key).filter(|_| !demand.limit_key.is_cpu());
-        limit.is_some_and(|limit| demand.highest.value.saturating_mul(100) >= limit.saturating_mul(NEAR_LIMIT_PERCENT))
+        limit.is_some_and(|limit| is_near_limit(demand.highest.value, limit))
     }
 
     /// `after` has the container's values with the recommendation.

@@ -201,7 +201,7 @@ impl Sizing<'_> {
         demand.usable < MIN_HISTORY_FOR_DEEP_CUTS && !was_asked_for
     }
 
-    /// What keeps a value from any cut, whatever the usage: past runs, or that the workload is unused.
+    /// What keeps a value from any cut, whatever the usage: past runs, a pod without data, or that the workload is unused.
     fn kept(&self, demand: &Demand, key: ResourceKey, current: u64) -> Vec<Proposal> {
         let holds = self.holds.iter().filter(|hold| hold.slot.key == key);
         let holds = holds.filter(|hold| hold.kind != HoldKind::RecentCut || self.has_short_history(demand));
@@ -209,6 +209,9 @@ impl Sizing<'_> {
         if let Some(value) = self.regressed.iter().find(|one| one.cut.slot.key == key) {
             let reason = format!("not lowered: its last cut {}", value.regression_verb());
             kept.push(Proposal::new(current, reason).by(Rule::PastRun));
+        }
+        if self.usage.lacks_pods {
+            kept.push(Proposal::new(current, "not lowered: a running pod has no data").by(Rule::MissingData));
         }
         if let Some(unused) = self.unused {
             let follows_released = self.follows_limit(demand) && unused.released.get(demand.request_key).is_some();

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::period::{STEP, TimeRange};
 use super::points::merge_series;
+use super::rates::{Use, rates};
 use super::track::{Mean, Track, step_at_or_after};
 use crate::core::analysis::series::{HistorySeries, Sample};
 
@@ -14,8 +15,8 @@ use crate::core::analysis::series::{HistorySeries, Sample};
 pub(super) const BURST_STEP: i64 = 30;
 const STEP_MILLIS: i64 = BURST_STEP * 1000;
 
-/// Samples that are further apart have a gap between them. A container is starting for as long.
-const WINDOW_MILLIS: i64 = STEP * 1000;
+/// A container is starting for this long.
+const START_MILLIS: i64 = STEP * 1000;
 
 /// The range to fetch for `range`.
 pub(super) fn with_margins(range: TimeRange, now: i64) -> TimeRange {
@@ -36,10 +37,10 @@ impl BurstPeaks {
         let mut running = Mean::default();
         let mut started = Mean::default();
         for series in by_pod(series).values() {
-            let all = merge_series(series, |samples| latest_rates(samples, range));
+            let all = merge_series(series, |samples| latest_rates(samples, range, Use::Peak));
             self.of_a_pod = self.of_a_pod.into_iter().chain(all.highest()).reduce(f64::max);
             running.add(&merge_series(series, |samples| current_rates(samples, range, 0)));
-            started.add(&merge_series(series, |samples| current_rates(samples, range, WINDOW_MILLIS)));
+            started.add(&merge_series(series, |samples| current_rates(samples, range, START_MILLIS)));
         }
 
         let average = started.track();
@@ -55,7 +56,7 @@ pub(super) fn of_short_runs<'a>(
 ) -> impl Iterator<Item = (&'a str, Track)> {
     by_pod(series)
         .into_iter()
-        .map(move |(pod, series)| (pod, merge_series(&series, |samples| latest_rates(samples, range))))
+        .map(move |(pod, series)| (pod, merge_series(&series, |samples| latest_rates(samples, range, Use::Level))))
 }
 
 fn by_pod<'a>(series: &[&'a HistorySeries]) -> BTreeMap<&'a str, Vec<&'a HistorySeries>> {
@@ -66,36 +67,10 @@ fn by_pod<'a>(series: &[&'a HistorySeries]) -> BTreeMap<&'a str, Vec<&'a History
     pods
 }
 
-/// The usage between two samples. Times are in milliseconds.
-struct Rate {
-    from: i64,
-    to: i64,
-    cores: f64,
-    /// When the container started, or a gap ended.
-    started: i64,
-}
-
-fn rates(samples: &[Sample]) -> impl Iterator<Item = Rate> {
-    let mut started = samples.first().map_or(0, |sample| sample.millis);
-    samples.windows(2).filter_map(move |pair| {
-        let [before, last] = [pair[0], pair[1]];
-        let elapsed = last.millis - before.millis;
-        let follows_gap = !(1..WINDOW_MILLIS).contains(&elapsed);
-        let was_reset = last.value < before.value;
-        if follows_gap || was_reset {
-            started = last.millis;
-        }
-
-        let increase = if was_reset { last.value } else { last.value - before.value };
-        let cores = increase * 1e3 / f64::from(i32::try_from(elapsed).ok()?);
-        (!follows_gap && cores >= 0.0).then_some(Rate { from: before.millis, to: last.millis, cores, started })
-    })
-}
-
 /// At each step that has a sample of its own, the last rate before it.
-fn latest_rates(samples: &[Sample], range: TimeRange) -> Track {
+fn latest_rates(samples: &[Sample], range: TimeRange, purpose: Use) -> Track {
     let mut points = Vec::with_capacity(samples.len());
-    for rate in rates(samples) {
+    for rate in rates(samples, purpose) {
         let step = step_at_or_after(rate.to, STEP_MILLIS);
         points.pop_if(|(last, _)| *last == step);
         points.push((step, rate.cores));
@@ -107,7 +82,7 @@ fn latest_rates(samples: &[Sample], range: TimeRange) -> Track {
 /// same time as one that starts after its end.
 fn current_rates(samples: &[Sample], range: TimeRange, min_age_millis: i64) -> Track {
     let mut points = Vec::with_capacity(samples.len());
-    for rate in rates(samples) {
+    for rate in rates(samples, Use::Peak) {
         let first = step_at_or_after((rate.from + 1).max(rate.started + min_age_millis), STEP_MILLIS);
         for step in first..step_at_or_after(rate.to + 1, STEP_MILLIS) {
             points.push((step, rate.cores));

@@ -107,7 +107,7 @@ impl Group<'_> {
 
         let points = &mut member.points;
         let labels = own.iter().map(|one| &one.labels).collect::<Vec<_>>();
-        let running = target.running.iter().map(|(_, name)| &**name).collect();
+        let running = target.running.iter().map(|pod| &*pod.name).collect();
         let mixed = if need.query == UsageQuery::CurrentSeries {
             MixedClusters::now(&labels, &running)
         } else {

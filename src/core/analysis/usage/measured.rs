@@ -8,13 +8,14 @@ use jiff::Timestamp;
 use super::levels::Histogram;
 use super::peaks::IntervalPeaks;
 use super::risks::UsageShape;
+use super::target::RunningPod;
 use super::timeline::Timelines;
 use super::{Patterns, Peak, PeakSeries, Period, UsageHistory, UsageSummary, UsageTarget};
 use crate::core::analysis::coverage::Coverage;
+use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ResourceKey, Resources};
 
-/// A pod that has run for this long is in any store that has its cluster.
-const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);
+const MAX_NAMED_PODS: usize = 3;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadUsage {
@@ -26,6 +27,8 @@ pub struct WorkloadUsage {
     pub warning: Option<String>,
     /// The data is `incomplete` because some or all of it may be that of another cluster.
     pub(crate) may_be_foreign: bool,
+    /// The number of pods that have run for a while, and have no data although others do.
+    pub(crate) unmeasured_pods: usize,
     /// A container has a working set now. Only the follow-up check asks for that.
     pub(crate) has_current_series: bool,
     pub(super) containers: BTreeMap<String, Box<ContainerUsage>>,
@@ -60,6 +63,7 @@ impl WorkloadUsage {
             incomplete: None,
             warning: None,
             may_be_foreign: false,
+            unmeasured_pods: 0,
             has_current_series: false,
             containers: BTreeMap::new(),
         }
@@ -94,15 +98,27 @@ impl WorkloadUsage {
     /// same workload of another cluster.
     pub(super) fn mark_without_running_pods(&mut self, target: &UsageTarget) {
         let message = "the history has none of the running pods, so it may be that of another cluster";
-        let oldest = target.running.iter().find_map(|(started, _)| *started);
-        let overdue = self.period.end.checked_sub(MAX_INGESTION_DELAY).ok();
-        if oldest.is_some_and(|started| Some(started) < overdue) {
+        if target.running.iter().any(|pod| pod.must_have_data(self.period.end)) {
             self.may_be_foreign = true;
             self.incomplete
                 .get_or_insert_with(|| format!("{message}: check the server, tenant and --prometheus-label"));
         } else {
             self.warning = Some(format!("{message}, unless they are too new"));
         }
+    }
+
+    /// A node may not be scraped, or a store may be missing without a warning.
+    pub(super) fn mark_unmeasured(&mut self, pods: &[&RunningPod]) {
+        let names = pods.iter().map(|pod| match &pod.node {
+            Some(node) => format!("{} on node {node}", pod.name),
+            None => pod.name.to_string(),
+        });
+        let noun = if pods.len() == 1 { "pod" } else { "pods" };
+        let names = name_list(names, MAX_NAMED_PODS);
+        self.unmeasured_pods = pods.len();
+        self.warning = Some(format!(
+            "Prometheus has no recent data of {noun} {names}, so the usage is that of the other pods: check that every node is scraped"
+        ));
     }
 
     pub fn summary(&self, container: &str) -> UsageSummary {

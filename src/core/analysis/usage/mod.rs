@@ -20,6 +20,7 @@ mod period;
 mod points;
 mod queries;
 mod query_kind;
+mod rates;
 mod reader;
 mod reading;
 mod recent;

@@ -198,11 +198,14 @@ impl<'a> QueryWriter<'a> {
         }
     }
 
-    /// CFS counts only active periods. The divisor is at least one per second, so that a single burst of an idle
-    /// container does not dominate the ratio.
+    /// CFS counts only active periods. The divisor has a minimum, so that a short burst of an idle container does not
+    /// dominate the ratio.
     fn throttled_share(&self, window: i64) -> String {
+        const ENOUGH_PERIODS: i64 = 200;
+        let least_permille = ENOUGH_PERIODS.min(window) * 1000 / window.max(1);
+        let least_rate = format!("{}.{:03}", least_permille / 1000, least_permille % 1000);
         let throttled = self.over("rate", THROTTLED_CFS_PERIODS, window);
-        format!("{throttled} / clamp_min({}, 1)", self.over("rate", CFS_PERIODS, window))
+        format!("{throttled} / clamp_min({}, {least_rate})", self.over("rate", CFS_PERIODS, window))
     }
 
     fn pod_labels(&self) -> String {

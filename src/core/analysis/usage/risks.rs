@@ -13,6 +13,7 @@ use std::fmt;
 
 use super::history::{UsageHistory, UsageRisk, short_duration};
 use super::patterns::Growth;
+use crate::core::model::current_usage::{is_near_limit, near_new_limit};
 use crate::core::model::resources::ResourceKey;
 
 const MIB: u64 = 1 << 20;
@@ -29,6 +30,8 @@ pub struct UsageShape {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RiskKind {
     AboveLimit,
+    /// `status` would report the usage as a finding.
+    NearLimit,
     AboveRequest,
     RecurringPeak,
     Growth,
@@ -67,6 +70,12 @@ impl UsageHistory {
             add(ResourceKey::LimitsCpu, RiskKind::AboveLimit, description);
         }
 
+        for key in [ResourceKey::LimitsMemory, ResourceKey::LimitsCpu] {
+            if let Some(description) = self.near_limit(key) {
+                add(key, RiskKind::NearLimit, description);
+            }
+        }
+
         for key in [ResourceKey::RequestsMemory, ResourceKey::RequestsCpu] {
             let UsageShape { steady, recurring_peak, growth } = self.shape(key);
             let show = |usage| display_usage(key, usage);
@@ -103,6 +112,14 @@ impl UsageHistory {
         risks
     }
 
+    /// `None` if the peak is above the limit, which is a risk of its own.
+    fn near_limit(&self, key: ResourceKey) -> Option<String> {
+        let limit = self.new_value(key)?;
+        let peak = if key.is_cpu() { &self.cpu } else { &self.memory }.as_ref()?.value;
+        let is_near = peak <= limit && is_near_limit(peak, limit);
+        is_near.then(|| format!("it has used {}, {}", display_usage(key, peak), near_new_limit(key, limit)))
+    }
+
     pub(crate) const fn shape(&self, key: ResourceKey) -> UsageShape {
         if key.is_cpu() { self.cpu_shape } else { self.memory_shape }
     }
@@ -111,7 +128,7 @@ impl UsageHistory {
 impl fmt::Display for Risk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let canary = match self.kind {
-            RiskKind::AboveLimit => "the canary sees this only if that load recurs during it",
+            RiskKind::AboveLimit | RiskKind::NearLimit => "the canary sees this only if that load recurs during it",
             RiskKind::AboveRequest => "the canary sees this only if its node is full",
             RiskKind::RecurringPeak => "the canary cannot see this outside the peak",
             RiskKind::Growth => "the canary cannot see this",

@@ -92,6 +92,9 @@ pub struct UsageSummary {
     /// How much of the period has data.
     #[serde(with = "duration_text")]
     pub covered: Duration,
+    /// Running pods have no data, and may need more than the others.
+    #[serde(skip)]
+    pub lacks_pods: bool,
     /// The higher of the levels in the last week and before it. Without starting containers, if starts are
     /// frequent and most containers run for long.
     pub cpu_p95: Option<u64>,
@@ -115,6 +118,9 @@ pub struct UsageSummary {
     pub cpu_startup: Option<u64>,
     /// The highest sum over all pods, in which a starting pod counts as an average one. Measured only for an HPA.
     pub cpu_total_peak: Option<u64>,
+    /// The sum over all pods in the quietest tenth of the last week. Measured only for an HPA.
+    #[serde(skip)]
+    pub cpu_total_quiet: Option<u64>,
     /// Like `cpu_p95`, of the 5-minute peaks.
     pub memory_steady: Option<u64>,
     #[serde(skip)]
@@ -130,6 +136,9 @@ pub struct UsageSummary {
     #[serde(skip)]
     pub memory_recurrence: Recurrence,
     pub memory_total_peak: Option<u64>,
+    /// The mean of the pods in the quietest tenth of the last week. Measured only for an HPA.
+    #[serde(skip)]
+    pub memory_quiet: Option<u64>,
     /// Without page cache, in the last week. Measured only where the working set could raise a value.
     pub uncached_steady: Option<u64>,
     pub uncached_peak: Option<u64>,

@@ -7,9 +7,12 @@ use jiff::Timestamp;
 
 use super::Signal;
 use crate::core::analysis::pod_names::PodNames;
+use crate::core::base::time::elapsed;
 use crate::core::model::pod::{ContainerState, PodPhase, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
+
+const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);
 
 /// What is wanted of a history. `UsageSummary` and `UsageHistory` describe the results.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,8 +46,8 @@ pub enum Figure {
 pub struct UsageTarget {
     pub(crate) namespace: String,
     pub(crate) names: PodNames,
-    /// The running pods with their start times, oldest first. The history must have one of them.
-    pub(crate) running: Vec<(Option<Timestamp>, Box<str>)>,
+    /// Oldest first. The history must have one of them.
+    pub(crate) running: Vec<RunningPod>,
     /// The number of their containers, by which queries are sized.
     pub(crate) running_containers: usize,
     /// How far to look back.
@@ -54,6 +57,24 @@ pub struct UsageTarget {
     pub(crate) cache_thresholds: BTreeMap<String, MemoryThreshold>,
     /// The values whose symptoms the follow-up check looks for.
     pub(crate) lowered: BTreeSet<ResourceKey>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct RunningPod {
+    pub started: Option<Timestamp>,
+    pub name: Box<str>,
+    pub node: Option<String>,
+}
+
+impl RunningPod {
+    fn of(pod: &PodView) -> Self {
+        Self { started: started_at(pod), name: pod.name.clone(), node: pod.node.as_ref().map(ToString::to_string) }
+    }
+
+    /// Whether it has run for so long that any store of its cluster has it.
+    pub(super) fn must_have_data(&self, now: Timestamp) -> bool {
+        self.started.is_some_and(|started| elapsed(started, now) > MAX_INGESTION_DELAY)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +124,7 @@ impl UsageTarget {
     pub(crate) fn with_pods<'a>(mut self, pods: impl IntoIterator<Item = &'a PodView>) -> Self {
         let running = pods.into_iter().filter(|pod| pod.phase == PodPhase::Running).collect::<Vec<_>>();
         self.running_containers = running.iter().flat_map(|pod| pod.containers.values()).count();
-        self.running = running.into_iter().map(|pod| (started_at(pod), pod.name.clone())).collect();
+        self.running = running.into_iter().map(RunningPod::of).collect();
         self.running.sort_unstable();
         self
     }

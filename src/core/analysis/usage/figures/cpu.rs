@@ -1,24 +1,38 @@
 //! The figures of CPU usage.
 
 use super::lives::{StartPattern, Starts};
-use super::weeks::{Presence, Units, Weeks, interval_peaks};
+use super::weeks::{Presence, Units, Weeks, interval_peaks, quiet_level};
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::usage::bursts::BURST_STEP;
 use crate::core::analysis::usage::measured::ContainerUsage;
 use crate::core::analysis::usage::peaks::IntervalPeaks;
 use crate::core::analysis::usage::period::{STEP, TimeRange, seconds, timestamp};
 use crate::core::analysis::usage::query_kind::{PodSeries, UsageQuery};
-use crate::core::analysis::usage::reading::{ByPod, Reading, busiest};
+use crate::core::analysis::usage::reading::{ByPod, Reading, busiest, map_pods};
 use crate::core::analysis::usage::recent::Recent;
-use crate::core::analysis::usage::track::step_at_or_after;
+use crate::core::analysis::usage::track::{Track, step_at_or_after};
 use crate::core::analysis::usage::{Figure, MILLICORES_PER_CORE, Patterns, STARTUP};
 
 fn millicores(cores: f64) -> u64 {
     round_to_u64(cores * MILLICORES_PER_CORE)
 }
 
+fn total(rates: &ByPod<'_>) -> Track {
+    let mut total = Track::default();
+    for track in rates.values() {
+        total.add(track);
+    }
+    total
+}
+
 pub(super) fn measure_samples(reading: &Reading<'_>, usage: &mut ContainerUsage) {
-    let rates = reading.pods(PodSeries::CPU);
+    // The chart must show the rates that the level is taken from.
+    let rates = if reading.wants(Figure::ShortRuns) {
+        let five_minute_step = |step| step_at_or_after(step * BURST_STEP, STEP);
+        map_pods(&reading.short_runs(), |_, track| track.grouped(five_minute_step, f64::max))
+    } else {
+        reading.pods(PodSeries::CPU)
+    };
     for cores in busiest(&rates).values(reading.steps()) {
         *usage.cpu_histogram.entry(millicores(cores)).or_default() += 1;
     }
@@ -61,6 +75,7 @@ pub(super) fn measure_levels(
     }
     if reading.wants(Figure::CpuTotalPeak) {
         summary.cpu_total_peak = reading.burst_peaks().total.map(millicores);
+        summary.cpu_total_quiet = quiet_level(reading, &total(&rates), MILLICORES_PER_CORE);
     }
     if reading.wants(Figure::CpuStartup) {
         summary.cpu_startup = last_startup(reading, &rates, starts, summary.cpu_p95);

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::weeks::{Presence, Units, interval_peaks};
+use super::weeks::{Presence, Units, interval_peaks, quiet_level};
 use crate::core::analysis::metric_names::{ACTIVE_FILE, CACHE, MEMORY, RSS};
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::usage::measured::ContainerUsage;
@@ -21,7 +21,7 @@ use crate::core::analysis::usage::period::{STEP, TimeRange};
 use crate::core::analysis::usage::query_kind::{PodSeries, UsageQuery};
 use crate::core::analysis::usage::reading::{ByPod, Reading, map_pods};
 use crate::core::analysis::usage::recent::{Recent, held_levels};
-use crate::core::analysis::usage::track::Track;
+use crate::core::analysis::usage::track::{Mean, Track};
 use crate::core::analysis::usage::{Figure, Patterns, Peak, RECENT, UsageSummary};
 
 pub(super) fn measure_peak(reading: &Reading<'_>, presence: &Presence<'_>, usage: &mut ContainerUsage) {
@@ -58,6 +58,11 @@ pub(super) fn measure_levels(reading: &Reading<'_>, presence: &Presence<'_>, usa
     }
     if reading.wants(Figure::MemoryTotalPeak) {
         summary.memory_total_peak = total(&peaks).values(reading.steps()).map(round_to_u64).max();
+        let mut mean = Mean::default();
+        for track in peaks.values() {
+            mean.add(track);
+        }
+        summary.memory_quiet = quiet_level(reading, &mean.track(), 1.0);
     }
     if reading.wants(Figure::PageCache) {
         summary.page_cache = reading.highest(UsageQuery::PageCache, reading.last(RECENT), 1.0);

@@ -17,10 +17,12 @@ use jiff::Timestamp;
 use self::lives::Lives;
 use self::weeks::Presence;
 use super::measured::ContainerUsage;
+use super::period::{STEP, seconds};
 use super::points::{ContainerPoints, WorkloadPoints};
 use super::query_kind::{Need, UsageQuery};
 use super::reading::Reading;
-use super::{Figure, Period, Signal, UsageTarget, WorkloadUsage};
+use super::target::RunningPod;
+use super::{Figure, Period, RECENT, Signal, UsageTarget, WorkloadUsage};
 use crate::core::analysis::coverage::Coverage;
 
 pub(super) struct Measured {
@@ -95,8 +97,22 @@ fn add_doubts(usage: &mut WorkloadUsage, target: &UsageTarget, points: &Workload
         return;
     }
     usage.coverage = Coverage::ThesePods;
-    let has_running_pod = target.running.iter().any(|(_, name)| measured.contains(&**name));
+    let has_running_pod = target.running.iter().any(|pod| measured.contains(&*pod.name));
     if !has_running_pod && !target.running.is_empty() {
         usage.mark_without_running_pods(target);
+    } else if target.figures.contains(&Figure::MemoryPeak) {
+        let unmeasured = unmeasured_pods(target, points, usage.period.end);
+        if !unmeasured.is_empty() {
+            usage.mark_unmeasured(&unmeasured);
+        }
     }
+}
+
+/// The running pods that have no data, or whose data ends hours before that of the others.
+fn unmeasured_pods<'a>(target: &'a UsageTarget, points: &WorkloadPoints, now: Timestamp) -> Vec<&'a RunningPod> {
+    let last_steps = points.last_measured_steps();
+    let Some(newest) = last_steps.values().max() else { return Vec::new() };
+    let oldest_recent = newest - seconds(RECENT) / STEP;
+    let has_data = |pod: &RunningPod| last_steps.get(&*pod.name).is_some_and(|last| *last >= oldest_recent);
+    target.running.iter().filter(|pod| pod.must_have_data(now) && !has_data(pod)).collect()
 }

@@ -10,8 +10,8 @@ use crate::core::analysis::usage::peaks::IntervalPeaks;
 use crate::core::analysis::usage::period::STEP;
 use crate::core::analysis::usage::query_kind::PodSeries;
 use crate::core::analysis::usage::reading::{ByPod, Reading};
-use crate::core::analysis::usage::track::Track;
-use crate::core::analysis::usage::{LastWeek, MILLICORES_PER_CORE, MIN_HISTORY, Period};
+use crate::core::analysis::usage::track::{Track, quantile};
+use crate::core::analysis::usage::{LastWeek, MILLICORES_PER_CORE, MIN_HISTORY, Period, WEEK};
 
 /// The step of some tracks in seconds, and the factor from their values to millicores, bytes or percent.
 #[derive(Clone, Copy)]
@@ -46,6 +46,14 @@ pub(super) fn interval_peaks(track: &Track, period: &Period) -> Vec<IntervalPeak
         }
     }
     peaks
+}
+
+/// The usage in the quietest tenth of the last week.
+pub(super) fn quiet_level(reading: &Reading<'_>, track: &Track, scale: f64) -> Option<u64> {
+    const QUIET_PERCENTILE: usize = 10;
+    let steps = reading.last(WEEK.min(reading.period.span)).steps(STEP);
+    let level = quantile(&mut track.values(steps).collect::<Vec<_>>(), QUIET_PERCENTILE)?;
+    Some(round_to_u64(level * scale))
 }
 
 /// The peaks of the working set by interval. They also show when the pods ran.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::core::analysis::metric_names::{ACTIVE_FILE, CACHE, CFS_PERIODS, CPU_WAITING, RSS, THROTTLED_CFS_PERIODS};
+use crate::core::analysis::usage::target::RunningPod;
 use crate::core::model::workload::WorkloadView;
 use crate::core::recommend::{Candidate, Constraints};
 use crate::core::testing::{self, parse_resources};
@@ -190,8 +191,23 @@ fn pressure_is_read_exactly_where_it_may_count(#[case] by_counter: f64, #[case] 
     assert_eq!(usage.timelines("app").hourly(Signal::CpuPressure).values().max(), Some(&(percent * WHOLE / 100)));
 }
 
+fn running_pod(name: &str, minutes: u64) -> RunningPod {
+    RunningPod { started: Some(NOW - Duration::from_mins(minutes)), name: name.into(), node: Some("node-7".to_owned()) }
+}
+
+#[rstest::rstest]
+#[case::for_days(10_000, 1)]
+#[case::too_new(5, 0)]
+fn a_running_pod_without_data_is_named(#[case] minutes: u64, #[case] unmeasured: usize) {
+    let running = vec![running_pod("w0-0", 10_000), running_pod("w0-1", minutes)];
+    let target = UsageTarget { running, ..target(0, &[]) };
+    let usage = read(target, &[stored(WORKING_SET, "w0-0", ALWAYS, |_| 1e9)]).usage.remove(0);
+    assert_eq!(usage.unmeasured_pods, unmeasured);
+    assert_eq!(usage.warning.is_some_and(|warning| warning.contains("w0-1 on node node-7")), unmeasured > 0);
+}
+
 fn with_running_pod(minutes: u64, stored_pod: &str) -> WorkloadUsage {
-    let running = vec![(Some(NOW - Duration::from_mins(minutes)), "w0-0".into())];
+    let running = vec![running_pod("w0-0", minutes)];
     read(UsageTarget { running, ..target(0, &[]) }, &[stored(WORKING_SET, stored_pod, ALWAYS, |_| 1e9)]).usage.remove(0)
 }
 
