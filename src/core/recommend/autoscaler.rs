@@ -1,12 +1,10 @@
 //! How far a request that an HPA measures can be lowered: until the highest total usage would reach the target at
-//! `minReplicas`. The HPA then adds no pod at any load that the history has seen. And how far it must be raised if
-//! the HPA misses its target even at `maxReplicas`.
+//! `minReplicas`. The HPA then adds no pod at any load that the history has seen.
 //!
 //! An `AverageValue` target does not move with the request, which keeps half of it. Limits stay above every target.
 //!
 //! - In an HPA's total usage, a pod counts only between its first and its last sample.
 //! - It counts as the average of the others for its first five minutes.
-//! - The target is missed at `maxReplicas` if both that total and the pods' level are more than 10% above it.
 //! - A paused KEDA `ScaledObject` still bounds the values. kapr reads its triggers if it may list `ScaledObject`s.
 //! - Limits are raised as for any workload, except in a Guaranteed pod. There, the measured request must rise with its
 //!   limit, so a CPU limit is raised only for heavy throttling or a missed target.
@@ -25,7 +23,7 @@ use super::demand::Demand;
 use super::proposal::Proposal;
 use super::sizing::Sizing;
 use crate::core::analysis::usage::UsageSummary;
-use crate::core::model::hpa::{AverageValueTarget, Hpa, TOLERANCE_PERCENT, UtilizationTarget, limit_of};
+use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget, limit_of};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 
 /// The lowest request of each container that `hpa` measures. It is `u64::MAX` if the request must not be lowered.
@@ -70,12 +68,12 @@ pub(super) fn floors(
     hpa.targets.iter().flat_map(of_target).collect()
 }
 
-fn most_replicas(hpa: &Hpa) -> u64 {
+pub(super) fn most_replicas(hpa: &Hpa) -> u64 {
     hpa.max_replicas.max(hpa.min_replicas).max(1)
 }
 
 /// What a container uses if its load is spread over `maxReplicas` pods.
-fn usage_at_max_replicas(hpa: &Hpa, key: ResourceKey, usage: &UsageSummary) -> Option<u64> {
+pub(super) fn usage_at_max_replicas(hpa: &Hpa, key: ResourceKey, usage: &UsageSummary) -> Option<u64> {
     let demand = Demand::of(key, usage)?;
     let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
     // The total shows that the load was reached, and the level of the pods that it was no burst.
@@ -96,44 +94,6 @@ pub(super) fn can_get_below(hpa: &Hpa, target: &AverageValueTarget, usage: &BTre
     let measured = usage.iter().filter(|(name, _)| target.applies_to(name));
     let of_pod = measured.filter_map(|(_, usage)| lowest_usage(usage)).fold(0, u64::saturating_add);
     of_pod < target.amount
-}
-
-/// The request of each container with which `hpa` meets its target at `maxReplicas`, if it does not with `requests`.
-pub(super) fn minimums(
-    hpa: &Hpa,
-    requests: &ContainerResources,
-    usage: &BTreeMap<String, UsageSummary>,
-    margin: u32,
-) -> Vec<(String, ResourceKey, Proposal)> {
-    let replicas = most_replicas(hpa);
-    let mut minimums = Vec::new();
-    for target in &hpa.targets {
-        let key = target.key;
-        let is_measured = |name: &&String| target.applies_to(name);
-        let needed = |name: &String| {
-            let per_pod = usage_at_max_replicas(hpa, key, usage.get(name)?)?;
-            Some(per_pod.saturating_mul(100).div_ceil(target.percent.max(1)))
-        };
-        let names = || requests.keys().filter(is_measured);
-        let all_needed = names().filter_map(needed).fold(0, u64::saturating_add);
-        let requested = names().filter_map(|name| requests[name].get(key)).fold(0, u64::saturating_add);
-        if all_needed.saturating_mul(100) <= requested.saturating_mul(100 + TOLERANCE_PERCENT) {
-            continue;
-        }
-        let label = format!("{hpa} misses its {}% target at maxReplicas {replicas} below", target.percent);
-        for name in names() {
-            if let Some(needed) = needed(name)
-                && requests[name].get(key).is_some_and(|request| request < needed)
-            {
-                minimums.push((
-                    name.clone(),
-                    key,
-                    Proposal::with_margin(key, &label, needed, margin).by(Rule::HpaUtilization),
-                ));
-            }
-        }
-    }
-    minimums
 }
 
 /// The lowest request and limit of each container that an `AverageValue` target of `hpa` measures. `requests` is as

@@ -11,7 +11,7 @@ use super::result::Overcommit;
 use super::sizing::{Sizing, Unused};
 use super::{
     Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, Note, NoteKind, SkipReason, WorkloadRecommendation,
-    autoscaler,
+    autoscaler, saturation,
 };
 use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
@@ -19,6 +19,7 @@ use crate::core::model::pod::ContainerView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
 use crate::core::model::suggestion::command;
 use crate::core::model::team_settings::{Minimums, TeamSettings};
+use crate::core::model::workload::WorkloadKind;
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::oom_raise::limit_after_kill;
@@ -29,6 +30,9 @@ use crate::core::record::standing::{Standing, is_on_pod};
 use crate::core::rollout::fleet::RequestsDelta;
 
 pub(super) type Summaries = BTreeMap<String, UsageSummary>;
+
+/// One pod in this many may lack data without stopping a decrease.
+const PODS_PER_UNMEASURED_POD: usize = 20;
 
 /// What holds for all containers of a workload.
 struct Context {
@@ -76,9 +80,16 @@ impl Candidate {
         draft
     }
 
+    /// The pods of a StatefulSet have their own roles and data, so none can stand in for another.
+    fn tolerated_unmeasured_pods(&self) -> usize {
+        let has_roles = self.workload().is_none_or(|workload| workload.reference.kind == WorkloadKind::StatefulSet);
+        if has_roles { 0 } else { self.pods.len() / PODS_PER_UNMEASURED_POD }
+    }
+
     /// Drops CPU figures that rest on too little data, and adds the OOM kills that pod status shows.
     pub(super) fn summary(&self, name: &str, usage: &WorkloadUsage, runs: &[RunSummary]) -> UsageSummary {
         let (mut summary, mut kills) = (usage.summary(name), 0);
+        summary.lacks_pods = usage.unmeasured_pods > self.tolerated_unmeasured_pods();
         if self.pod_template.is_some() {
             summary.covered = summary.covered.max(usage.extent(name));
         } else {
@@ -229,7 +240,7 @@ impl Candidate {
         let mut requests = self.current();
         for hpa in self.hpas() {
             let margin = constraints.options.margins.request;
-            for (name, key, minimum) in autoscaler::minimums(hpa, &requests, summaries, margin) {
+            for (name, key, minimum) in saturation::minimums(hpa, &requests, summaries, margin) {
                 if let Some(sizing) = sizings.get_mut(&name) {
                     sizing.saturated.push((key, minimum));
                 }

@@ -24,6 +24,7 @@ mod replacement;
 mod result;
 mod room;
 mod rule;
+mod saturation;
 mod sizing;
 mod skip;
 mod totals;

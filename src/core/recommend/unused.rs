@@ -24,10 +24,17 @@ impl Candidate {
             return format!("{reason}, so it may be a standby; it is sized because you named it");
         }
         let requests = requests_of(&self.pods);
-        let amount = |key: ResourceKey| key.display(requests.get(key).unwrap_or(0));
-        let [cpu, memory] = ResourceKey::REQUESTS.map(amount);
+        let amounts = ResourceKey::REQUESTS.into_iter().filter_map(|key| {
+            let amount = requests.get(key).filter(|amount| *amount > 0)?;
+            Some(key.display(amount) + if key.is_cpu() { " CPU" } else { "" })
+        });
+        let amounts = amounts.collect::<Vec<_>>();
+        if amounts.is_empty() && !self.pods.is_empty() {
+            return format!("{reason}, so its usage may say little about what it needs");
+        }
+
         let reserves =
-            if self.pods.is_empty() { String::new() } else { format!(", and reserves {cpu} CPU and {memory}") };
+            if amounts.is_empty() { String::new() } else { format!(", and reserves {}", amounts.join(" and ")) };
         let has_own_minimum = self.settings().unwrap_or_default().min.is_some_and(|min| min.is_own());
         let advice = if has_own_minimum { "" } else { ": to cut it, name it or list the values in its kapr.dev/min" };
         format!("{reason}{reserves}{advice}")
