@@ -44,8 +44,21 @@ struct Container {
 impl UsageListing {
     /// `client` must not retry, or a stopped server would cost the whole timeout.
     pub(crate) async fn read(client: &Client, namespace: Option<&str>, selector: &str) -> Result<Self, NoUsage> {
+        // Most servers have only the beta version so far.
+        match Self::read_version(client, "v1beta1", namespace, selector).await {
+            Err(NoUsage::NotInstalled) => Self::read_version(client, "v1", namespace, selector).await,
+            answer => answer,
+        }
+    }
+
+    async fn read_version(
+        client: &Client,
+        version: &str,
+        namespace: Option<&str>,
+        selector: &str,
+    ) -> Result<Self, NoUsage> {
         let scope = namespace.map_or_else(String::new, |namespace| format!("/namespaces/{namespace}"));
-        let request = Request::new(format!("/apis/metrics.k8s.io/v1beta1{scope}/pods"))
+        let request = Request::new(format!("/apis/metrics.k8s.io/{version}{scope}/pods"))
             .list(&ListParams::default().labels(selector));
         let request = request.map_err(|error| NoUsage::Failed(error.to_string()))?;
 

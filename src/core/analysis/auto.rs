@@ -123,6 +123,16 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
     candidates.into_iter().flatten().filter(|candidate| !policy.selects(&candidate.spec.name)).collect()
 }
 
+/// If the pods have no container metrics at all, the lack of a single one, such as PSI, is not the cause.
+pub(crate) fn without_any_series(results: &mut [(Candidate, Availability)], policy: &AnalysisPolicy) {
+    let has_labels = !policy.prometheus.labels.is_empty();
+    for (_, availability) in results {
+        if let Availability::Unavailable(reason @ (GapReason::NoSeries(_) | GapReason::NoSeriesAtAll)) = availability {
+            *reason = if has_labels { GapReason::NoSeriesWithLabels } else { GapReason::NoSeriesAtAll };
+        }
+    }
+}
+
 /// Without a control group and without PSI, `cpu-starvation` has nothing to compare with.
 pub(crate) fn without_control_group(results: &mut [(Candidate, Availability)]) {
     let is = |name, (candidate, availability): &(Candidate, Availability)| {

@@ -53,6 +53,7 @@ pub enum GapReason {
     /// With the reason why none was discovered.
     NoPrometheus(String),
     NoSeriesAtAll,
+    NoSeriesWithLabels,
     /// With the metric.
     NoSeries(String),
     /// With the histogram.
@@ -81,6 +82,7 @@ impl fmt::Display for GapReason {
             Self::NoSeries(metric) => return write!(f, "{NO_SERIES}{metric}{NO_SERIES_END}"),
             Self::NoBuckets(histogram) => return write!(f, "{NO_BUCKETS}{histogram}{NO_BUCKETS_END}"),
             Self::NoSeriesAtAll => "Prometheus has no series for these pods",
+            Self::NoSeriesWithLabels => "Prometheus has no series for these pods with the labels of --prometheus-label",
             Self::NoRequestMetrics => {
                 "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd, Spring Boot or \
                  http_request_duration_seconds"
@@ -101,6 +103,7 @@ impl From<&str> for GapReason {
     fn from(text: &str) -> Self {
         let fixed = [
             Self::NoSeriesAtAll,
+            Self::NoSeriesWithLabels,
             Self::NoRequestMetrics,
             Self::NoPsi,
             Self::AppliedToNoPod,

@@ -9,6 +9,7 @@ use super::PreflightRunner;
 use crate::core::analysis::auto::{self, Availability};
 use crate::core::analysis::caveat::GapReason;
 use crate::core::analysis::clusters::MixedClusters;
+use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::evaluator::{evaluators, reads_container_metrics};
 use crate::core::analysis::evaluators::IDLE_PODS;
 use crate::core::analysis::expected::ExpectedPods;
@@ -131,7 +132,8 @@ impl PreflightRunner<'_> {
         timing.skew = skew(reading, now);
         check_skew(timing.skew).map_err(unusable)?;
         let expected = &expected_pods(report, spec, pods);
-        let metrics = Box::pin(with_metric_set(metrics, &mut policy, expected, now, &mut report.notices)).await?;
+        let (metrics, coverage) =
+            Box::pin(with_metric_set(metrics, &mut policy, expected, now, &mut report.notices)).await?;
         let probe = SeriesProbe { metrics: &metrics, expected, now, skew: timing.skew };
         // Only the probe below may set this.
         policy.http_metrics = None;
@@ -152,6 +154,9 @@ impl PreflightRunner<'_> {
                     let checked = checked.inspect(|checked| merge_result(checked, &mut timing, report));
                     results.push((candidate.clone(), strictness.availability(checked)));
                 }
+            }
+            if coverage != Coverage::ThesePods {
+                auto::without_any_series(&mut results, &policy);
             }
             if !report.plan.has_control_group() {
                 auto::without_control_group(&mut results);
@@ -184,9 +189,9 @@ async fn with_metric_set(
     expected: &ExpectedPods,
     now: Timestamp,
     notices: &mut Vec<String>,
-) -> Result<Prometheus, PreflightError> {
+) -> Result<(Prometheus, Coverage), PreflightError> {
     if !reads_container_metrics(policy) {
-        return Ok(metrics);
+        return Ok((metrics, Coverage::ThesePods));
     }
 
     let scope = SelectorScope::Workload(&expected.workload);
@@ -198,7 +203,7 @@ async fn with_metric_set(
 
     let metrics = metrics.for_namespace(&expected.workload.namespace, &policy.prometheus.naming());
     check_one_cluster(&metrics, &policy.prometheus, expected, now).await.map_err(PreflightError::AnalysisUnusable)?;
-    Ok(metrics)
+    Ok((metrics, detected.coverage))
 }
 
 /// With namesakes in another cluster, no measurement of the pods can be trusted.

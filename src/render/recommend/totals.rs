@@ -16,7 +16,12 @@ pub(super) const RESOURCES: [(ResourceKey, &str); 2] =
 pub(super) fn add(view: &RecommendView, page: &mut Page) {
     let change = view.totals.change;
     let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
-    let mut lines = vec![format!("{changed} of {} to change", plural(view.workloads.len(), "workload"))];
+    let needs_new_pods = |workload: &WorkloadRecommendation| {
+        workload.recommendation().is_none() && !workload.not_resizable_values().is_empty()
+    };
+    let others = view.workloads.iter().filter(|workload| needs_new_pods(workload)).count();
+    let how = if others == 0 { String::new() } else { format!(" in place, and {others} with new pods") };
+    let mut lines = vec![format!("{changed} of {} to change{how}", plural(view.workloads.len(), "workload"))];
     for (key, name) in RESOURCES {
         let Some(before) = change.before.get(key).filter(|before| *before > 0) else { continue };
         let after = change.after.get(key).unwrap_or(0);

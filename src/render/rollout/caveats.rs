@@ -44,6 +44,7 @@ fn cause_of(reason: &GapReason) -> &str {
         GapReason::NoRequestMetrics => "no request metrics",
         GapReason::NoSeries(metric) if metric == CPU_WAITING || metric == MEMORY_STALLED => "no PSI",
         GapReason::NoPsi | GapReason::UnknownContention => "no PSI",
+        GapReason::NoSeriesWithLabels => "no series match --prometheus-label",
         GapReason::QuietNodes => "quiet nodes",
         GapReason::NoPrometheus(_) => "no Prometheus",
         GapReason::NoSeriesAtAll | GapReason::NoSeries(_) | GapReason::NoBuckets(_) => NO_METRICS,

@@ -6,6 +6,7 @@ mod detection;
 mod dotnet;
 mod environment;
 mod heap_check;
+mod memcached;
 mod node_default;
 mod postgres;
 mod settings;
@@ -32,6 +33,7 @@ pub enum Runtime {
     Node,
     Go,
     Redis,
+    Memcached,
     #[serde(rename = ".NET")]
     DotNet,
     #[serde(rename = "PostgreSQL")]
@@ -45,6 +47,7 @@ impl fmt::Display for Runtime {
             Self::Node => "Node.js",
             Self::Go => "the Go runtime",
             Self::Redis => "Redis",
+            Self::Memcached => "memcached",
             Self::DotNet => ".NET",
             Self::Postgres => "PostgreSQL",
         })
@@ -56,7 +59,7 @@ impl Runtime {
     const fn limited_resource(self) -> &'static str {
         match self {
             Self::Jvm | Self::Node | Self::DotNet => "the heap",
-            Self::Go | Self::Redis => "the memory",
+            Self::Go | Self::Redis | Self::Memcached => "the memory",
             Self::Postgres => "the buffer pool",
         }
     }
@@ -86,9 +89,9 @@ impl Heap {
     }
 
     /// Whether the setting is known to be in effect. A start script may ignore a variable such as `JAVA_OPTS`, and
-    /// Redis and .NET can change their maximum while they run. Postgres may have its buffers in huge pages.
+    /// Redis, memcached and .NET can change their maximum while they run. Postgres may have its buffers in huge pages.
     fn is_certain(&self) -> bool {
-        !matches!(self.runtime, Some(Runtime::Redis | Runtime::DotNet | Runtime::Postgres))
+        !matches!(self.runtime, Some(Runtime::Redis | Runtime::Memcached | Runtime::DotNet | Runtime::Postgres))
             && self.variable.as_deref().is_none_or(|name| settings::VARIABLES.contains(&name))
     }
 

@@ -156,7 +156,14 @@ pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
     let go = commands.iter().rev().find_map(|command| go(&command.environment));
     let redis = commands.iter().flat_map(redis).max_by_key(|heap| heap.max.bytes());
     let postgres = commands.iter().filter_map(postgres::heap).max_by_key(|heap| heap.max.bytes());
-    jvm.chain(node).chain(go).chain(redis).chain(postgres).chain(dotnet::heap(commands, limit)).collect()
+    let memcached = commands.iter().find_map(super::memcached::heap);
+    jvm.chain(node)
+        .chain(go)
+        .chain(redis)
+        .chain(memcached)
+        .chain(postgres)
+        .chain(dotnet::heap(commands, limit))
+        .collect()
 }
 
 /// An option, and the variable that holds it (`None` on the command line).

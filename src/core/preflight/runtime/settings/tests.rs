@@ -258,6 +258,9 @@ fn the_config_map_of_every_variable_is_read() {
 #[case::postgres_in_blocks(&[], &["-cshared_buffers=1GB", "--shared-buffers=16384"], "shared_buffers: 128Mi")]
 #[case::redis_in_one_word(&[], &["--maxmemory 1GB", "--maxmemory=512mb"], "--maxmemory: 512Mi")]
 #[case::redis_in_a_variable(&[("REDIS_ARGS", "--maxmemory 1gb")], &[], "--maxmemory in REDIS_ARGS: 1Gi")]
+#[case::memcached(&[], &["memcached", "-m 1024", "-c", "4096"], "-m: 1Gi")]
+#[case::memcached_with_a_long_option(&[], &["/usr/bin/memcached", "--memory-limit=512"], "-m: 512Mi")]
+#[case::another_program(&[], &["python", "-m", "1024"], "")]
 #[case::redis_without_a_maximum(&[], &["redis-server", "--maxmemory", "0"], "")]
 fn options_that_an_image_passes_on(#[case] variables: &[(&str, &str)], #[case] command: &[&str], #[case] want: &str) {
     assert_eq!(detected_in(variables, command), want);
