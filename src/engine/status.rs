@@ -20,6 +20,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 use crate::core::record::lease::{LeaseHolder, LeaseView};
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
+use crate::core::status::remedy::quota::QuotaExcess;
 use crate::core::status::remedy::{Remedy, RemedyFacts};
 use crate::core::status::trouble::TroubleKind;
 use crate::core::status::{Status, status};
@@ -97,7 +98,10 @@ impl<S: Store + Sync> StatusReader<'_, S> {
         status.choose_remedy(workload, &RemedyFacts::default(), self.server_minor);
 
         let namespace = &workload.reference.namespace;
-        let mut facts = RemedyFacts::default();
+        let mut facts = RemedyFacts { now: self.clock.now(), ..RemedyFacts::default() };
+        if let Some(excess) = status.troubles.iter().find_map(|one| QuotaExcess::parse(one.cause.message.as_ref()?)) {
+            facts.quota = self.cluster.quota_amounts(namespace, excess.quota).await;
+        }
         if let Some(pod) = status.pod_with(|kind| matches!(kind, TroubleKind::OomKilled { .. })) {
             facts.heaps = self.cluster.heaps_of(namespace, pod).await.unwrap_or_default();
         }

@@ -1,6 +1,7 @@
 //! What the metadata and the conditions of a workload say about its progress.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
+use serde_json::Value;
 
 use super::owners::controller;
 use crate::cluster::wire::partial_pod::Condition;
@@ -10,7 +11,7 @@ use crate::core::model::workload::{RelatedWorkload, WorkloadKind, WorkloadRef};
 
 pub(super) fn of_metadata(reference: &WorkloadRef, meta: &ObjectMeta) -> Progress {
     let created_at = meta.creation_timestamp.as_ref().map(|time| time.0);
-    let writes = meta.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() != Some("status"));
+    let writes = meta.managed_fields.iter().flatten().filter(|entry| writes_spec(entry));
     let cron_job = controller(meta).filter(|owner| owner.kind == "CronJob").map(|owner| RelatedWorkload {
         reference: WorkloadRef { kind: WorkloadKind::CronJob, name: owner.name.clone(), ..reference.clone() },
         uid: owner.uid.clone(),
@@ -21,6 +22,20 @@ pub(super) fn of_metadata(reference: &WorkloadRef, meta: &ObjectMeta) -> Progres
         cron_job,
         ..Progress::default()
     }
+}
+
+fn writes_spec(entry: &ManagedFieldsEntry) -> bool {
+    entry.fields_v1.as_ref().is_some_and(|fields| fields.0.get("f:spec").is_some())
+}
+
+/// From the manifest of a `CronJob`.
+pub(super) fn add_schedule(progress: &mut Progress, object: &Value) {
+    let spec = &object["spec"];
+    progress.last_success = object["status"]["lastSuccessfulTime"].as_str().and_then(|time| time.parse().ok());
+    progress.last_schedule = object["status"]["lastScheduleTime"].as_str().and_then(|time| time.parse().ok());
+    // With a time of zero, the controller may not see a success either.
+    let has_time_to_live = spec["jobTemplate"]["spec"]["ttlSecondsAfterFinished"].as_u64() > Some(0);
+    progress.deletes_failed_jobs = spec["failedJobsHistoryLimit"] == 0 || has_time_to_live;
 }
 
 pub(super) fn add_conditions(progress: &mut Progress, reference: &WorkloadRef, object: &PartialWorkload) {

@@ -7,9 +7,11 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ListParams;
 use kube::{Api, Client};
 
+use crate::cluster::KubeCluster;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::preflight::capacity::QuotaUsage;
+use crate::core::status::remedy::quota::QuotaAmounts;
 
 /// The quotas that are unscoped, or scoped only to long-running pods or to pods with requests; `None` if unreadable.
 /// Quotas with other scopes are checked only by the server dry run.
@@ -27,6 +29,20 @@ pub(crate) async fn quotas(client: &Client, namespace: &str) -> Option<Vec<Quota
         })
     });
     Some(quotas.collect())
+}
+
+impl KubeCluster {
+    /// `None` if it is gone or unreadable.
+    pub(crate) async fn quota_amounts(&self, namespace: &str, name: &str) -> Option<QuotaAmounts> {
+        let api = Api::<ResourceQuota>::namespaced(self.read.clone(), namespace);
+        let quotas = api.list(&ListParams::default()).await.ok()?;
+        let quota = quotas.items.into_iter().find(|quota| quota.metadata.name.as_deref() == Some(name))?;
+        Some(QuotaAmounts { hard: texts(quota.spec?.hard?), used: texts(quota.status?.used?) })
+    }
+}
+
+fn texts(quantities: BTreeMap<String, Quantity>) -> BTreeMap<String, String> {
+    quantities.into_iter().map(|(name, quantity)| (name, quantity.0)).collect()
 }
 
 /// Parses a quota's `hard` or `used`. `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.

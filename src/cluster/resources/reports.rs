@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::Event;
 use kube::{Api, Client};
@@ -14,7 +13,7 @@ use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::quantity::Millicores;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::status::reports::{Probe, Reports, SaturatedHpa, Warnings};
+use crate::core::status::reports::{Probe, Reports, SaturatedHpa, Warning, Warnings};
 
 /// The events whose message is shown. Those of probes and hooks are not, because they quote a command's output.
 const SHOWN_REASONS: [&str; 7] = [
@@ -33,8 +32,8 @@ const PROBES: [(&str, Probe); 3] =
 pub(crate) struct ReportListing {
     warnings: Arc<Warnings>,
     hpas: BTreeMap<WorkloadRef, SaturatedHpa>,
-    /// Why the HPAs are not known.
-    pub gap: Option<ClusterError>,
+    /// Sentences about what could not be read.
+    pub gaps: Arc<[String]>,
 }
 
 impl KubeCluster {
@@ -45,42 +44,46 @@ impl KubeCluster {
 
 impl ReportListing {
     pub(crate) async fn read(client: &Client, namespace: Option<&str>) -> Self {
-        let (warnings, hpas) = tokio::join!(warnings(client, namespace), saturated_hpas(client, namespace));
-        let warnings = Arc::new(warnings);
-        match hpas {
-            Ok(hpas) => Self { warnings, hpas, gap: None },
-            Err(error) => Self { warnings, hpas: BTreeMap::new(), gap: Some(error) },
-        }
+        let mut warnings = Warnings::default();
+        let (events, hpas) =
+            tokio::join!(read_warnings(client, namespace, &mut warnings), saturated_hpas(client, namespace));
+
+        let of_events = events.err().map(|error| format!("causes and blocked Jobs may be missing: {error}"));
+        let of_hpas = hpas.as_ref().err().map(|error| format!("HPAs are not checked: {error}"));
+        let gaps = of_events.into_iter().chain(of_hpas).collect();
+        Self { warnings: Arc::new(warnings), hpas: hpas.unwrap_or_default(), gaps }
     }
 
     pub(crate) fn of(&self, workload: &WorkloadRef) -> Reports {
-        Reports { warnings: self.warnings.clone(), hpa: self.hpas.get(workload).cloned(), ..Reports::default() }
+        Reports {
+            warnings: self.warnings.clone(),
+            hpa: self.hpas.get(workload).cloned(),
+            gaps: self.gaps.clone(),
+            ..Reports::default()
+        }
     }
 }
 
-/// Events only name causes, so a list that fails yields those that it has read.
-async fn warnings(client: &Client, namespace: Option<&str>) -> Warnings {
+/// If the list fails, `warnings` keeps the events that it has read.
+async fn read_warnings(client: &Client, namespace: Option<&str>, warnings: &mut Warnings) -> Result<(), ClusterError> {
     let api = namespace.map_or_else(|| Api::<Event>::all(client.clone()), |name| Api::namespaced(client.clone(), name));
-    let mut warnings = Warnings::default();
-    let mut latest = BTreeMap::<String, (Option<Timestamp>, String)>::new();
-    let visit = |event: Event| {
-        let (Some(uid), Some(message)) = (event.involved_object.uid, event.message) else { return };
-        let reason = event.reason.unwrap_or_default();
-        let container = event.involved_object.field_path.as_deref().and_then(container_in);
-        let probe = PROBES.iter().find(|(start, _)| reason == "Unhealthy" && message.starts_with(start));
+    let listed = each_item(&api, paged("").fields("type=Warning"), |event| add_event(warnings, event)).await;
+    listed.map_err(|error| ClusterError::of("cannot list events", &error))
+}
 
-        if let Some((container, (_, probe))) = container.zip(probe) {
-            warnings.probes.entry(uid).or_default().insert((container.to_owned(), *probe));
-        } else if SHOWN_REASONS.contains(&reason.as_str()) && !only_repeats_the_state(&message) {
-            let entry = (event.last_timestamp.map(|time| time.0), message);
-            let known = latest.entry(uid).or_default();
-            *known = entry.max(std::mem::take(known));
-        }
-    };
-    let _ = each_item(&api, paged("").fields("type=Warning"), visit).await;
+fn add_event(warnings: &mut Warnings, event: Event) {
+    let (Some(uid), Some(message)) = (event.involved_object.uid, event.message) else { return };
+    let reason = event.reason.unwrap_or_default();
+    let container = event.involved_object.field_path.as_deref().and_then(container_in);
+    let probe = PROBES.iter().find(|(start, _)| reason == "Unhealthy" && message.starts_with(start));
 
-    warnings.messages = latest.into_iter().map(|(uid, (_, message))| (uid, message)).collect();
-    warnings
+    if let Some((container, (_, probe))) = container.zip(probe) {
+        warnings.probes.entry(uid).or_default().insert((container.to_owned(), *probe));
+    } else if SHOWN_REASONS.contains(&reason.as_str()) && !only_repeats_the_state(&message) {
+        let entry = Warning { at: event.last_timestamp.map(|time| time.0), message };
+        let known = warnings.messages.entry(uid).or_default();
+        *known = entry.max(std::mem::take(known));
+    }
 }
 
 /// From `spec.containers{app}`.
@@ -161,3 +164,6 @@ impl Reading {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

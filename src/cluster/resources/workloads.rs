@@ -69,7 +69,7 @@ pub(super) fn view_of_json(reference: &WorkloadRef, object: &Value) -> Result<Wo
         reason: "its pod template is invalid".to_owned(),
     })?;
     let mut view = view(reference, &plain);
-    view.progress.last_success = object["status"]["lastSuccessfulTime"].as_str().and_then(|time| time.parse().ok());
+    super::progress::add_schedule(&mut view.progress, object);
     Ok(view)
 }
 

@@ -176,6 +176,7 @@ fn termination(state: &State) -> Option<ContainerTermination> {
     state.terminated.as_ref().map(|termination| ContainerTermination {
         reason: termination.reason.clone().unwrap_or_default(),
         exit_code: termination.exit_code,
+        started_at: termination.started_at,
         finished_at: termination.finished_at,
     })
 }

@@ -214,6 +214,8 @@ pub(crate) struct Terminated {
     #[serde(default)]
     pub exit_code: i32,
     #[serde(default, deserialize_with = "time")]
+    pub started_at: Option<Timestamp>,
+    #[serde(default, deserialize_with = "time")]
     pub finished_at: Option<Timestamp>,
 }
 

@@ -81,7 +81,12 @@ const STATE: &[Field] = &[
     Field(
         3,
         "terminated",
-        Message(&[Field(1, "exitCode", Number), Field(3, "reason", Text), Field(6, "finishedAt", Time)]),
+        Message(&[
+            Field(1, "exitCode", Number),
+            Field(3, "reason", Text),
+            Field(5, "startedAt", Time),
+            Field(6, "finishedAt", Time),
+        ]),
     ),
 ];
 

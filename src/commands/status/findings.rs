@@ -55,10 +55,11 @@ pub(super) async fn read_throttling(
         .iter()
         .filter(|(workload, limited)| !by_workload.get(*workload).is_some_and(|known| limited.is_covered_by(known)));
     let names = name_list(unknown.map(|(workload, _)| workload.label(args.selection.all_namespaces)), MAX_NAMES);
-    let reason = result.map_or_else(
-        |error| error.to_string(),
-        |()| "Prometheus has no data since the last change of the pods".to_owned(),
-    );
+    let reason = match result {
+        Err(error) => error.to_string(),
+        Ok(()) if targets.is_empty() => "the pods have had their limits for less than two minutes".to_owned(),
+        Ok(()) => "Prometheus has no data since the last change of the pods".to_owned(),
+    };
     let gap = (!names.is_empty()).then(|| format!("throttling was not checked for {names}: {reason}"));
     Ok(Throttling { by_workload, gap })
 }

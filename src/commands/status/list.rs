@@ -251,7 +251,7 @@ async fn overview(
 
         let symptom = run.and_then(|run| symptom(run.follow_up.as_ref()?));
         let row = WorkloadOverview { symptom, ..WorkloadOverview::of(view, pods, record, &reports, now) };
-        overview.rows.extend(Some(row).filter(|row| !row.has_finished() || names.contains(&row.workload)));
+        overview.rows.extend(Some(row).filter(|row| !row.has_finished(view) || names.contains(&row.workload)));
     }
 
     for pod in &inventory.other_pods {
@@ -263,7 +263,7 @@ async fn overview(
 
     overview.notes.extend(inventory.gaps.iter().map(|error| format!("the list is incomplete: {error}")));
     overview.notes.extend(inventory.no_usage.as_ref().map(ToString::to_string));
-    overview.notes.extend(inventory.reports.gap.iter().map(|error| format!("HPAs are not checked: {error}")));
+    overview.notes.extend(inventory.reports.gaps.iter().cloned());
     overview.notes.extend(throttling.gap);
     Ok(overview)
 }

@@ -214,6 +214,7 @@ pub enum ContainerState {
 pub struct ContainerTermination {
     pub reason: Box<str>,
     pub exit_code: i32,
+    pub started_at: Option<Timestamp>,
     pub finished_at: Option<Timestamp>,
 }
 

@@ -127,7 +127,7 @@ mod tests {
     }
 
     fn terminated(reason: &str, exit_code: i32) -> ContainerTermination {
-        ContainerTermination { reason: reason.into(), exit_code, finished_at: None }
+        ContainerTermination { reason: reason.into(), exit_code, started_at: None, finished_at: None }
     }
 
     fn counts(n: u32) -> Restarts {

@@ -7,7 +7,7 @@ use super::workload::{RelatedWorkload, WorkloadView};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
     pub created_at: Option<Timestamp>,
-    /// The last write to anything but its status.
+    /// The last write to its spec.
     pub changed_at: Option<Timestamp>,
     /// Since when a Deployment has had fewer available pods than its strategy allows.
     pub unavailable_since: Option<Timestamp>,
@@ -19,6 +19,10 @@ pub struct Progress {
     pub cron_job: Option<RelatedWorkload>,
     /// When a Job of a `CronJob` has last succeeded. Kubernetes may have deleted that Job.
     pub last_success: Option<Timestamp>,
+    /// When a `CronJob` has last created a Job.
+    pub last_schedule: Option<Timestamp>,
+    /// A `CronJob` does not keep its failed Jobs for long.
+    pub deletes_failed_jobs: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,8 +38,8 @@ impl WorkloadView {
     #[must_use]
     pub(crate) fn with_jobs(mut self, jobs: &[&Self]) -> Self {
         let succeeded = jobs.iter().filter(|job| job.progress.job == Some(JobState::Succeeded));
-        let mended_until =
-            succeeded.map(|job| job.progress.created_at).chain([self.progress.last_success]).max().flatten();
+        // The time of the last success is that of its end, and an earlier Job may end after a later one.
+        let mended_until = succeeded.filter_map(|job| job.progress.created_at).max().or(self.progress.last_success);
         let mut open = jobs.to_vec();
         open.retain(|job| match job.progress.job {
             Some(JobState::Failed { .. }) => mended_until.is_none() || job.progress.created_at > mended_until,
@@ -48,8 +52,20 @@ impl WorkloadView {
         let failed = open.iter().rfind(|job| matches!(job.progress.job, Some(JobState::Failed { .. })));
         self.replicas = active.iter().map(|job| job.replicas).sum();
         self.progress.changed_at = active.first().and_then(|job| job.progress.created_at);
-        self.progress.job = failed.or(active.first().copied()).and_then(|job| job.progress.job.clone());
+        let of_jobs = failed.or(active.first().copied()).and_then(|job| job.progress.job.clone());
+        self.progress.job = of_jobs.or_else(|| self.deleted_failure(jobs));
         self.pod_owners = open.iter().map(|job| job.uid.clone()).collect();
         self
+    }
+
+    /// The last Job of a `CronJob`, if it is gone and no success has followed its start.
+    fn deleted_failure(&self, jobs: &[&Self]) -> Option<JobState> {
+        let scheduled = self.progress.last_schedule.filter(|_| self.progress.deletes_failed_jobs)?;
+        let has_job = jobs.iter().any(|job| job.progress.created_at >= Some(scheduled));
+        (!has_job && self.progress.last_success < Some(scheduled)).then(|| JobState::Failed {
+            job: format!("{}-{}", self.reference.name, scheduled.as_second() / 60),
+            at: Some(scheduled),
+            reason: "it was deleted without a success".to_owned(),
+        })
     }
 }

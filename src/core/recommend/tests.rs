@@ -477,7 +477,8 @@ fn pod_status_shows_oom_kills(
 ) {
     let (mut candidate, now) = (Fixture::new(&[("app", BURSTABLE)], usage()).candidate, jiff::Timestamp::UNIX_EPOCH);
     let finished_at = Some(now - Duration::from_hours(days_ago * 24));
-    let termination = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at };
+    let termination =
+        ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, started_at: None, finished_at };
     candidate.pods[0].containers.get_mut("app").unwrap().previous_termination = Some(termination);
     candidate.pods[0].resized_by = resized_by.map(Into::into);
     let summary = candidate.summary("app", &WorkloadUsage::new(Period::new(now, SPAN)), &[]);

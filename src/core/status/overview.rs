@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use super::reports::Reports;
 use super::trouble::{Subject, Trouble, TroubleKind};
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
+use crate::core::model::progress::JobState;
 use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -153,8 +154,9 @@ impl WorkloadOverview {
     }
 
     /// A Job that has ended well is no longer a workload.
-    pub(crate) const fn has_finished(&self) -> bool {
-        self.workload.kind.runs_to_completion() && self.ready == 0 && self.troubles.is_empty()
+    pub(crate) fn has_finished(&self, workload: &WorkloadView) -> bool {
+        let is_active = workload.progress.job == Some(JobState::Active);
+        self.workload.kind.runs_to_completion() && !is_active && self.ready == 0 && self.troubles.is_empty()
     }
 
     pub(crate) fn is_in_trouble(&self) -> bool {

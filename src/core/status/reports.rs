@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::core::model::pod::PodView;
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reports {
@@ -15,15 +16,24 @@ pub struct Reports {
     pub(crate) hpa: Option<SaturatedHpa>,
     /// By container, the percentage of its recent CPU periods in which a pod was throttled.
     pub(crate) throttled: BTreeMap<String, u64>,
+    /// Sentences about what could not be read.
+    pub(crate) gaps: Arc<[String]>,
 }
 
 /// What the Warning events say, by the UID of their object. It is empty if the user may not list them.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(crate) struct Warnings {
     /// Why a controller could not create a pod, or a pod could not start.
-    pub messages: BTreeMap<String, String>,
+    pub messages: BTreeMap<String, Warning>,
     /// The probes that have failed, each with its container.
     pub probes: BTreeMap<String, BTreeSet<(String, Probe)>>,
+}
+
+/// The later one is greater.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct Warning {
+    pub at: Option<Timestamp>,
+    pub message: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -48,12 +58,18 @@ pub(crate) struct SaturatedHpa {
 }
 
 impl Warnings {
-    pub(super) fn create_failure(&self, workload: &WorkloadView) -> Option<&String> {
-        workload.pod_owners.iter().find_map(|owner| self.messages.get(owner))
+    pub(super) fn create_failure(&self, workload: &WorkloadView) -> Option<&Warning> {
+        workload.pod_owners.iter().filter_map(|owner| self.messages.get(owner)).max()
+    }
+
+    /// Why a `CronJob` has created no Job since its last one.
+    pub(super) fn schedule_failure(&self, workload: &WorkloadView) -> Option<&String> {
+        let event = self.messages.get(&workload.uid).filter(|_| workload.reference.kind == WorkloadKind::CronJob)?;
+        (event.at > workload.progress.last_schedule).then_some(&event.message)
     }
 
     pub(super) fn of_pod(&self, pod: &PodView) -> Option<&String> {
-        self.messages.get(&*pod.uid.0)
+        Some(&self.messages.get(&*pod.uid.0)?.message)
     }
 
     pub(super) fn failed_probes<'a>(

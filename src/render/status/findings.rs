@@ -97,7 +97,10 @@ fn remedy_heading(status: &Status, remedy: &Remedy) -> String {
         }
         Remedy::Refused { reason, is_cured: true, .. } => format!("{reason}. To raise the quota, and then the limit"),
         Remedy::Refused { reason, .. } => format!("The limit should be higher, but {reason}. For the way around that"),
-        Remedy::RaiseQuota(_) => "To make room for the pods, raise the quota, or ask its owner to".to_owned(),
+        Remedy::RaiseQuota(_) => {
+            "To make room for the pods, raise the quota, and make the controller try again".to_owned()
+        }
+        Remedy::Retry(_) => "The quota has room now. To make the controller try again".to_owned(),
         Remedy::RaiseMaxReplicas(_) => {
             "If more pods can share that load, raise the maximum, also in its manifest".to_owned()
         }

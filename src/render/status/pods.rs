@@ -124,6 +124,9 @@ pub(super) fn table(status: &Status, wide: bool, now: Timestamp, page: &mut Page
     if let Some(reason) = &status.no_usage {
         page.line(&text::sanitize(&reason.to_string()));
     }
+    for gap in status.reports.gaps.iter() {
+        page.line(&text::sanitize(gap));
+    }
 }
 
 /// One row, and one more for each container if there are several.

@@ -141,8 +141,8 @@ fn a_pod_must_be_running(#[case] phase: PodPhase, #[case] want: &str) {
 #[rstest]
 #[case(ContainerState::Waiting { reason: "CrashLoopBackOff".into() }, "CrashLoopBackOff")]
 #[case(ContainerState::Waiting { reason: "".into() }, "waiting")]
-#[case(ContainerState::Terminated(ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None }), "terminated: OOMKilled")]
-#[case(ContainerState::Terminated(ContainerTermination { reason: "".into(), exit_code: 0, finished_at: None }), "terminated")]
+#[case(ContainerState::Terminated(ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, started_at: None, finished_at: None }), "terminated: OOMKilled")]
+#[case(ContainerState::Terminated(ContainerTermination { reason: "".into(), exit_code: 0, started_at: None, finished_at: None }), "terminated")]
 #[case(ContainerState::Unknown, "no status yet")]
 fn a_container_must_be_running(#[case] state: ContainerState, #[case] want: &str) {
     let got = check_changed_pod(|pod| pod.containers.get_mut("app").unwrap().state = state);

@@ -80,7 +80,8 @@ mod tests {
         let mut view = pod(&[("app", "requests.cpu=1")]);
         let app = view.containers.get_mut("app").unwrap();
         let finished_at = Some(Timestamp::constant(second, 0));
-        app.previous_termination = Some(ContainerTermination { reason: "Error".into(), exit_code: 1, finished_at });
+        app.previous_termination =
+            Some(ContainerTermination { reason: "Error".into(), exit_code: 1, started_at: None, finished_at });
         app.restarts_on.cpu = restarts_on_cpu;
         let now = Timestamp::constant(second + hours_ago * 3600, 0);
         let restarting = restarting_containers(&[RunSummary { outcome, ..run }], std::iter::once(&view), now);

@@ -195,7 +195,12 @@ mod tests {
     }
 
     fn exited(reason: &str, exit_code: i32) -> ContainerState {
-        ContainerState::Terminated(ContainerTermination { reason: reason.into(), exit_code, finished_at: None })
+        ContainerState::Terminated(ContainerTermination {
+            reason: reason.into(),
+            exit_code,
+            started_at: None,
+            finished_at: None,
+        })
     }
 
     #[rstest]
@@ -208,7 +213,8 @@ mod tests {
     fn one_ordinary_exit_is_tolerated(#[case] restarts: u32, #[case] state: ContainerState, #[case] fails: bool) {
         let mut pod = pod(&[("app", "limits.memory=64Mi")]);
         let container = pod.containers.get_mut("app").unwrap();
-        let previous = ContainerTermination { reason: "Error".into(), exit_code: 1, finished_at: None };
+        let previous =
+            ContainerTermination { reason: "Error".into(), exit_code: 1, started_at: None, finished_at: None };
         (container.restart_count, container.state) = (restarts, state);
         container.previous_termination = (restarts > 0).then_some(previous);
         assert_eq!(crash(container).is_some(), fails);

@@ -197,7 +197,8 @@ fn a_raise_that_is_too_small_hides_no_kill_of_another_container(#[case] killed: 
     let values = [("app", "limits.memory=80Mi"), ("log", "limits.memory=32Mi")];
     let mut pod = testing::pod(&values);
     for name in killed {
-        let exit = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None };
+        let exit =
+            ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, started_at: None, finished_at: None };
         pod.containers.get_mut(name).unwrap().previous_termination = Some(exit);
     }
     let unhealthy = recheck::unhealthy_pods(&runs, &containers(&values), [&pod].into_iter(), now);

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
+use super::quota::QuotaExcess;
 use super::{Diagnosis, Raise, Remedy};
-use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::model::resources::{ResourceKey, format_set_flags, format_values};
+use crate::core::model::resources::{format_set_flags, format_values};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -25,12 +25,39 @@ impl Diagnosis<'_> {
             _ => self.workload.replicas,
         };
 
-        let of_quota =
-            trouble.cause.message.as_deref().and_then(|message| raise_quota(message, missing.max(1), namespace));
+        let excess = trouble.cause.message.as_deref().and_then(QuotaExcess::parse);
+        let of_quota = excess.map(|excess| self.quota_remedy(&excess, missing.max(1)));
         of_quota.or_else(|| Some(Remedy::Inspect(Suggestion::kubectl("describe").on(reference))))
     }
 
+    /// The message may be older than the quota's last change, so the amounts come from the quota as it is now.
+    fn quota_remedy(&self, excess: &QuotaExcess<'_>, pods: u64) -> Remedy {
+        let namespace = &self.workload.reference.namespace;
+        let Some(hard) = self.facts.quota.as_ref().and_then(|quota| excess.raised_limits(quota, pods)) else {
+            return Remedy::Inspect(Suggestion::kubectl("describe resourcequotas").in_namespace(namespace));
+        };
+        if hard.is_empty() {
+            return Remedy::Retry(self.retry());
+        }
+        Remedy::RaiseQuota(vec![patch_quota(excess.quota, hard, namespace), self.retry()])
+    }
+
+    /// A controller that has failed waits for up to 17 minutes, unless its object changes.
+    fn retry(&self) -> Suggestion {
+        let reference = &self.workload.reference;
+        let annotation = format!(" --overwrite retried-at={}", self.facts.now.as_second());
+        if reference.kind.has_replica_sets() && !self.workload.selector.is_empty() {
+            let flags = format!(" -l '{}'{annotation}", self.workload.selector);
+            return Suggestion::kubectl("annotate replicasets").in_namespace(&reference.namespace).with_flags(&flags);
+        }
+        Suggestion::kubectl("annotate").on(reference).with_flags(&annotation)
+    }
+
     fn inspect_job(&self, job: &str) -> Remedy {
+        if self.workload.pod_owners.is_empty() {
+            return Remedy::Inspect(Suggestion::kubectl("describe").on(&self.workload.reference));
+        }
+
         let last_pod = self.pods.iter().filter(|pod| !pod.is_live()).max_by_key(|pod| pod.created_at);
         let log = last_pod.and_then(|pod| pod.containers.iter().find_map(|(name, _)| self.log_of_failure(pod, name)));
         let describe = Suggestion::kubectl("describe job").operand(job);
@@ -67,35 +94,6 @@ fn raise_maximum(hpa: &SaturatedHpa, namespace: &str) -> Remedy {
     Remedy::RaiseMaxReplicas(patch(&object, &json!({field: replicas}), namespace))
 }
 
-/// From `exceeded quota: NAME, requested: pods=1, used: pods=2, limited: pods=2`. The limits are those that this many
-/// more pods need.
-fn raise_quota(message: &str, pods: u64, namespace: &str) -> Option<Remedy> {
-    let (_, details) = message.split_once("exceeded quota: ")?;
-    let (quota, details) = details.split_once(", requested: ")?;
-    let (requested, details) = details.split_once(", used: ")?;
-    let (used, _) = details.split_once(", limited: ")?;
-
-    let mut hard = Map::new();
-    for (requested, used) in requested.split(',').zip(used.split(',')) {
-        let ((resource, each), (_, used)) = (requested.split_once('=')?, used.split_once('=')?);
-        hard.insert(resource.to_owned(), total(resource, used, each, pods)?.into());
-    }
-    // An admission webhook may write any text.
-    let is_plain = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-./_".contains(c));
-    (is_plain(quota) && hard.keys().all(|name| is_plain(name)))
-        .then(|| Remedy::RaiseQuota(patch_quota(quota, hard, namespace)))
-}
-
-/// The quantity `used + pods * each`.
-fn total(resource: &str, used: &str, each: &str, pods: u64) -> Option<String> {
-    let is_cpu = resource.ends_with("cpu");
-    let [used, each] = [used, each].map(|text| {
-        if is_cpu { Millicores::parse(text).ok().map(Millicores::get) } else { Bytes::parse(text).ok().map(Bytes::get) }
-    });
-    let amount = used?.checked_add(each?.checked_mul(pods)?)?;
-    Some(if is_cpu { ResourceKey::LimitsCpu } else { ResourceKey::LimitsMemory }.exact(amount))
-}
-
 fn patch_quota(name: &str, hard: Map<String, Value>, namespace: &str) -> Suggestion {
     patch(&format!("resourcequota/{name}"), &json!({"hard": Value::Object(hard)}), namespace)
 }
@@ -103,25 +101,4 @@ fn patch_quota(name: &str, hard: Map<String, Value>, namespace: &str) -> Suggest
 fn patch(object: &str, spec: &Value, namespace: &str) -> Suggestion {
     let flags = format!(" --type merge -p '{}'", json!({"spec": spec}));
     Suggestion::kubectl("patch").operand(object).in_namespace(namespace).with_flags(&flags)
-}
-
-#[cfg(test)]
-mod tests {
-    use rstest::rstest;
-
-    use super::*;
-
-    #[rstest]
-    #[case("requests.memory=512Mi", "requests.memory=1Gi", r#"{"requests.memory":"2Gi"}"#)]
-    #[case("limits.cpu=250m,pods=1", "limits.cpu=1,pods=4", r#"{"limits.cpu":"1500m","pods":"6"}"#)]
-    fn the_quota_gets_room_for_the_missing_pods(#[case] requested: &str, #[case] used: &str, #[case] hard: &str) {
-        let message = format!(
-            r#"pods "web-x" is forbidden: exceeded quota: team, requested: {requested}, used: {used}, limited: {used}"#
-        );
-        let command = raise_quota(&message, 2, "shop").unwrap().commands()[0].to_data();
-        assert_eq!(
-            command,
-            format!(r#"kubectl patch resourcequota/team -n shop --type merge -p '{{"spec":{{"hard":{hard}}}}}'"#)
-        );
-    }
 }

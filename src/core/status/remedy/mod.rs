@@ -1,6 +1,7 @@
 //! From a workload's findings to the next step.
 
 mod capacity;
+pub(crate) mod quota;
 mod scheduling;
 
 use std::collections::BTreeSet;
@@ -54,7 +55,9 @@ pub(crate) enum Remedy {
         commands: Vec<Suggestion>,
         is_cured: bool,
     },
-    RaiseQuota(Suggestion),
+    RaiseQuota(Vec<Suggestion>),
+    /// The quota has room now, and the controller has not tried again.
+    Retry(Suggestion),
     RaiseMaxReplicas(Suggestion),
     /// No change of the values is known to help.
     Inspect(Suggestion),
@@ -78,6 +81,9 @@ pub(crate) struct RemedyFacts {
     pub own_nodes: Vec<NodeCapacity>,
     /// Of the namespace's `LimitRange`s.
     pub max_limits: Amounts,
+    /// The one that blocks new pods.
+    pub quota: Option<quota::QuotaAmounts>,
+    pub now: jiff::Timestamp,
 }
 
 /// A workload with its findings.
@@ -99,14 +105,14 @@ impl Remedy {
         match self {
             Self::UndoCut(command)
             | Self::RaiseLimit(Raise { command, .. })
-            | Self::RaiseQuota(command)
+            | Self::Retry(command)
             | Self::RaiseMaxReplicas(command)
             | Self::RaisePodLimit(command)
             | Self::DeletePods(command)
             | Self::AddHeadroom(Raise { command, .. })
             | Self::Inspect(command) => std::slice::from_ref(command),
             Self::RaiseInTemplate(change) | Self::MovePods(change) | Self::LowerRequest(change) => &change.commands,
-            Self::Refused { commands, .. } => commands,
+            Self::Refused { commands, .. } | Self::RaiseQuota(commands) => commands,
         }
     }
 
@@ -239,15 +245,20 @@ impl<'a> Diagnosis<'a> {
     fn wanted_limit(&self, trouble: &Trouble) -> Option<Setting> {
         let reached = trouble.kind.reached_limit().or_else(|| self.starving_limit(trouble))?;
         let in_active_run = self.record.active().and_then(|run| run.started.target.amount(&reached.slot));
-        if in_active_run > Some(reached.amount) {
+        let is_for_probe = trouble.kind.reached_limit().is_none();
+        if in_active_run > Some(reached.amount) || (is_for_probe && in_active_run.is_some()) {
             return None;
         }
 
         // A resize cannot take an added limit away.
         let before_cut = trouble.cut.as_ref().and_then(|cut| cut.old);
         let amount = if reached.slot.key.is_cpu() {
-            let factor = if self.has_been_raised_to(&reached) { 4 } else { 2 };
-            before_cut.unwrap_or(reached.amount.saturating_mul(factor))
+            let next = match self.last_increase(&reached) {
+                Some(tried) if is_for_probe && tried >= AMPLE_CPU => return None,
+                Some(tried) => tried.saturating_mul(4),
+                None => reached.amount.saturating_mul(2),
+            };
+            before_cut.unwrap_or(if is_for_probe { next.min(AMPLE_CPU) } else { next })
         } else {
             limit_after_kill(reached.amount, before_cut, self.heaps(&reached.slot.container))
         };
@@ -255,10 +266,12 @@ impl<'a> Diagnosis<'a> {
         (amount > reached.amount).then_some(Setting { amount, ..reached })
     }
 
-    /// Whether the last run has raised the limit to this amount, which has then not been enough.
-    fn has_been_raised_to(&self, limit: &Setting) -> bool {
-        let Some(run) = self.record.run.as_ref().filter(|run| run.started.target.has(limit)) else { return false };
-        run.distinct_baselines().iter().any(|before| before.amount(&limit.slot).is_some_and(|old| old < limit.amount))
+    /// The amount to which the last run has raised the limit. It has not been enough, whether or not it was kept.
+    fn last_increase(&self, limit: &Setting) -> Option<u64> {
+        let run = self.record.run.as_ref()?;
+        let tried = run.started.target.amount(&limit.slot).filter(|tried| *tried >= limit.amount)?;
+        let baselines = run.distinct_baselines();
+        baselines.iter().any(|before| before.amount(&limit.slot).is_some_and(|old| old < tried)).then_some(tried)
     }
 
     /// The highest limit that a container may have.

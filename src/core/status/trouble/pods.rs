@@ -6,7 +6,7 @@ use super::{RECENT, START, Subject, TroubleCause, TroubleKind};
 use crate::core::analysis::usage::HEAVY_THROTTLING;
 use crate::core::base::time::elapsed;
 use crate::core::model::current_usage::is_near_limit;
-use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView};
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView, has_older_template};
 use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::ResourceKey;
 use crate::core::record::evidence::oom::LastKill;
@@ -19,6 +19,8 @@ const MANY_RESTARTS: u32 = 3;
 /// Restarts that are further apart on average are no loop.
 const MAX_RESTART_INTERVAL: Duration = Duration::from_hours(6);
 
+const SHORT_RUN: Duration = Duration::from_hours(1);
+
 /// The kubelet forgets its backoff once a container has run for this long.
 const STABLE: Duration = Duration::from_mins(10);
 
@@ -29,7 +31,9 @@ impl Subject<'_> {
     pub(super) fn failures(&self, pod: &PodView, runs: &[RunSummary]) -> Vec<TroubleKind> {
         if let Some(eviction) = &pod.eviction {
             let is_recent = eviction.at.is_none() || self.is_within(RECENT, eviction.at);
-            return Vec::from_iter(is_recent.then_some(TroubleKind::Evicted));
+            // A new template may have cured it, and the kubelet keeps the evicted pod.
+            let is_outdated = has_older_template(pod, self.workload.and_then(|one| one.template_hash.as_deref()));
+            return Vec::from_iter((is_recent && !is_outdated).then_some(TroubleKind::Evicted));
         }
         if pod.terminating {
             return Vec::new();
@@ -90,7 +94,8 @@ impl Subject<'_> {
         let is_repeated = view.restart_count >= MANY_RESTARTS && view.role != ContainerRole::Init;
         let Some(exit) = view.last_termination().filter(|_| is_repeated) else { return false };
         let Some(exited_at) = exit.finished_at else { return false };
-        if pod.is_ready() && pod.resized_at >= Some(exited_at) {
+        // The kubelet may still end a container that has failed its probe before the resize.
+        if pod.is_ready() && pod.resized_at >= exit.started_at.or(Some(exited_at)) {
             return false;
         }
 
@@ -98,8 +103,12 @@ impl Subject<'_> {
         let has_backoff = matches!(view.state, ContainerState::Running { since: Some(since), .. }
             if elapsed(exited_at, since) >= BACKOFF && &*exit.reason != "Unknown");
         let interval = elapsed(pod.created_at.unwrap_or(exited_at), exited_at) / view.restart_count;
+        let last_run = exit.started_at.map(|started_at| elapsed(started_at, exited_at));
         if interval <= MAX_RESTART_INTERVAL {
             self.is_within(STABLE.max(interval * 2), Some(exited_at))
+        } else if let Some(last_run) = last_run.filter(|length| *length <= SHORT_RUN) {
+            // The average of an old pod hides a loop that has just begun.
+            self.is_within(STABLE.max(last_run * 2), Some(exited_at))
         } else {
             has_backoff && self.is_within(STABLE, Some(exited_at))
         }

@@ -7,6 +7,7 @@ use super::*;
 use crate::core::model::pod::{ContainerState, ContainerTermination, PodPhase};
 use crate::core::model::progress::JobState;
 use crate::core::model::workload::WorkloadKind;
+use crate::core::status::reports::{Warning, Warnings};
 use crate::core::testing;
 
 const NOW: Timestamp = Timestamp::constant(10_000_000, 0);
@@ -96,8 +97,12 @@ fn a_running_container_may_be_restarting(
     let mut pod = PodView { resized_at: resized.and_then(ago), ..pod(age, true) };
     let app = pod.containers.get_mut("app").unwrap();
     app.restart_count = restarts;
-    app.previous_termination =
-        Some(ContainerTermination { reason: "Error".into(), exit_code: 137, finished_at: ago(exited) });
+    app.previous_termination = Some(ContainerTermination {
+        reason: "Error".into(),
+        exit_code: 137,
+        started_at: None,
+        finished_at: ago(exited),
+    });
 
     let want = Vec::from_iter(is_restarting.then(|| TroubleKind::Restarting { container: "app".to_owned() }));
     assert_eq!(kinds(&testing::workload("requests.cpu=10m"), &[pod]), want);
@@ -121,4 +126,41 @@ fn a_later_job_mends_a_failure(#[case] succeeded: Option<i64>, #[case] last_succ
 
     let cron_job = cron_job.with_jobs(&[&failed].into_iter().chain(&succeeded).collect::<Vec<_>>());
     assert_eq!(!kinds(&cron_job, &[]).is_empty(), fails);
+}
+
+#[rstest]
+#[case::a_blocked_job(Some(1), true)]
+#[case::an_event_from_before_its_pod(Some(90), false)]
+#[case::near_its_end(None, false)]
+fn a_job_lacks_pods_if_it_cannot_create_them(#[case] event: Option<i64>, #[case] is_blocked: bool) {
+    let mut job =
+        WorkloadView { replicas: 4, pod_owners: ["job".to_owned()].into(), ..testing::workload("requests.cpu=10m") };
+    (job.reference.kind, job.progress.job) = (WorkloadKind::Job, Some(JobState::Active));
+    let events = event.map(|age| ("job".to_owned(), Warning { at: ago(age), message: "exceeded quota".to_owned() }));
+    let warnings = Arc::new(Warnings { messages: events.into_iter().collect(), ..Warnings::default() });
+
+    let reports = &Reports { warnings, ..Reports::default() };
+    let subject = Subject { workload: Some(&job), pods: &[&pod(60, true)], reports, now: NOW };
+    assert_eq!(!subject.troubles(&Record::default(), &[]).is_empty(), is_blocked);
+}
+
+#[rstest]
+#[case::failed(Some(120), true)]
+#[case::succeeded(Some(55), false)]
+fn a_cron_job_that_deletes_its_failed_jobs_still_has_a_finding(#[case] succeeded: Option<i64>, #[case] fails: bool) {
+    let mut cron_job = testing::workload("requests.cpu=10m");
+    cron_job.reference.kind = WorkloadKind::CronJob;
+    cron_job.progress.deletes_failed_jobs = true;
+    (cron_job.progress.last_schedule, cron_job.progress.last_success) = (ago(60), succeeded.and_then(ago));
+    assert_eq!(!kinds(&cron_job.with_jobs(&[]), &[]).is_empty(), fails);
+}
+
+#[test]
+fn an_old_pod_that_begins_to_die_is_restarting() {
+    let mut pod = pod(100_000, true);
+    let app = pod.containers.get_mut("app").unwrap();
+    app.restart_count = 5;
+    app.previous_termination =
+        Some(ContainerTermination { reason: "Error".into(), exit_code: 1, started_at: ago(27), finished_at: ago(12) });
+    assert_eq!(kinds(&testing::workload("requests.cpu=10m"), &[pod]).len(), 1);
 }

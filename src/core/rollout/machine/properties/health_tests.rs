@@ -75,7 +75,7 @@ fn is_patched(pod: &PodView) -> bool {
 }
 
 fn oom_kill(container: &mut ContainerView) {
-    let end = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, finished_at: None };
+    let end = ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, started_at: None, finished_at: None };
     (container.state, container.previous_termination) = (ContainerState::Terminated(end.clone()), Some(end));
 }
 
