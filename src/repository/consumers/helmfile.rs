@@ -31,10 +31,11 @@ pub(super) fn commands(text: &Text, root: &str) -> Vec<Command> {
         return Vec::new();
     }
     let statements = text.statements(&["helmfile"].into());
-    statements.into_iter().filter_map(|statement| command(text, statement, root)).collect()
+    statements.iter().filter_map(|statement| command(text, statement, root)).collect()
 }
 
-fn command(text: &Text, mut statement: Statement, root: &str) -> Option<Command> {
+fn command(text: &Text, statement: &Statement, root: &str) -> Option<Command> {
+    let mut statement = Statement::new(statement.line, statement.words.clone(), statement.fixed_words.clone());
     let index = statement.words.iter().position(|word| base_name(word) == "helmfile")?;
     let (before, after) = statement.words.split_at_mut(index);
     let is_text = before.iter().any(|word| ["echo", "printf", "name:", "desc:", "description:"].contains(&&**word));

@@ -233,18 +233,18 @@ impl<'a> EditedFile<'a> {
     fn usage(&self, text: &Text, statement: &Statement) -> Option<(Usage, Option<Destination>)> {
         let is_owned = self.selected.is_named_by_owner;
         let mut uses = Vec::new();
-        for index in 0..statement.words.len() {
-            let Some(reference) = Reference::at(text, statement, index) else { continue };
+        for reference in statement.references(text) {
+            let index = reference.index;
             for (path, route) in &self.routes {
                 let Some(certainty) = reference.matches(path, *route == Route::File) else { continue };
                 let action = action(text, statement, index, *route == Route::Ancestor);
-                let is_literal = is_literal(statement, &reference);
+                let is_literal = is_literal(statement, reference);
                 let usage = match action {
                     Action::Checks => continue,
                     Action::Deploys => {
                         let is_in_checkout = reference.is_in_checkout(path, self.lookup.snapshot.files);
                         let certainty = if is_in_checkout { Match::Certain } else { certainty };
-                        let deployment = self.deployment(text, statement, &reference, route, certainty);
+                        let deployment = self.deployment(text, statement, reference, route, certainty);
                         uses.extend(deployment.map(|deployment| self.weigh_deployment(text, deployment, is_literal)));
                         continue;
                     }

@@ -19,6 +19,7 @@ pub(super) enum Match {
 }
 
 /// A word that is a path.
+#[derive(Debug)]
 pub(super) struct Reference {
     /// The position in the statement.
     pub index: usize,
@@ -150,6 +151,12 @@ fn may_be_directory(statement: &Statement, index: usize) -> bool {
 
 /// A wildcard matches within one name, and `**` any number of directories.
 fn glob(pattern: &str, path: &str) -> bool {
+    // Most of the many pairs differ at once.
+    let first = pattern.as_bytes().first();
+    if first.is_some_and(u8::is_ascii_alphanumeric) && first != path.as_bytes().first() {
+        return false;
+    }
+
     if let Some((start, end)) = pattern.split_once("**/") {
         let mut starts = [0].into_iter().chain(path.match_indices('/').map(|(at, _)| at + 1));
         return starts.any(|at| {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
+use super::paths::Reference;
 use super::{listing, shell};
 use crate::repository::files::{base_name, folder, join};
 
@@ -41,6 +42,8 @@ pub(super) struct Text {
     /// The file has a deploy command, or is named after one.
     pub mentions_deploying: bool,
     parsed: OnceLock<Parsed>,
+    /// By line. Every edit of every workload searches them again.
+    statements: OnceLock<Vec<OnceLock<Vec<Arc<Statement>>>>>,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +56,7 @@ struct Parsed {
 }
 
 /// One command, for one value of each variable.
+#[derive(Debug)]
 pub(super) struct Statement {
     /// Starts at 0.
     pub line: usize,
@@ -63,14 +67,25 @@ pub(super) struct Statement {
     pub helm: Option<usize>,
     /// The position of the word `find`.
     pub find: Option<usize>,
+    references: OnceLock<Vec<Reference>>,
 }
 
 impl Statement {
     pub(super) fn new(line: usize, words: Vec<String>, fixed_words: Arc<BTreeSet<String>>) -> Self {
         let helm = words.iter().position(|word| word == "helm");
         let find = words.iter().position(|word| word == "find");
-        Self { line, words, fixed_words, helm, find }
+        Self { line, words, fixed_words, helm, find, references: OnceLock::new() }
     }
+
+    /// Its words that are paths. `text` is the one that has it.
+    pub(super) fn references(&self, text: &Text) -> &[Reference] {
+        self.references
+            .get_or_init(|| (0..self.words.len()).filter_map(|index| Reference::at(text, self, index)).collect())
+    }
+}
+
+fn is_separator(word: &str) -> bool {
+    ["&&", "||", ";"].contains(&word)
 }
 
 impl Text {
@@ -87,7 +102,14 @@ impl Text {
         } else {
             text.to_owned()
         };
-        Self { file: file.to_owned(), kind, text, mentions_deploying, parsed: OnceLock::new() }
+        Self {
+            file: file.to_owned(),
+            kind,
+            text,
+            mentions_deploying,
+            parsed: OnceLock::new(),
+            statements: OnceLock::new(),
+        }
     }
 
     pub(super) fn lines(&self) -> &[String] {
@@ -118,41 +140,50 @@ impl Text {
     }
 
     /// The statements that may refer to a path with one of the `names`.
-    pub(super) fn statements(&self, names: &BTreeSet<&str>) -> Vec<Statement> {
+    pub(super) fn statements(&self, names: &BTreeSet<&str>) -> Vec<Arc<Statement>> {
         let has_name = |text: &str| names.iter().any(|name| text.contains(name));
         let is_active = matches!(self.kind, Kind::Script | Kind::DeployTool);
         if !is_active && !has_name(&self.text) {
             return Vec::new();
         }
         let is_program = self.is_program();
-        let is_separator = |word: &String| ["&&", "||", ";"].contains(&word.as_str());
         let may_refer =
             |line: &String| has_name(line) || is_active && (is_program || line.contains(['$', '{', '*', '.']));
+        let known = self.statements.get_or_init(|| self.lines().iter().map(|_| OnceLock::new()).collect());
         let mut statements = Vec::new();
         for (line, text) in self.lines().iter().enumerate().filter(|(_, text)| may_refer(text)) {
             if text.len() > MAX_LINE_BYTES {
                 let all = words(text);
-                let pieces = all.split(is_separator).flat_map(|command| command.chunks(PIECE_WORDS));
+                let pieces = all.split(|word| is_separator(word)).flat_map(|command| command.chunks(PIECE_WORDS));
                 for piece in pieces.filter(|piece| piece.iter().any(|word| has_name(word))) {
-                    statements.push(Statement::new(line, piece.to_vec(), Arc::new(piece.iter().cloned().collect())));
+                    let fixed_words = Arc::new(piece.iter().cloned().collect());
+                    statements.push(Arc::new(Statement::new(line, piece.to_vec(), fixed_words)));
                 }
                 continue;
             }
-            for text in [text.as_str()].into_iter().chain(shell::substituted_commands(text)) {
-                let all = self.expand(text).iter().map(|text| words(text)).collect::<Vec<_>>();
-                let sets = all.iter().map(|words| words.iter().collect::<BTreeSet<_>>());
-                let fixed_words = sets.reduce(|left, right| &left & &right).unwrap_or_default();
-                let fixed_words = Arc::new(fixed_words.into_iter().cloned().collect::<BTreeSet<_>>());
-                let mut seen = BTreeSet::new();
-                let commands =
-                    all.iter().flat_map(|words| words.split(is_separator)).filter(|words| seen.insert(*words));
-                statements.extend(commands.map(|words| Statement::new(line, words.to_vec(), fixed_words.clone())));
-            }
+            statements.extend_from_slice(known[line].get_or_init(|| self.statements_of_line(line, text)));
         }
         // Fleet deploys the directory of its file.
         if base_name(&self.file).starts_with("fleet.y") {
             let words = ["path:", "./"].map(str::to_owned);
-            statements.push(Statement::new(0, words.to_vec(), Arc::new(words.into())));
+            statements.push(Arc::new(Statement::new(0, words.to_vec(), Arc::new(words.into()))));
+        }
+        statements
+    }
+
+    fn statements_of_line(&self, line: usize, text: &str) -> Vec<Arc<Statement>> {
+        let mut statements = Vec::new();
+        for text in [text].into_iter().chain(shell::substituted_commands(text)) {
+            let all = self.expand(text).iter().map(|text| words(text)).collect::<Vec<_>>();
+            let sets = all.iter().map(|words| words.iter().collect::<BTreeSet<_>>());
+            let fixed_words = sets.reduce(|left, right| &left & &right).unwrap_or_default();
+            let fixed_words = Arc::new(fixed_words.into_iter().cloned().collect::<BTreeSet<_>>());
+
+            let mut seen = BTreeSet::new();
+            let commands = all.iter().flat_map(|words| words.split(|word| is_separator(word)));
+            let commands = commands.filter(|words| seen.insert(*words));
+            statements
+                .extend(commands.map(|words| Arc::new(Statement::new(line, words.to_vec(), fixed_words.clone()))));
         }
         statements
     }
