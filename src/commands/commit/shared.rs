@@ -100,7 +100,13 @@ impl Chooser<'_> {
         for (sharer, other) in of_others.filter_map(|sharer| Some((sharer, sharer.workload(&workload.namespace)?))) {
             let present = WorkloadState::find(self.session, &other).await?;
             let Some(live) = present.workload.filter(|_| proposed.of(&other).is_none()) else { continue };
-            let own = values.values().map(|values| (sharer.container.clone(), *values)).collect();
+            let own: ContainerResources = values.values().map(|values| (sharer.container.clone(), *values)).collect();
+            let disregarded = live.annotations.disregarded_by(&live.template, &own);
+            item.sharing_notes.extend(disregarded.iter().map(|warning| format!("{other}: {warning}")));
+            if live.template.gives_all(&own) {
+                continue;
+            }
+
             let effect = NewPods::of(&live, &present.pods, &own).map_or_else(
                 || "a merge without the canary and `adopt` restarts its pods".to_owned(),
                 |effect| format!("no canary; {effect}"),

@@ -42,6 +42,29 @@ pub(super) struct Checkout {
     pub files: Option<String>,
     /// The flags that go with `--from git`, if this is a review branch that it can read.
     pub git_flags: Option<String>,
+    pub reach: Reach,
+}
+
+/// Which workloads the commits are for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Selected,
+    /// Also those that share a key with a selected one.
+    SharedKeys,
+    /// All that have validated or restored values.
+    Cluster,
+}
+
+impl Reach {
+    fn of(args: &CommitArgs, items: &[CommitItem]) -> Self {
+        if items.iter().any(|item| !item.sharers.is_empty()) {
+            Self::SharedKeys
+        } else if args.selection.all_namespaces && args.selection.filename.is_empty() {
+            Self::Cluster
+        } else {
+            Self::Selected
+        }
+    }
 }
 
 /// A workload whose values were committed.
@@ -121,6 +144,7 @@ impl Checkout {
             flags,
             files: args.selection.reusable_flags(),
             git_flags: None,
+            reach: Reach::of(args, items),
         };
         // `--from git` has no `--file`.
         if args.file.is_none()
@@ -338,15 +362,24 @@ impl Checkout {
             let adopt = by_namespace.remove(&workload.namespace).unwrap_or_else(|| Suggestion::kapr("adopt"));
             by_namespace.insert(&workload.namespace, adopt.on(workload));
         }
-        // With names, one command covers only one namespace.
-        let adopts = match (&self.files, &self.git_flags) {
-            (Some(files), _) if is_all && !workloads.is_empty() => vec![Suggestion::kapr("adopt").with_flags(files)],
-            (_, Some(flags)) if is_all && by_namespace.len() > 1 => {
-                vec![from_git("adopt", "").in_all_namespaces().with_flags(flags)]
-            }
-            _ => by_namespace.into_values().collect(),
-        };
+        let of_all = self.adopt_all(workloads).filter(|_| is_all);
+        let adopts = of_all.map_or_else(|| by_namespace.into_values().collect(), |adopt| vec![adopt]);
         held_steps(&adopts.into_iter().map(|adopt| self.flags.show(adopt)).collect::<Vec<_>>(), deploy)
+    }
+
+    /// The one `adopt` for everything that was committed. With names, one command covers only one namespace.
+    fn adopt_all(&self, workloads: &[&WorkloadRef]) -> Option<Suggestion> {
+        let has_namespaces = spans_namespaces(workloads.iter().copied());
+        let of_branch = from_git("adopt", &workloads.first()?.namespace);
+        let of_branch = if has_namespaces { of_branch.in_all_namespaces() } else { of_branch };
+        match (&self.git_flags, &self.files) {
+            (Some(flags), _) if self.reach == Reach::SharedKeys => Some(of_branch.with_flags(flags)),
+            (_, Some(files)) => Some(Suggestion::kapr("adopt").with_flags(files)),
+            (Some(flags), None) if has_namespaces => Some(of_branch.with_flags(flags)),
+            (_, None) => {
+                (has_namespaces && self.reach == Reach::Cluster).then(|| Suggestion::kapr("adopt").in_all_namespaces())
+            }
+        }
     }
 
     fn deploy_step(&self, item: &Committed<'_>) -> DeployStep {
@@ -417,10 +450,9 @@ fn held_steps(adopts: &[String], deploy: &DeployStep) -> Vec<String> {
     let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
     match (deploy, adopts) {
         (_, []) => vec![text.clone()],
-        // Each `adopt` runs the next one while it holds its own workloads.
-        (DeployStep::Command(_), _) => vec![format!("{} -- {text}", adopts.join(" -- "))],
+        (DeployStep::Command(_), [adopt]) => vec![format!("{adopt} -- {text}")],
         // `adopt --hold` blocks until the hold ends, so the deploy command must run in another terminal.
-        (DeployStep::Instruction(_), _) => {
+        _ => {
             let holds = adopts.iter().map(|adopt| format!("  {adopt} --hold"));
             let first = format!("in a separate terminal{}:", if adopts.len() > 1 { " for each line" } else { "" });
             let last = ["while the workloads are held:".to_owned(), format!("  {text}")];

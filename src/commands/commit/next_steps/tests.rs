@@ -15,6 +15,7 @@ fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
         root: "/src/shop".into(),
         files: None,
         git_flags: None,
+        reach: Reach::Selected,
         current_dir: current_dir.into(),
         branch: branch.map(str::to_owned),
         default_branch: Some("main".to_owned()),
@@ -124,7 +125,11 @@ fn all_namespaces_are_held_before_a_command_that_deploys_them_together() {
         DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
     let want = [
         "git -C /src/shop push",
-        "kubectl kapr adopt deployment/web -n a -- kubectl kapr adopt deployment/web -n b -- kubectl apply -f /src/shop/all.yaml",
+        "in a separate terminal for each line:",
+        "  kubectl kapr adopt deployment/web -n a --hold",
+        "  kubectl kapr adopt deployment/web -n b --hold",
+        "while the workloads are held:",
+        "  kubectl apply -f /src/shop/all.yaml",
     ];
     assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
 }

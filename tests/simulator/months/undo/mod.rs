@@ -48,12 +48,22 @@ struct Team {
     is_gitops: bool,
     open: Option<OpenCut>,
     account: Account,
+    /// The undo has replaced pods that were to get back an earlier cut, which the template never had.
+    has_evicted_unkept_values: bool,
 }
 
 pub(super) async fn simulate(simulation: Simulation, months: &Months, workload: usize) -> Verdict {
     let forge = Forge::start(&simulation.world);
     let account = Account::default();
-    let mut team = Team { simulation, forge, workload, is_gitops: months.is_gitops, open: None, account };
+    let mut team = Team {
+        simulation,
+        forge,
+        workload,
+        is_gitops: months.is_gitops,
+        open: None,
+        account,
+        has_evicted_unkept_values: false,
+    };
 
     for step in &months.steps {
         let Step::Past(event) = step else { panic!("{step:?} cannot come before an undo") };
@@ -126,9 +136,9 @@ impl Team {
     }
 
     async fn check_status(&mut self, invariant: Invariant) {
-        // An earlier cut that was never kept is rightly reported once some pods have lost it.
+        // An earlier cut that was never kept is rightly reported once pods have lost it.
         let pods = self.snapshot().pods;
-        if pods.values().map(|pod| &pod.actual).collect::<BTreeSet<_>>().len() > 1 {
+        if pods.values().map(|pod| &pod.actual).collect::<BTreeSet<_>>().len() > 1 || self.has_evicted_unkept_values {
             return;
         }
 

@@ -87,6 +87,12 @@ impl Team {
     /// Runs a command, and returns the steps that its result lists.
     async fn follow(&mut self, command: &str) -> VecDeque<Suggestion> {
         let verb = command.split(' ').next().unwrap();
+        if verb == "evict" {
+            let now = self.snapshot();
+            let has_unkept_values = now.pods.values().any(|pod| pod.spec != now.template);
+            self.has_evicted_unkept_values |= has_unkept_values && self.account.is_restored(&now.template);
+        }
+
         let ran = self.kapr(command).await;
         let exit_code = ran.exit_code.unwrap();
         let lines = next_lines(&ran);
