@@ -18,6 +18,7 @@ from typing import Any
 
 NAMESPACES = 50
 WORKLOADS = 500
+EVENTS = 10_000
 ROUNDS = 5
 TIMEOUT_SECONDS = 900
 
@@ -78,6 +79,14 @@ def create_sample(server: str, row: str) -> None:
     create(f"{server}/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods", name, sample)
 
 
+def create_event(server: str, index: int) -> None:
+    namespace = f"team-{index % NAMESPACES}"
+    pod = {"kind": "Pod", "namespace": namespace, "name": f"gone-{index}", "uid": f"gone-{index}"}
+    event = {"type": "Warning", "reason": "FailedMount", "involvedObject": pod,
+             "message": 'MountVolume.SetUp failed for volume "settings" : configmap "settings" not found'}
+    create(f"{server}/api/v1/namespaces/{namespace}/events", f"event-{index}", event)
+
+
 def measure(command: list[str]) -> Cost:
     start = time.monotonic()
     heap_kb = 0
@@ -112,6 +121,7 @@ def main() -> None:
             rows = kubectl("get", "pods", "-A", "--no-headers").splitlines()
             with ThreadPoolExecutor(8) as pool:
                 list(pool.map(create_sample, [server] * len(rows), rows))
+                list(pool.map(create_event, [server] * EVENTS, range(EVENTS)))
         finally:
             proxy.terminate()
     compare()

@@ -1,4 +1,4 @@
-"""The six properties of a recommendation, judged by a workload's true demand. They use none of kapr's statistics."""
+"""The properties of a recommendation, judged by a workload's true demand. They use none of kapr's statistics."""
 
 import array
 import bisect
@@ -11,6 +11,7 @@ from demand import ASK, DAY, END, HOUR, HPA_TARGET, NOISE, WEEK, Pod, Workload
 RESOURCES = "cpu", "memory"
 REQUEST_MARGIN = 1.15
 TOLERANCE = 1.1
+PERCENTILES = 50, 80, 100
 # The key, beside the final values, of the peak that kapr has measured for all pods together.
 TOTAL_PEAK = "totalPeak.cpu"
 
@@ -32,6 +33,8 @@ class Truth:
             self.has_new_peak[name] = peak(ASK, ASK + HOUR) > days[-1]
             self.supported[name] = supported_usage(pods, name)
             self.third_week[name] = array.array("f", sorted(value for pod in pods for value in pod.during(name, ASK, END)))
+        self.five_minute_values = {name: [five_minute_values(pods, name, start) for start in (0, WEEK)]
+                                   for name in RESOURCES if workload.kind == "cycle"}
         totals: dict[int, float] = collections.defaultdict(float)
         for pod in pods if workload.kind == "hpa" else []:
             for minute, cores in enumerate(pod.usage["cpu"], pod.start):
@@ -58,6 +61,12 @@ def supported_usage(pods: list[Pod], name: str) -> float:
         of_pods.append(often_reached(peaks.values()))
         busiest.update({start: max(peak, busiest[start]) for start, peak in peaks.items()})
     return min(max(of_pods), often_reached(busiest.values()))
+
+
+def five_minute_values(pods: list[Pod], name: str, start: int) -> list[float]:
+    """A week's means of CPU, or its peaks of memory, in ascending order."""
+    windows = (pod.during(name, first, first + 5) for pod in pods for first in range(start, start + WEEK, 5))
+    return sorted(sum(window) / 5 if name == "cpu" else max(window) for window in windows if len(window) == 5)
 
 
 def follows_limit(name: str, values: Values) -> bool:
@@ -121,3 +130,18 @@ def inflated_total(truth: Truth, values: Values) -> Iterator[str]:
         yield "the total CPU peak is not measured"
     elif values[TOTAL_PEAK] > allowed:
         yield f"the total CPU peak is {values[TOTAL_PEAK]:.4g}, but the pods used at most {truth.cpu_total_peak:.4g}"
+
+
+def missed_percentile(truth: Truth, percentile: int, values: Values, default: Values) -> Iterator[str]:
+    """11. Under a daily cycle, a request is within 10 % of the chosen percentile and its margin. No limit depends on it."""
+    for name, weeks in truth.five_minute_values.items():
+        key, limit = f"requests.{name}", f"limits.{name}"
+        if values.get(limit, math.inf) < default.get(limit, math.inf):
+            yield f"{limit} is {values[limit]:.4g} instead of {default[limit]:.4g}"
+        if follows_limit(name, truth.workload.resources):
+            continue
+
+        earlier, last = (week[(len(week) - 1) * percentile // 100] * REQUEST_MARGIN for week in weeks)
+        # The earlier week stops a cut, and raises nothing.
+        wanted = min(max(last, min(earlier, truth.workload.resources[key])), values.get(limit, math.inf))
+        yield from differences({key: values[key]}, {key: wanted}, [key])

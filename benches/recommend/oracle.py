@@ -18,6 +18,7 @@ import demand
 import future
 import harness
 import judge
+import rough_data
 import synthetic
 import tsdb
 from demand import ASK, HOUR, Pod, Workload
@@ -33,11 +34,8 @@ def manifests(workload: Workload) -> Iterator[dict]:
     for key, value in workload.resources.items():
         section, name = key.split(".")
         resources.setdefault(section, {})[name] = f"{round(value * 1000)}m" if name == "cpu" else str(int(value))
-    metadata = {"name": workload.name, "namespace": NAMESPACE}
     if workload.kind == "cronjob":
-        pod = {"restartPolicy": "Never", "containers": [{"name": "app", "image": "example.com/app:1", "resources": resources}]}
-        yield {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata,
-               "spec": {"schedule": "@daily", "suspend": True, "jobTemplate": {"spec": {"template": {"spec": pod}}}}}
+        yield harness.cron_job(NAMESPACE, workload.name, resources)
         return
     yield harness.deployment(NAMESPACE, workload.name, resources, workload.replicas_when_asked())
     if workload.kind == "hpa":
@@ -84,24 +82,37 @@ def generate(workload: Workload, running: list[str], zero: int) -> tuple[Truth, 
     return Truth(workload, pods), series
 
 
-def back_fill(workloads: list[Workload], blocks: pathlib.Path, zero: int) -> dict[str, Truth]:
+def back_fill(workloads: list[Workload], rough: list[rough_data.Case], blocks: pathlib.Path, zero: int) -> dict[str, Truth]:
     running = harness.running_pods(NAMESPACE)
     with multiprocessing.Pool() as pool:
         results = pool.starmap(generate, [(workload, running.get(workload.name, []), zero) for workload in workloads], 1)
     # KRR reads the length of the history from this series.
     head = {"__name__": "prometheus_tsdb_head_series"}, tsdb.encode_series((zero + ASK * 60) * 1000, 240_000, [1] * (ASK // 4))
-    samples = tsdb.write(blocks, itertools.chain([head], *(series for _, series in results)))
+    rough_series = rough_data.all_series(rough, zero + (ASK + HOUR) * 60)
+    samples = tsdb.write(blocks, itertools.chain([head], rough_series, *(series for _, series in results)))
     print(f"{len(workloads)} workloads, {sum(map(len, running.values()))} running pods, {samples:,} samples", flush=True)
     return {truth.workload.name: truth for truth, _ in results}
 
 
+def recommend(url: str, seconds: int, namespace: str, *flags: str) -> dict:
+    with future.at(seconds) as later:
+        output, _ = harness.measure([*later, harness.required_env("KAPR_BENCH_BINARY"), "recommend", "-n", namespace,
+                                     f"--prometheus-url={url}", "-o=json", *flags])
+    return dict(json.loads(output))
+
+
+def percentile_violations(url: str, seconds: int, truths: dict[str, Truth], default: Answers) -> Iterator[str]:
+    for percentile in judge.PERCENTILES:
+        _, unrounded = ask(url, seconds, truths, f"--cpu-percentile={percentile}", f"--memory-percentile={percentile}")
+        for name in unrounded.keys() & default.keys():
+            texts = judge.missed_percentile(truths[name], percentile, unrounded[name], default[name])
+            yield from (f"property 11, p{percentile}: {name}: {text}" for text in texts)
+
+
 def ask(url: str, seconds: int, truths: dict[str, Truth], *flags: str) -> tuple[Answers, Answers]:
     """Each workload's values, and the same before rounding and the minimum change."""
-    with future.at(seconds) as later:
-        output, _ = harness.measure([*later, harness.required_env("KAPR_BENCH_BINARY"), "recommend", "-n", NAMESPACE,
-                                     f"--prometheus-url={url}", "-o=json", *flags])
     final, unrounded = {}, {}
-    for workload in json.loads(output)["workloads"]:
+    for workload in recommend(url, seconds, NAMESPACE, *flags)["workloads"]:
         name = workload["workload"]["name"]
         final[name] = unrounded[name] = truths[name].workload.resources
         for container in workload["containers"]:
@@ -154,14 +165,18 @@ def main() -> None:
     pairs, rng = demand.draw_pairs(arguments.seed, arguments.workloads, arguments.max_pods), random.Random(arguments.seed)
     workloads = list(itertools.chain(*pairs))
     harness.create(NAMESPACE, [item for workload in workloads for item in manifests(workload)])
+    rough = rough_data.draw(arguments.seed)
+    harness.create(rough_data.NAMESPACE, [item for case in rough for item in case.manifests])
     # In the future, so that the cluster's certificates are valid, and at a minute that the seed decides.
     now = (int(time.time()) // 3600 + 1) * 3600 + rng.randrange(3600)
     times = now + 1, now + rng.randrange(30 * 60, 59 * 60)
     with tempfile.TemporaryDirectory() as blocks:
-        truths = back_fill(workloads, pathlib.Path(blocks), now - ASK * 60)
+        truths = back_fill(workloads, rough, pathlib.Path(blocks), now - ASK * 60)
         with harness.prometheus(blocks) as server:
             modes = {"kapr": [], "kapr --lower-limits": ["--lower-limits"], "kapr --overcommit-memory": ["--overcommit-memory"]}
             runs = {mode: [ask(server.url, seconds, truths, *flags) for seconds in times] for mode, flags in modes.items()}
+            found = list(rough_data.violations(rough, recommend(server.url, times[1], rough_data.NAMESPACE, "--lower-limits")))
+            found += percentile_violations(server.url, times[0], truths, runs["kapr"][0][1])
             answers = {"as provisioned": {}, **{mode: results[0][0] for mode, results in runs.items()}}
             if "KAPR_BENCH_KRR" in os.environ:
                 # Its queries end at the server's present, which is up to two hours earlier.
@@ -171,7 +186,7 @@ def main() -> None:
     print("| | CPU requests freed | pod time above | memory requests freed | pod time above | above the memory limit "
           "| HPAs that add pods |\n|---" + "|--:" * 6 + "|")
     shares = {label: print_row(label, truths, values) for label, values in answers.items()}["kapr"]
-    found = sorted(violations(pairs, truths, runs))
+    found += sorted(violations(pairs, truths, runs))
     # The properties also hold for values that never change, or that are far too low.
     if min(shares[0::2]) <= 0 or max(shares[1::2]) > 0.05:
         found.append("kapr frees nothing, or its pods are above a request for over 5 % of their time")
