@@ -286,7 +286,7 @@ try_values() { # START-COMMIT <RECOMMENDATIONS
 
 propose() {
   local start deployed tip file code=0 proposed='' note=''
-  pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--lower-limits|--overcommit-memory|--all-values' "$@"
+  pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--(cpu|memory)-percentile|--lower-limits|--overcommit-memory|--all-values' "$@"
   if $ALL_VALUES && [[ " $* " != *' --all-values '* ]]; then set -- "$@" --all-values; fi
   fetch
   start=$(git rev-parse HEAD) deployed=$(git branch --show-current)

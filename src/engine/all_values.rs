@@ -1,18 +1,20 @@
-//! The cluster reads of `recommend --all-values`: the quotas and nodes that must hold higher requests.
+//! The cluster reads of `--all-values`: the quotas and nodes that must hold higher requests.
 //!
 //! A warning says if higher requests exceed a quota, or what the nodes have free. A DaemonSet is left out if one of the
 //! nodes that run its pods cannot hold the requests. These checks need permission to read nodes, quotas, and the pods
 //! of all namespaces. Without it, a warning says what was not checked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::preflight::PreflightRunner;
 use crate::cluster::resources::quotas::quotas;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::capacity::NodeDetail;
-use crate::core::recommend::{Candidate, Growth, Inclusion, NoteKind, Room, WorkloadRecommendation};
+use crate::core::recommend::{Candidate, Fit, Growth, Inclusion, NoteKind, Room, WorkloadRecommendation};
 
 /// In a larger cluster, only the nodes that have the pods are read.
 const MAX_NODES: u32 = 200;
@@ -39,6 +41,26 @@ impl PreflightRunner<'_> {
         for (workload, inclusion) in workloads.iter_mut().zip(inclusions) {
             workload.include(inclusion);
         }
+    }
+
+    /// Whether there is room for the values of each workload that gets a request which its pods lack.
+    pub(crate) async fn room_for_added_requests(
+        &self,
+        recommendations: &[&Recommendation],
+    ) -> BTreeMap<WorkloadRef, Fit> {
+        let mut growing = Vec::new();
+        for recommendation in recommendations.iter().filter(|one| one.workload.kind.is_resizable()) {
+            // The command itself reports a workload that cannot be read.
+            let Ok((candidate, _)) = self.candidate(&recommendation.workload).await else { continue };
+            let values = recommendation.containers();
+            if candidate.lacks_a_request_of(values) {
+                growing.extend(Growth::of(&candidate, values).map(|growth| (recommendation.workload.clone(), growth)));
+            }
+        }
+        growing.sort_by_key(|(_, growth)| !growth.is_daemon_set);
+
+        let mut room = self.room_for(&growing.iter().map(|(_, growth)| growth).collect::<Vec<_>>()).await;
+        growing.into_iter().map(|(workload, growth)| (workload, room.take(&growth))).collect()
     }
 
     /// The other nodes are read only if those of the pods do not suffice.

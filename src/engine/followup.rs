@@ -17,7 +17,7 @@ use crate::core::record::journal::Record;
 use crate::core::status::followup::{ChangedWorkload, FollowUp, Purpose};
 
 impl PreflightRunner<'_> {
-    /// Reads the HPAs only if a request was lowered.
+    /// Reads the HPAs and the namespace only if a request was lowered.
     pub(crate) async fn changed_workload(
         &self,
         record: &Record,
@@ -28,6 +28,7 @@ impl PreflightRunner<'_> {
         if changed.lowers_a_request() {
             let hpas = keda::autoscalers(&self.connection.read, &workload.reference).await;
             changed.hpas = hpas.map_err(|error| error.to_string());
+            changed.percentiles = self.percentiles(workload).await;
         }
         changed
     }

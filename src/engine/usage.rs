@@ -12,13 +12,15 @@ use jiff::Timestamp;
 use tokio::sync::Semaphore;
 
 use super::preflight::PreflightRunner;
+use crate::cluster::resources::namespaces;
 use crate::core::analysis::coverage::{Coverage, Detected};
 use crate::core::analysis::metric_names::MetricSet;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{Figure, Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::percentiles::Percentiles;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
 use crate::metrics::{MetricsError, MetricsErrorKind, Prometheus, current_set, detect};
@@ -85,7 +87,14 @@ impl PreflightRunner<'_> {
         let target = UsageTarget::for_history(reference, span);
         let Ok(Some(workload)) = self.cluster.get_cached(reference).await else { return target };
         let pods = self.cluster.cached_pods(&workload).await.unwrap_or_default();
-        target.with_pods(pods.iter().filter(|pod| workload.owns(pod)))
+        let percentiles = if self.is_read_only { self.percentiles(&workload).await } else { Percentiles::default() };
+        UsageTarget { percentiles, ..target.with_pods(pods.iter().filter(|pod| workload.owns(pod))) }
+    }
+
+    /// Those of its annotations. If the namespace cannot be read, the default can only add a warning.
+    pub(super) async fn percentiles(&self, workload: &WorkloadView) -> Percentiles {
+        let of_namespace = namespaces::annotations(&self.connection.read, &workload.reference.namespace).await;
+        workload.annotations.clone().or(&of_namespace.unwrap_or_default()).percentiles(Percentiles::default())
     }
 
     /// Reads the usage of each target until now. A discovered Prometheus is named in `notices`. `only` is

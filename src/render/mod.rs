@@ -25,6 +25,7 @@ pub(crate) mod report;
 pub(crate) mod respond;
 pub(crate) mod review;
 pub mod rollout;
+mod spreadsheet;
 pub(crate) mod status;
 pub(crate) mod term;
 mod usage;

@@ -4,6 +4,7 @@ use super::rollout::state_style;
 use super::term::page::Page;
 use super::term::text;
 use crate::core::analysis::usage::{CPU_RATE_WINDOW, PeakSeries, UsageHistory, UsageRisk, short_duration};
+use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 use crate::core::model::resources::ResourceKey;
 
 /// The chart height. Row 0 is the top row.
@@ -36,8 +37,17 @@ pub(crate) fn show(histories: &[UsageHistory], wide: bool, page: &mut Page) {
 pub(crate) fn charts(history: &UsageHistory) -> Vec<String> {
     let titled_chart = |series: &PeakSeries, name: &str, [limit, request]: [ResourceKey; 2]| {
         let (key, value) = [limit, request].into_iter().find_map(|key| Some((key, history.new_value(key)?)))?;
-        let title =
-            format!("peak {name} of {} per {}", text::sanitize(&history.container), short_duration(series.every));
+        let percentile = history.percentiles.of(key);
+        let basis = if percentile == DEFAULT_PERCENTILE {
+            String::new()
+        } else {
+            format!("; the request is for p{percentile}")
+        };
+        let title = format!(
+            "peak {name} of {} per {}{basis}",
+            text::sanitize(&history.container),
+            short_duration(series.every)
+        );
         Some(std::iter::once(title).chain(chart(series, key, value)?).collect::<Vec<_>>())
     };
     let memory = titled_chart(&history.memory_line, "memory", [ResourceKey::LimitsMemory, ResourceKey::RequestsMemory]);

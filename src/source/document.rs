@@ -317,7 +317,7 @@ impl RecommendationFile {
 impl Workload {
     fn kind(&self, document: &Document<'_>) -> Result<WorkloadKind, InputError> {
         let given = &self.kind.value;
-        let names = [&WorkloadKind::VPA_AND_KRR_KINDS[..], &[WorkloadKind::Job, WorkloadKind::CronJob]].concat();
+        let names = [&WorkloadKind::VPA_AND_KRR_KINDS[..], &[WorkloadKind::Job]].concat();
         let names = names.into_iter().map(WorkloadKind::name).collect::<Vec<_>>();
         let known = WorkloadKind::from_kind(given).or((given == "CronJob").then_some(WorkloadKind::CronJob));
         let custom = self.api_version.as_ref().and_then(|version| WorkloadKind::custom(&version.value, given));

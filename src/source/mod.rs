@@ -12,6 +12,8 @@ pub(crate) mod invisible;
 pub(crate) mod krr;
 pub(crate) mod quantity;
 pub mod set;
+mod sheet;
+mod spreadsheet;
 pub(crate) mod text;
 mod url;
 mod vpa;
@@ -28,7 +30,7 @@ pub(crate) use self::url::{UrlError, is_url};
 use crate::core::base::name_list::name_list;
 use crate::core::base::quote::escape_unprintable;
 use crate::core::model::recommendation::{Recommendation, RecommendationError};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::record::run::policy::PolicyPatch;
 
@@ -45,6 +47,12 @@ pub struct LoadedRecommendation {
     pub recommender_options: Option<RecommenderOptions>,
     /// The comment lines above its document, where `recommend` gives the reasons.
     pub comments: Vec<String>,
+}
+
+impl LoadedRecommendation {
+    fn is_foreign_cron_job(&self) -> bool {
+        self.recommender_options.is_some() && self.recommendation.workload.kind == WorkloadKind::CronJob
+    }
 }
 
 /// The location of a recommendation.
@@ -81,6 +89,7 @@ pub struct SourceScope {
 
 /// The sources to load, and how.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Sources<'a> {
     /// The values of `-f`: files, directories, `-` or URLs.
     pub files: &'a [String],
@@ -94,6 +103,8 @@ pub struct Sources<'a> {
     pub validates_containers: bool,
     /// Whether to fail instead of skipping unusable entries.
     pub strict: bool,
+    /// Whether the caller takes another tool's values that only new pods can get.
+    pub takes_all_values: bool,
     /// The workloads named on the command line.
     pub named: &'a [WorkloadRef],
 }
@@ -117,6 +128,12 @@ pub struct UnusableEntry {
 }
 
 impl UnusableEntry {
+    fn cron_job(LoadedRecommendation { recommendation, origin, .. }: LoadedRecommendation) -> Self {
+        let text = "only `commit -f` with --all-values takes the values of a CronJob".to_owned();
+        let error = InputError::at_line(origin.line.unwrap_or(1), text);
+        Self { workload: recommendation.workload.to_string(), namespace: recommendation.workload.namespace, error }
+    }
+
     fn may_be_in(&self, namespace: &str) -> bool {
         self.namespace.is_empty() || self.namespace == namespace
     }
@@ -157,6 +174,12 @@ pub enum SourceError {
     OtherNamespaces { name: String, namespace: String, others: String },
     #[error("{name} contains no recommendation: expected kind Recommendation, apiVersion {}", document::API_VERSION)]
     Empty { name: String },
+    #[error(
+        "nothing to change: {name} is empty, as the output of `recommend` is if it has no new values, or has failed"
+    )]
+    EmptyInput { name: String },
+    #[error("nothing to change: no row of {name} has a new amount")]
+    NoNewAmounts { name: String },
     #[error("-f - is given twice: standard input can be read only once")]
     DuplicateStdin,
     #[error("{workload} in namespace {} has two recommendations: {first} and {second}", .workload.namespace)]
@@ -211,6 +234,14 @@ pub(crate) fn from_set(texts: &[String], workload: WorkloadRef) -> Result<Loaded
 }
 
 fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceContents, SourceError> {
+    if let Some(rows) = spreadsheet::read(name, text, &sources.scope.namespace) {
+        let recommendations = rows.map_err(|error| Box::new(error.in_source(name, text)))?;
+        if recommendations.is_empty() {
+            return Err(SourceError::NoNewAmounts { name: escape_unprintable(name) });
+        }
+        return Ok(SourceContents { recommendations, unusable: Vec::new() });
+    }
+
     let objects = |text: &str| document::read(name, text, &sources.scope.namespace);
     let (only_objects, rest) = document::split_objects(text).unzip();
     let contents = krr::read(name, rest.as_deref().unwrap_or(text), sources).and_then(|report| {
@@ -223,7 +254,7 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
     let contents = match contents {
         Err(_) if text::is_text_table(text) => return Err(SourceError::TextTable { name: escape_unprintable(name) }),
         Err(error) => {
-            let of_header = krr::table::header_error(text).map(|cause| cause.in_source(name, text));
+            let of_header = table_error(text).map(|cause| cause.in_source(name, text));
             return Err(SourceError::Document(Box::new(of_header.unwrap_or(error))));
         }
         Ok(contents) => contents,
@@ -233,9 +264,26 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
             let error = InputError { span: None, text: invisible::CR_ONLY.to_owned() };
             return Err(SourceError::Document(Box::new(error.in_source(name, text))));
         }
-        return Err(SourceError::Empty { name: escape_unprintable(name) });
+        let name = escape_unprintable(name);
+        return Err(if text.trim().is_empty() {
+            SourceError::EmptyInput { name }
+        } else {
+            SourceError::Empty { name }
+        });
     }
     Ok(contents)
+}
+
+/// Lists the columns that would work, for a table that has others.
+fn table_error(text: &str) -> Option<InputError> {
+    let is_structured = ["apiVersion", "\"scans\"", "scans:"].into_iter().any(|key| text.contains(key));
+    if is_structured {
+        return None;
+    }
+    let of_krr = krr::table::header_problem(text);
+    let problem =
+        of_krr.or_else(|| sheet::is_table(text).then(|| "kapr does not know the columns of this table".to_owned()))?;
+    Some(InputError { span: None, text: format!("{problem}; {}", spreadsheet::expected_columns()) })
 }
 
 /// Filters by namespace and reports skipped entries. Fails if all entries are unusable or for other namespaces.
@@ -246,6 +294,10 @@ fn select_in_scope(
     sources: &Sources<'_>,
 ) -> Result<Vec<LoadedRecommendation>, SourceError> {
     let SourceContents { mut recommendations, mut unusable } = contents;
+    if !sources.takes_all_values {
+        unusable
+            .extend(recommendations.extract_if(.., |loaded| loaded.is_foreign_cron_job()).map(UnusableEntry::cron_job));
+    }
     let SourceScope { namespace, is_namespace_given, .. } = sources.scope;
     // The namespace and workload of each entry that -n excludes, usable or not.
     let mut excluded = BTreeSet::new();

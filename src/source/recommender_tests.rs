@@ -15,7 +15,16 @@ thread_local! {
 
 fn sources_in(scope: &SourceScope) -> Sources<'_> {
     let notice = |text: &str| LAST_NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
-    Sources { files: &[], recursive: false, notice, scope, validates_containers: true, strict: false, named: &[] }
+    Sources {
+        files: &[],
+        recursive: false,
+        notice,
+        scope,
+        takes_all_values: false,
+        validates_containers: true,
+        strict: false,
+        named: &[],
+    }
 }
 
 /// Formats the recommendations and notices from loading `text` as a file named `input`.

@@ -26,7 +26,16 @@ fn shop_scope() -> SourceScope {
 }
 
 fn sources<'a>(files: &'a [String], scope: &'a SourceScope) -> Sources<'a> {
-    Sources { files, recursive: false, notice: |_| {}, scope, validates_containers: true, strict: false, named: &[] }
+    Sources {
+        files,
+        recursive: false,
+        notice: |_| {},
+        scope,
+        validates_containers: true,
+        takes_all_values: false,
+        strict: false,
+        named: &[],
+    }
 }
 
 /// The names of the loaded workloads, or the error.

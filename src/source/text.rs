@@ -13,6 +13,7 @@ use serde_saphyr::{
 
 use super::diagnostic::{InputError, SourceSpan};
 use super::invisible;
+use super::spreadsheet::is_spreadsheet;
 use crate::core::base::did_you_mean::nearest;
 use crate::core::base::quote::{escape_unprintable, quote};
 
@@ -47,9 +48,15 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, usize> {
     let text = match bytes.as_slice() {
         [0xFE, 0xFF, ..] | [0, 1..=0xFF, ..] => utf16(u16::from_be_bytes)?,
         [0xFF, 0xFE, ..] | [1..=0xFF, 0, ..] => utf16(u16::from_le_bytes)?,
-        _ => String::from_utf8(bytes).map_err(|error| {
+        _ => String::from_utf8(bytes).or_else(|error| {
+            // Excel saves a table in the system's own encoding. The cells that count have only ASCII.
+            let lossy = String::from_utf8_lossy(error.as_bytes());
             let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            valid.split(|byte| *byte == b'\n').count()
+            if is_spreadsheet(&lossy) {
+                Ok(lossy.into_owned())
+            } else {
+                Err(valid.split(|byte| *byte == b'\n').count())
+            }
         })?,
     };
     if let Some(at) = text.find('\0') {

@@ -203,6 +203,7 @@ impl SourceArgs {
                     scope,
                     validates_containers: self.validates_containers || session.is_some(),
                     strict: self.strict,
+                    takes_all_values: self.delivery == Delivery::ResizeOrNewPods,
                     named: chosen,
                 };
                 Ok(Loaded::whole(load(&sources, &mut ReplayedStdin::default()).await?))

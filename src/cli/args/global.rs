@@ -243,6 +243,7 @@ pub enum OutputFormat {
     /// Only `report` supports it.
     Html,
     Markdown,
+    Csv,
 }
 
 /// kubectl's own formats.
@@ -260,6 +261,7 @@ impl OutputFormat {
             Self::JsonPath(_) => JSONPATH,
             Self::Html => "html",
             Self::Markdown => "markdown",
+            Self::Csv => "csv",
         }
     }
 
@@ -291,6 +293,7 @@ impl FromStr for OutputFormat {
             "name" => Ok(Self::Name),
             "html" => Ok(Self::Html),
             "markdown" => Ok(Self::Markdown),
+            "csv" => Ok(Self::Csv),
             other => match other.strip_prefix("jsonpath=") {
                 Some(template) => Ok(Self::JsonPath(template.to_owned())),
                 None => Err(unknown_format(other, &COMMON_FORMATS)),

@@ -83,6 +83,9 @@ pub struct CommitArgs {
     /// The path of a container's resources in that file, as CONTAINER=PATH; may be repeated
     #[arg(long, value_name = "CONTAINER=PATH", requires = "values_file")]
     pub values_path: Vec<String>,
+    /// With -f, also write the values of KRR or a VPA that only new pods can get; they get no canary
+    #[arg(long, requires = "filename")]
+    pub all_values: bool,
     /// Refuse an edit that rendering cannot verify or admission rejects
     #[arg(long)]
     pub strict: bool,

@@ -11,10 +11,11 @@ use crate::cli::session::Session;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::recommender::Delivery;
 use crate::core::record::standing::{ProposalVerdict, Standing};
 use crate::core::review::proposal::Proposal;
 use crate::core::rollout::fleet::RequestsDelta;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::InjectedChange;
 use crate::render::commit_message::{Review, sharing_reason};
 use crate::repository::git::Git;
@@ -30,7 +31,12 @@ pub(super) struct Proposed {
 
 impl Proposed {
     pub(super) async fn read(args: &CommitArgs, session: &Session, git: &Git) -> CommandResult<Self> {
-        let loaded = SourceArgs::of(&args.selection).read(&session.source_scope(), Some(session)).await?;
+        let delivery = if args.all_values { Delivery::ResizeOrNewPods } else { Delivery::Resize };
+        let source = SourceArgs { delivery, ..SourceArgs::of(&args.selection) };
+        let mut loaded = source.read(&session.source_scope(), Some(session)).await?;
+        if args.all_values {
+            Box::pin(retain_with_room(&mut loaded, session)).await?;
+        }
         let mut proposed = Self { loaded, earlier: Proposal::all(git, "HEAD").await? };
         let listed = proposed.loaded.iter().map(|loaded| &loaded.recommendation.workload).collect::<Vec<_>>();
         let is_whole = args.selection.workload.is_empty() && args.values_file.is_none();
@@ -51,6 +57,22 @@ impl Proposed {
     pub(super) fn of(&self, workload: &WorkloadRef) -> Option<&LoadedRecommendation> {
         self.loaded.iter().find(|loaded| loaded.recommendation.workload == *workload)
     }
+}
+
+/// Warns of added requests that quotas or nodes cannot hold, and leaves out a DaemonSet that would not fit.
+async fn retain_with_room(loaded: &mut Vec<LoadedRecommendation>, session: &Session) -> CommandResult<()> {
+    let recommendations = loaded.iter().map(|one| &one.recommendation).collect::<Vec<_>>();
+    let fits = session.preflight().room_for_added_requests(&recommendations).await;
+
+    for (workload, fit) in &fits {
+        let warnings = fit.warnings.iter().map(|warning| format!("{}: {warning}", workload.label(true)));
+        session.warn(&warnings.collect::<Vec<_>>());
+    }
+    loaded.retain(|one| !fits.get(&one.recommendation.workload).is_some_and(|fit| fit.is_left_out));
+    if loaded.is_empty() {
+        return Err(CommandError::refused("nothing was committed: the nodes cannot hold the new requests"));
+    }
+    Ok(())
 }
 
 impl Chooser<'_> {

@@ -21,6 +21,7 @@ use crate::clock::Clock as _;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{UsageTarget, WorkloadUsage};
 use crate::core::base::exit::Exit;
+use crate::core::model::percentiles::{DEFAULT_PERCENTILE, Percentiles, parse_percentile};
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::team_settings::parse_percent;
 use crate::core::model::workload::WorkloadRef;
@@ -41,9 +42,9 @@ const DEFAULT_HISTORY: &str = "14d";
 
 /// Recommend requests and limits from usage history
 ///
-/// Reads CPU and memory usage from Prometheus. Requests follow the pods' 95th percentile. Limits are raised where needed,
+/// Reads CPU and memory usage from Prometheus. Requests follow a percentile of the pods' usage. Limits are raised where needed,
 /// and lowered only with --lower-limits. The values obey the kapr.dev annotations and past runs, keep the quality of
-/// service class and pass the preflight of `rollout`. Changes nothing. -o yaml prints a file for `rollout -f`.
+/// service class and pass the preflight of `rollout`. Changes nothing. -o yaml and -o csv print a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
 #[command(
     after_help = crate::cli::args::examples::RECOMMEND,
@@ -63,13 +64,19 @@ pub struct RecommendArgs {
     /// Headroom above peak usage
     #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().limit, value_parser = parse_percent)]
     pub limit_margin: u32,
+    /// The percentile of CPU usage that a request covers, from 50 to 100
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_PERCENTILE, value_parser = parse_percentile)]
+    pub cpu_percentile: u8,
+    /// The percentile of memory usage that a request covers, from 50 to 100
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_PERCENTILE, value_parser = parse_percentile)]
+    pub memory_percentile: u8,
     /// Also lower limits to peak usage, which risks OOM kills and throttling, and frees capacity where a request equals its limit
     #[arg(long)]
     pub lower_limits: bool,
     /// In Burstable pods, also lower a memory request that equals its limit, and keep the limit; a pod above its request can be evicted from a full node
     #[arg(long)]
     pub overcommit_memory: bool,
-    /// With -o yaml and -o markdown, also print the values that only new pods can get, for `commit -f`; they get no canary
+    /// With -o yaml, csv or markdown, also print the values that only new pods can get, for `commit -f`; they get no canary
     #[arg(long)]
     pub all_values: bool,
     #[command(flatten)]
@@ -79,6 +86,15 @@ pub struct RecommendArgs {
 }
 
 impl RecommendArgs {
+    const fn options(&self) -> Options {
+        Options {
+            margins: Margins { request: self.request_margin, limit: self.limit_margin },
+            percentiles: Percentiles { cpu: self.cpu_percentile, memory: self.memory_percentile },
+            lower_limits: self.lower_limits,
+            overcommit_memory: self.overcommit_memory,
+        }
+    }
+
     /// The arguments that decide the values, where they differ from the defaults.
     fn repeated(&self) -> String {
         let selection = [
@@ -96,6 +112,9 @@ impl RecommendArgs {
                 .then(|| format!("--history={}h", self.history.as_secs() / 3600)),
             (self.request_margin != request).then(|| format!("--request-margin={}", self.request_margin)),
             (self.limit_margin != limit).then(|| format!("--limit-margin={}", self.limit_margin)),
+            (self.cpu_percentile != DEFAULT_PERCENTILE).then(|| format!("--cpu-percentile={}", self.cpu_percentile)),
+            (self.memory_percentile != DEFAULT_PERCENTILE)
+                .then(|| format!("--memory-percentile={}", self.memory_percentile)),
             self.lower_limits.then(|| "--lower-limits".to_owned()),
             self.overcommit_memory.then(|| "--overcommit-memory".to_owned()),
         ];
@@ -130,6 +149,11 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
         print(&documents(view))?;
         return Ok(Exit::Done);
     }
+    if session.output.output == OutputFormat::Csv {
+        write_findings();
+        print(&recommend::csv(view, !session.output.no_headers))?;
+        return Ok(Exit::Done);
+    }
     if session.output.output == OutputFormat::Markdown {
         print(&view.flags.only_context().add_to(&recommend::markdown(view)))?;
         return Ok(Exit::Done);
@@ -148,8 +172,7 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
 pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<RecommendView> {
     let (preflight, mode) = (session.preflight(), session.mode());
     let selection = progress::during(mode, "reading workloads", None, Selection::read(args, session)).await?;
-    let margins = Margins { request: args.request_margin, limit: args.limit_margin };
-    let options = Options { margins, lower_limits: args.lower_limits, overcommit_memory: args.overcommit_memory };
+    let options = args.options();
     let candidates = &selection.candidates;
     let has_charts = candidates.len() == 1;
     let targets = candidates.iter().map(|candidate| candidate.usage_target(options, args.history, has_charts));

@@ -11,7 +11,7 @@ use crate::cli::args::global::OutputFormat;
 use crate::cli::args::workload::parse_in_file;
 use crate::cli::session::{Session, show};
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::warn;
+use crate::cli::ui::streams::{print, warn};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::cluster::resources::inventory::{Inventory, ListedWorkload};
@@ -20,7 +20,7 @@ use crate::core::eviction::pending::PendingEviction;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
-use crate::core::status::overview::WorkloadOverview;
+use crate::core::status::overview::{ContainerOverview, WorkloadOverview};
 use crate::core::status::reports::Reports;
 use crate::core::status::scheduled_check_exit;
 use crate::core::status::trouble::Subject;
@@ -72,7 +72,9 @@ pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     warn(&Vec::from_iter(record_only_warning(&all.runs)));
 
     let exit = combined_exit(failed, sessions).map(|exit| if all.is_partial { Exit::PartiallyDone } else { exit });
-    if exit.is_ok() || all.overview.is_some() || !all.runs.is_empty() {
+    if first.output.output == OutputFormat::Csv {
+        all.print_csv(first, exit.is_ok())?;
+    } else if exit.is_ok() || all.overview.is_some() || !all.runs.is_empty() {
         show(first, || all.document(exit.is_ok()), |wide, columns| all.text(args, first, wide, columns))?;
     }
     let exits = all.runs.iter().map(row_exit).chain([detached::exit(&all.detached)]);
@@ -109,7 +111,9 @@ impl Listing {
 
     async fn read_in(args: &StatusArgs, session: &Session, namespace: Option<&str>) -> CommandResult<Self> {
         let names = parse_in_file(&args.selection.workload, &session.connection.namespace)?;
-        let has_only_runs = session.output.no_headers || session.output.output == OutputFormat::Name;
+        let format = &session.output.output;
+        let has_only_runs =
+            (session.output.no_headers && *format != OutputFormat::Csv) || *format == OutputFormat::Name;
         let (records, inventory, pending, detached) = tokio::join!(
             list_records_in(session, namespace),
             Box::pin(read_inventory(args, session, namespace)),
@@ -189,6 +193,19 @@ impl Listing {
         self.overview.get_or_insert_default().add(overview);
     }
 
+    fn print_csv(&self, session: &Session, has_succeeded: bool) -> CommandResult<()> {
+        let Some(overview) = &self.overview else {
+            let refusal = CommandError::refused("-o csv needs the list of workloads and pods, which cannot be read");
+            return if has_succeeded {
+                Err(refusal.hint("`check` says which permissions are missing"))
+            } else {
+                Ok(())
+            };
+        };
+        warn(&overview.notes);
+        print(&overview.csv(!session.output.no_headers))
+    }
+
     fn document(&self, is_complete: bool) -> crate::render::format::document::Document<'_> {
         let mut fields = list::json(&self.runs);
         if let Some(overview) = &self.overview {
@@ -250,7 +267,10 @@ async fn overview(
         let reports = Reports { throttled, ..inventory.reports.of(&view.reference) };
 
         let symptom = run.and_then(|run| symptom(run.follow_up.as_ref()?));
-        let row = WorkloadOverview { symptom, ..WorkloadOverview::of(view, pods, record, &reports, now) };
+        let mut row = WorkloadOverview { symptom, ..WorkloadOverview::of(view, pods, record, &reports, now) };
+        if session.output.output == OutputFormat::Csv {
+            row.containers = ContainerOverview::all(view, pods);
+        }
         overview.rows.extend(Some(row).filter(|row| !row.has_finished(view) || names.contains(&row.workload)));
     }
 

@@ -110,7 +110,11 @@ impl StatusArgs {
 pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "status")?;
     followup::validate(args.verify, &args.prometheus)?;
-    if args.is_list()? {
+    let is_csv = session.output.output == OutputFormat::Csv;
+    if is_csv && args.watch {
+        return Err(CommandError::usage("-w cannot be used with -o csv"));
+    }
+    if is_csv || args.is_list()? {
         return list::list(args, std::slice::from_ref(session)).await;
     }
     let Some(reference) = named_workload(args, session).await? else {
@@ -329,7 +333,7 @@ pub(crate) async fn run_in_contexts(args: &StatusArgs, kube: &KubeFlags, output:
         return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
     }
     let clusters = Clusters::connect_contexts(&args.contexts_arg.named(), kube, output, "status").await?;
-    if args.is_list()? {
+    if args.is_list()? || output.output == OutputFormat::Csv {
         let exit = list::list(args, &clusters.sessions).await?;
         return Ok(if clusters.is_partial { exit.max(Exit::PartiallyDone) } else { exit });
     }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use super::coverage::Coverage;
 use super::decimal::Decimal;
 use super::evaluator::Evaluator;
 use super::evaluators::{
@@ -124,7 +125,15 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
 }
 
 /// If the pods have no container metrics at all, the lack of a single one, such as PSI, is not the cause.
-pub(crate) fn without_any_series(results: &mut [(Candidate, Availability)], policy: &AnalysisPolicy) {
+pub(crate) fn name_missing_series(
+    results: &mut [(Candidate, Availability)],
+    policy: &AnalysisPolicy,
+    coverage: Coverage,
+) {
+    if coverage == Coverage::ThesePods {
+        return;
+    }
+
     let has_labels = !policy.prometheus.labels.is_empty();
     for (_, availability) in results {
         if let Availability::Unavailable(reason @ (GapReason::NoSeries(_) | GapReason::NoSeriesAtAll)) = availability {

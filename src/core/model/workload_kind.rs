@@ -78,8 +78,8 @@ impl From<WorkloadKind> for &'static str {
 impl WorkloadKind {
     pub(crate) const ALL: [Self; 6] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout, Self::Job];
-    pub(crate) const VPA_AND_KRR_KINDS: [Self; 5] =
-        [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout];
+    pub(crate) const VPA_AND_KRR_KINDS: [Self; 6] =
+        [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout, Self::CronJob];
     /// The `apiVersion` of every kind except Job and Rollout.
     pub(crate) const APPS_API_VERSION: &'static str = "apps/v1";
 

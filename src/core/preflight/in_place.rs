@@ -20,6 +20,27 @@ pub(crate) enum Obstacle {
     ExceedsPodLevel,
 }
 
+impl Obstacle {
+    /// Whether new pods could have the value.
+    pub(super) const fn needs_new_pods(self) -> bool {
+        matches!(self, Self::ChangesQos { .. } | Self::AddsKey)
+    }
+}
+
+/// Removes the values that would put a request of the template above its limit, and returns them.
+pub(super) fn exclude_above_limits(
+    values: &mut ContainerResources,
+    template: &ContainerResources,
+) -> ContainerResources {
+    let is_invalid = |pair: &ContainerResources| {
+        pair.iter()
+            .any(|(name, own)| template.get(name).is_some_and(|old| old.overlaid(own).request_above_limit().is_some()))
+    };
+    let (invalid, valid): (Vec<_>, Vec<_>) = pairs(values).into_iter().partition(is_invalid);
+    *values = valid.iter().flat_map(ContainerResources::settings).collect();
+    invalid.iter().flat_map(ContainerResources::settings).collect()
+}
+
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -313,6 +313,7 @@ impl PreflightReport {
         notes.extend(runtime::heap_warnings(&self.heap_checks));
         notes.extend(self.oversized_volumes.iter().map(ToString::to_string));
         if is_new_run {
+            notes.extend(recommender::injected_warning(workload, target));
             notes.extend(self.usage_warnings(spec));
             notes.extend(oom_denials::warnings(&self.record, target));
             notes.extend(self.safety.notes(spec));

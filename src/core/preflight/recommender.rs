@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::in_place::InPlace;
+use super::in_place::{InPlace, Obstacle, exclude_above_limits};
 use super::limit_range::LimitRange;
 use crate::core::model::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use crate::core::model::pod::{ContainerRole, PodView};
@@ -74,6 +74,8 @@ pub enum Delivery {
     Resize,
     /// By a resize with `--allow-one-way`.
     OneWayResize,
+    /// By a resize, or else through new pods, as with `commit --all-values`.
+    ResizeOrNewPods,
     /// Through a manifest alone, which can take any values.
     Manifest,
 }
@@ -189,11 +191,10 @@ impl FitInputs<'_> {
         if !missing.is_empty() {
             notices.push(format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
         }
-        if !injected_names.is_empty() {
-            let injected_names = injected_names.join(", ");
-            notices.push(format!(
-                "{injected_names} is injected into the pods of {reference}: new pods get its values from the injector, not the template"
-            ));
+        // The preflight of a resize has the same warning.
+        if !injected_names.is_empty() && self.delivery == Delivery::Manifest {
+            let values = injected_names.into_iter().map(|name| (name, Resources::default())).collect();
+            notices.extend(injected_warning(self.workload, &values));
         }
     }
 
@@ -204,7 +205,19 @@ impl FitInputs<'_> {
         notices: &mut Vec<String>,
     ) -> Result<(), FitError> {
         let allow_one_way = match self.delivery {
-            Delivery::Resize => false,
+            Delivery::ResizeOrNewPods if self.needs_only_new_pods(recommended) => {
+                let invalid = exclude_above_limits(recommended, &self.workload.template);
+                if !invalid.is_empty() {
+                    let values = format_values(&invalid);
+                    notices.push(format!(
+                        "skipped from {}: {values}, because {}",
+                        self.origin,
+                        Obstacle::RequestAboveLimit
+                    ));
+                }
+                return Ok(());
+            }
+            Delivery::Resize | Delivery::ResizeOrNewPods => false,
             Delivery::OneWayResize => true,
             Delivery::Manifest => return Ok(()),
         };
@@ -216,7 +229,14 @@ impl FitInputs<'_> {
         let reference = &self.workload.reference;
         let reasons =
             excluded.iter().map(|(obstacle, values)| format!("{}, because {obstacle}", format_values(values)));
-        let reasons = reasons.collect::<Vec<_>>().join("; ");
+        let mut reasons = reasons.collect::<Vec<_>>().join("; ");
+        if excluded.keys().any(|obstacle| obstacle.needs_new_pods()) {
+            reasons += if self.delivery == Delivery::ResizeOrNewPods {
+                "; they are left for the next cycle, so that the other values keep their canary"
+            } else {
+                "; `commit -f` writes such values with --all-values"
+            };
+        }
         if recommended.is_empty() {
             let hint = hint!["set the values in its manifest instead, which replaces the pods"];
             let message = format!("{reference} can take none of the recommended values: {reasons}");
@@ -228,6 +248,14 @@ impl FitInputs<'_> {
         }
         notices.push(format!("skipped from {}: values of {reference}: {reasons}", self.origin));
         Ok(())
+    }
+
+    /// Whether the workload lacks some of the values, and none that it lacks can get a canary.
+    fn needs_only_new_pods(&self, recommended: &ContainerResources) -> bool {
+        let mut resizable = recommended.clone();
+        let in_place = InPlace { pods: self.pods, pod_level: &self.workload.pod_level, allow_one_way: false };
+        let excluded = in_place.exclude(&mut resizable);
+        excluded.keys().any(|obstacle| obstacle.needs_new_pods()) && self.workload.template.gives_all(&resizable)
     }
 
     /// Drops and reports the cuts of a recommender that is too new. Fails if nothing remains.
@@ -313,6 +341,18 @@ impl FitInputs<'_> {
         ));
         Ok(())
     }
+}
+
+/// `None` unless `values` has a container that the template lacks.
+pub(super) fn injected_warning(workload: &WorkloadView, values: &ContainerResources) -> Option<String> {
+    let names = values.keys().filter(|name| !workload.template.contains_key(*name)).cloned().collect::<Vec<_>>();
+    (!names.is_empty()).then(|| {
+        format!(
+            "{} is injected into the pods of {}: new pods get its values from the injector, not the template",
+            names.join(", "),
+            workload.reference
+        )
+    })
 }
 
 /// The containers of the template, and the injected ones.

@@ -77,7 +77,7 @@ pub(super) fn usage_at_max_replicas(hpa: &Hpa, key: ResourceKey, usage: &UsageSu
     let demand = Demand::of(key, usage)?;
     let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
     // The total shows that the load was reached, and the level of the pods that it was no burst.
-    Some(total.div_ceil(most_replicas(hpa)).min(demand.steady.value))
+    Some(total.div_ceil(most_replicas(hpa)).min(demand.usual_peak()))
 }
 
 /// Whether the pods can get below `target`. If not, it would keep `hpa` at `maxReplicas`, whatever they request.

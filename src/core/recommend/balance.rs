@@ -12,7 +12,7 @@ use std::ops::AddAssign;
 
 use serde::Serialize;
 
-use super::{Candidate, ContainerRecommendation, Rule, requests_of};
+use super::{Candidate, Rule, WorkloadRecommendation, requests_of};
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ResourceKey};
@@ -88,7 +88,7 @@ impl Sum for Capacity {
 /// What has decided a container's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Basis {
-    pub(super) used: u64,
+    pub(crate) used: u64,
     /// The request that usage alone would give.
     pub(super) with_margin: u64,
     /// What keeps the request above that.
@@ -153,13 +153,13 @@ impl AddAssign<&Self> for Balance {
 
 impl Candidate {
     /// Only the pods that `plan` resizes free anything.
-    pub(super) fn balance(&self, containers: &[ContainerRecommendation], plan: Option<&Plan>) -> Balance {
+    pub(super) fn balance(&self, draft: &WorkloadRecommendation, plan: Option<&Plan>) -> Balance {
         let resized = plan.into_iter().flat_map(|plan| &plan.pods).filter(|pod| pod.to_resize().is_some());
         let resized = resized.map(|pod| (&pod.uid, pod)).collect::<BTreeMap<_, _>>();
         let mut balance = Balance::default();
         for pod in &self.pods {
             for key in ResourceKey::REQUESTS {
-                balance += &pod_balance(pod, key, containers, resized.get(&pod.uid).copied());
+                balance += &pod_balance(pod, key, draft, resized.get(&pod.uid).copied());
             }
         }
         if self.resizable().is_none() {
@@ -173,13 +173,8 @@ impl Candidate {
     }
 }
 
-fn pod_balance(
-    pod: &PodView,
-    key: ResourceKey,
-    containers: &[ContainerRecommendation],
-    resize: Option<&PodPlan>,
-) -> Balance {
-    let mut balance = containers_balance(pod, key, containers, resize.is_some());
+fn pod_balance(pod: &PodView, key: ResourceKey, draft: &WorkloadRecommendation, resize: Option<&PodPlan>) -> Balance {
+    let mut balance = containers_balance(pod, key, draft, resize.is_some());
     let before = requests_of([pod]).get(key).unwrap_or(0);
     let after = resize.map_or(before, |resize| resize.effective.after.get(key).unwrap_or(0));
     let containers_keep = balance.reserved.get(key).saturating_sub(balance.freed.get(key));
@@ -195,17 +190,13 @@ fn pod_balance(
 }
 
 /// The balance of the pod's containers and sidecars.
-fn containers_balance(
-    pod: &PodView,
-    key: ResourceKey,
-    containers: &[ContainerRecommendation],
-    is_resized: bool,
-) -> Balance {
+fn containers_balance(pod: &PodView, key: ResourceKey, draft: &WorkloadRecommendation, is_resized: bool) -> Balance {
     let mut balance = Balance::default();
     for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
         let current = view.desired.get(key).unwrap_or(0);
         balance.reserved += Capacity::of(key, current);
-        let container = containers.iter().find(|container| *container.name == **name);
+        let sidecar = draft.sidecars.iter().map(|one| &one.container).find(|container| *container.name == **name);
+        let container = draft.containers.iter().find(|container| *container.name == **name).or(sidecar);
         let Some((container, basis)) = container.and_then(|one| Some((one, one.bases.get(&key)?))) else {
             balance.not_examined += Capacity::of(key, current);
             continue;
@@ -216,7 +207,9 @@ fn containers_balance(
         balance.used += Capacity::of(key, used);
         balance.margin += Capacity::of(key, needed - used);
         balance.hold(basis.rule.unwrap_or(Rule::SmallCut), Capacity::of(key, kept - needed));
-        if is_resized {
+        if sidecar.is_some() {
+            balance.hold(Rule::Injector, Capacity::of(key, current - kept));
+        } else if is_resized {
             balance.freed += Capacity::of(key, current - kept);
             balance.raised += Capacity::of(key, container.recommended.get(key).unwrap_or(0).saturating_sub(current));
         } else {

@@ -200,12 +200,13 @@ impl Candidate {
         self.annotations.parse(&with_injected(&self.template, self.pods.iter()))
     }
 
-    /// The options of the command line, with the margins of its annotations.
+    /// The options of the command line, with the margins and percentiles of its annotations.
     pub(super) fn options(&self, flags: Options) -> Options {
         let settings = self.settings().unwrap_or_default();
         let request = settings.request_margin.unwrap_or(flags.margins.request);
         let limit = settings.limit_margin.unwrap_or(flags.margins.limit);
-        Options { margins: Margins { request, limit }, ..flags }
+        let percentiles = self.annotations.percentiles(flags.percentiles);
+        Options { margins: Margins { request, limit }, percentiles, ..flags }
     }
 
     /// The figures that the sizing rules need. `has_charts` adds those for the usage charts.
@@ -244,7 +245,11 @@ impl Candidate {
             (name.clone(), cache_threshold(request, limit, options.margins))
         });
         let target = UsageTarget::new(&self.subject.namespace, self.names.clone(), span, figures.collect());
-        UsageTarget { cache_thresholds: thresholds.collect(), ..target.with_pods(&self.pods) }
+        UsageTarget {
+            cache_thresholds: thresholds.collect(),
+            percentiles: options.percentiles,
+            ..target.with_pods(&self.pods)
+        }
     }
 
     /// Why there is no recommendation, whatever the usage history.

@@ -4,11 +4,13 @@
 //! above that of its median pod, the level only stops a cut. The median pod then decides a raise or a missing request.
 //! The same holds for a limit that the request follows, except after an OOM kill or heavy throttling.
 
+use std::fmt;
 use std::time::Duration;
 
 use super::Rule;
 use super::proposal::{MIB, Proposal};
-use crate::core::analysis::usage::{LastWeek, UsageSummary, is_busier};
+use crate::core::analysis::usage::{ChosenLevel, LastWeek, UsageSummary, is_busier};
+use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::min_gap;
 
@@ -21,7 +23,11 @@ pub(super) struct Demand {
     pub limit_key: ResourceKey,
     /// The usage of the last week, which the request must cover.
     pub steady: Usage,
-    /// The same before that week, if that is higher.
+    /// The 95th percentile, if `steady` is another one.
+    pub p95: Option<u64>,
+    /// See [`UsageSummary::accepted_usage`].
+    pub accepted: Option<u64>,
+    /// The same as `steady` before that week, if that is higher.
     pub earlier: Option<u64>,
     /// The steady usage of the median pod, if a busier one decides `steady`.
     pub typical: Option<u64>,
@@ -41,11 +47,26 @@ pub(super) struct Demand {
 
 #[derive(Clone, Copy)]
 pub(super) struct Usage {
-    pub label: &'static str,
+    pub label: Label,
     /// Without page cache, where that is known.
     pub value: u64,
     /// The working set, if page cache makes it larger than `value`.
     pub with_cache: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Label {
+    Named(&'static str),
+    Percentile(u8),
+}
+
+impl fmt::Display for Label {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Named(name) => f.write_str(name),
+            Self::Percentile(percentile) => write!(f, "p{percentile} usage"),
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -73,7 +94,11 @@ pub(super) fn with_memory_volumes(usage: &UsageSummary, size: u64) -> UsageSumma
 }
 
 impl Usage {
-    fn of_memory(label: &'static str, working_set: u64, uncached: Option<u64>) -> Self {
+    const fn of_cpu(percentile: u8, level: ChosenLevel) -> Self {
+        Self { label: Label::Percentile(percentile), value: level.last_week.level(level.highest), with_cache: None }
+    }
+
+    fn of_memory(label: Label, working_set: u64, uncached: Option<u64>) -> Self {
         let uncached = uncached.filter(|uncached| *uncached < working_set / 100 * (100 - MIN_CACHE_PERCENT));
         Self { label, value: uncached.unwrap_or(working_set), with_cache: uncached.map(|_| working_set) }
     }
@@ -82,9 +107,9 @@ impl Usage {
     /// value is not lowered into it either.
     pub(super) fn proposal(self, key: ResourceKey, margin: u32, current: u64) -> Proposal {
         let Some(with_cache) = self.with_cache else {
-            return Proposal::with_margin(key, self.label, self.value, margin);
+            return Proposal::with_margin(key, &self.label.to_string(), self.value, margin);
         };
-        let mut bound = Proposal::with_margin(key, self.label, with_cache, margin).by(Rule::PageCache);
+        let mut bound = Proposal::with_margin(key, &self.label.to_string(), with_cache, margin).by(Rule::PageCache);
         if bound.value > current {
             let [total, own] = [with_cache, self.value].map(|bytes| key.display(bytes.next_multiple_of(MIB)));
             bound.reason = format!("{} is {total} with page cache, {own} without", self.label);
@@ -108,16 +133,22 @@ impl Demand {
     }
 
     pub(super) fn of_cpu(usage: &UsageSummary) -> Option<Self> {
-        let p95 = Usage { label: "p95 usage", value: usage.cpu_last_week.level(usage.cpu_p95?), with_cache: None };
+        let key = ResourceKey::RequestsCpu;
+        let default =
+            ChosenLevel { highest: usage.cpu_p95?, last_week: usage.cpu_last_week, typical: usage.cpu_typical };
+        let chosen = usage.cpu_chosen.unwrap_or(default);
+        let steady = Usage::of_cpu(usage.percentiles.cpu, chosen);
         let starvation = Starvation { label: "throttled", limit: usage.throttled_limit };
         Some(Self {
-            request_key: ResourceKey::RequestsCpu,
+            request_key: key,
             limit_key: ResourceKey::LimitsCpu,
-            steady: p95,
-            typical: usage.cpu_typical.filter(|typical| is_busier(p95.value, *typical)),
+            steady,
+            p95: usage.p95_beside_chosen(key),
+            accepted: usage.accepted_usage(key),
+            typical: chosen.typical.filter(|typical| is_busier(steady.value, *typical)),
             lasting_peak: None,
-            highest: p95,
-            earlier: earlier_level(usage.cpu_last_week, usage.cpu_p95),
+            highest: Usage::of_cpu(DEFAULT_PERCENTILE, default),
+            earlier: earlier_level(chosen.last_week, Some(chosen.highest)),
             recent: usage.cpu_recent,
             non_recurring: usage.cpu_recurrence.new_level(usage.cpu_recent),
             usable: usage.cpu_usable(),
@@ -128,14 +159,19 @@ impl Demand {
     pub(super) fn of_memory(usage: &UsageSummary) -> Option<Self> {
         let starvation = Starvation { label: "OOM-killed", limit: usage.oom_limit };
         let working_set = usage.memory_last_week.level(usage.memory_steady?);
-        let steady = Usage::of_memory("steady usage", working_set, usage.uncached_steady);
+        let percentile = usage.percentiles.memory;
+        let label =
+            if percentile == DEFAULT_PERCENTILE { Label::Named("steady usage") } else { Label::Percentile(percentile) };
+        let steady = Usage::of_memory(label, working_set, usage.uncached_steady);
         Some(Self {
             request_key: ResourceKey::RequestsMemory,
             limit_key: ResourceKey::LimitsMemory,
             steady,
+            p95: usage.memory_p95,
+            accepted: usage.accepted_usage(ResourceKey::RequestsMemory),
             typical: usage.memory_typical.filter(|typical| is_busier(steady.value, *typical)),
             lasting_peak: usage.memory_lasting_peak,
-            highest: Usage::of_memory("peak usage", usage.memory_peak?, usage.uncached_peak),
+            highest: Usage::of_memory(Label::Named("peak usage"), usage.memory_peak?, usage.uncached_peak),
             earlier: earlier_level(usage.memory_last_week, usage.memory_steady),
             recent: usage.memory_recent,
             non_recurring: usage.memory_recurrence.new_level(usage.memory_recent),
@@ -151,8 +187,22 @@ impl Demand {
         let is_noise = |earlier: u64| earlier / 11 * 10 <= with_cache.unwrap_or(value);
         let earlier = self
             .earlier
-            .map(|usage| (if is_noise(usage) { label.to_owned() } else { format!("earlier {label}") }, usage));
-        earlier.into_iter().chain(self.non_recurring.map(|usage| ("recent usage".to_owned(), usage)))
+            .map(|usage| (if is_noise(usage) { label.to_string() } else { format!("earlier {label}") }, usage));
+        let recent = self.non_recurring.filter(|usage| Some(*usage) > self.accepted);
+        earlier.into_iter().chain(recent.map(|usage| ("recent usage".to_owned(), usage)))
+    }
+
+    /// The usage that shows whether an HPA meets its target, whatever percentile the request is sized for.
+    pub(super) fn usual_peak(&self) -> u64 {
+        self.p95.filter(|_| self.steady.with_cache.is_none()).unwrap_or(self.steady.value)
+    }
+
+    /// The usage that is a risk if it is above the request. A higher percentile does not make it one.
+    pub(super) fn level_at_risk(&self) -> Usage {
+        match self.p95.filter(|p95| *p95 < self.steady.value) {
+            Some(value) => Usage { label: Label::Percentile(DEFAULT_PERCENTILE), value, ..self.steady },
+            None => self.steady,
+        }
     }
 
     /// A pod far above its memory request is the first that a full node evicts.

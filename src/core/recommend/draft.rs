@@ -15,6 +15,7 @@ use super::{
 };
 use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
+use crate::core::model::mesh::Mesh;
 use crate::core::model::pod::ContainerView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
 use crate::core::model::suggestion::command;
@@ -149,9 +150,13 @@ impl Candidate {
         let context = Context { span, holds: holds.unwrap_or_default(), unused_reason: self.unused_reason(summaries) };
         draft.notes.extend(context.unused_reason.map(|reason| NoteKind::Unused.note(self.unused_note(reason))));
         let (mut sizings, mut no_data_reason) = (BTreeMap::new(), None);
+        let mut sidecars = BTreeMap::new();
         for (name, values) in &current {
             let usage = usage_of(name);
-            if !self.template.contains_key(name) {
+            let is_injected = !self.template.contains_key(name);
+            if is_injected && Mesh::of_container(name).is_some() && usage.covered >= MIN_HISTORY {
+                sidecars.insert(name.clone(), self.sizing(name, *values, &usage, &context, constraints));
+            } else if is_injected {
                 draft.notes.push(
                     NoteKind::Injected.note(format!("container {name} is injected, so its injector sets its values")),
                 );
@@ -164,11 +169,12 @@ impl Candidate {
                 sizings.insert(name.clone(), self.sizing(name, *values, &usage, &context, constraints));
             }
         }
+        draft.sidecars = self.recommend_sidecars(sidecars, &sizings, summaries, constraints);
         self.bound_by_autoscalers(&mut sizings, summaries, constraints);
         for (name, sizing) in &sizings {
             draft.containers.push(self.recommend_container(name, sizing, &mut draft.notes));
         }
-        draft.balance = self.balance(&draft.containers, None);
+        draft.balance = self.balance(&draft, None);
         draft.not_resizable_delta = self.not_resizable_delta(&draft.containers);
         if let Some(reason) = no_data_reason.filter(|_| draft.containers.is_empty()) {
             draft.notes.clear();
@@ -178,12 +184,15 @@ impl Candidate {
         } else if let Some(key) = self.limit_range_violation(&draft.target(), &constraints.limit_ranges) {
             draft.skip(SkipReason::LimitRange(key));
         }
-        if self.is_ahead_of_template() && constraints.record.active().is_none() {
-            let keep = |owner| format!("set them in {owner}, which controls it");
-            let next = self.operator().map_or_else(|| "see `commit` and `adopt`".to_owned(), keep);
-            draft.notes.push(NoteKind::Unadopted.note(format!("the pods have values that the template lacks: {next}")));
-        }
+        draft.notes.extend(self.unadopted_note(constraints.record));
         draft
+    }
+
+    fn unadopted_note(&self, record: &Record) -> Option<Note> {
+        let keep = |owner| format!("set them in {owner}, which controls it");
+        let next = self.operator().map_or_else(|| "see `commit` and `adopt`".to_owned(), keep);
+        (self.is_ahead_of_template() && record.active().is_none())
+            .then(|| NoteKind::Unadopted.note(format!("the pods have values that the template lacks: {next}")))
     }
 
     fn sizing<'a>(
@@ -231,7 +240,7 @@ impl Candidate {
     }
 
     /// One container's bound depends on the others' requests, so they are first sized with no measured one lowered.
-    fn bound_by_autoscalers(
+    pub(super) fn bound_by_autoscalers(
         &self,
         sizings: &mut BTreeMap<String, Sizing<'_>>,
         summaries: &Summaries,
@@ -272,7 +281,12 @@ impl Candidate {
         }
     }
 
-    fn recommend_container(&self, name: &str, sizing: &Sizing<'_>, notes: &mut Vec<Note>) -> ContainerRecommendation {
+    pub(super) fn recommend_container(
+        &self,
+        name: &str,
+        sizing: &Sizing<'_>,
+        notes: &mut Vec<Note>,
+    ) -> ContainerRecommendation {
         let (mut in_place, mut others, mut reasons) = (Resources::default(), Resources::default(), BTreeMap::new());
         let Sizing { current, usage, .. } = *sizing;
         let mut unrounded = Resources::default();

@@ -6,7 +6,7 @@
 //! | startup | the last start used twice the CPU request, and at least 100m more than it. If p95 usage is above the request, the start is compared with that usage |
 //! | page cache | a lower value leaves no room for an inactive cache of at least 128Mi and a quarter of that value |
 
-use super::demand::{Demand, Starvation};
+use super::demand::{Demand, Label, Starvation};
 use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
@@ -86,7 +86,8 @@ impl Sizing<'_> {
             .map(|one| format!("{} at its {}: {}", one.regression_verb(), one.cut.slot.key, one.message()))
             .collect::<Vec<_>>();
         for demand in self.demands().collect::<Vec<_>>().into_iter().rev() {
-            let Demand { request_key, limit_key, steady, .. } = demand;
+            let Demand { request_key, limit_key, .. } = demand;
+            let steady = demand.level_at_risk();
             let limit = self.current.get(limit_key);
             // A limit that was raised since is no longer a risk.
             let starvation =
@@ -107,8 +108,9 @@ impl Sizing<'_> {
             }
             risks.extend(self.above_team_maximum(&demand));
             let Some(request) = self.current.get(request_key) else { continue };
-            let recent = demand.recent.filter(|_| demand.highest.with_cache.is_none());
-            let usages = [(steady.label, steady.value), ("recent usage", recent.unwrap_or(0))];
+            let recent =
+                demand.recent.filter(|usage| demand.highest.with_cache.is_none() && Some(*usage) > demand.accepted);
+            let usages = [(steady.label, steady.value), (Label::Named("recent usage"), recent.unwrap_or(0))];
             if let Some((label, usage)) = usages.into_iter().find(|(_, usage)| *usage > request) {
                 let (usage, request) = request_key.display_pair(usage, request);
                 risks.push(format!("has {label} {usage} above {request_key} {request}"));
@@ -119,7 +121,7 @@ impl Sizing<'_> {
 
     fn above_team_maximum(&self, demand: &Demand) -> Option<String> {
         let (origin, maximums) = self.team_maximum?;
-        [(demand.limit_key, demand.highest), (demand.request_key, demand.steady)].into_iter().find_map(
+        [(demand.limit_key, demand.highest), (demand.request_key, demand.level_at_risk())].into_iter().find_map(
             |(key, usage)| {
                 let max = maximums.get(key).filter(|max| usage.value > *max)?;
                 let (used, max) = key.display_pair(usage.value, max);

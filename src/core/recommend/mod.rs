@@ -25,6 +25,7 @@ mod result;
 mod room;
 mod rule;
 mod saturation;
+mod sidecars;
 mod sizing;
 mod skip;
 mod totals;
@@ -39,14 +40,16 @@ pub(crate) use self::node_fill::NodeFill;
 pub(crate) use self::note::{Note, NoteKind};
 pub(crate) use self::replacement::Inclusion;
 pub(crate) use self::result::{ContainerRecommendation, WorkloadRecommendation};
-pub(crate) use self::room::{Growth, Room};
+pub(crate) use self::room::{Fit, Growth, Room};
 pub(crate) use self::rule::Rule;
+pub(crate) use self::sidecars::SidecarRecommendation;
 pub(crate) use self::sizing::Margins;
 pub(crate) use self::skip::SkipReason;
 pub(crate) use self::totals::{FlagAdvice, Holding, Totals, requests_of};
 use super::preflight::limit_range::LimitRanges;
 use super::preflight::runtime::Heap;
 pub(crate) use crate::core::analysis::usage::MIN_HISTORY;
+use crate::core::model::percentiles::Percentiles;
 use crate::core::record::journal::Record;
 use crate::core::status::followup::CheckedCut;
 
@@ -54,6 +57,7 @@ use crate::core::status::followup::CheckedCut;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     pub margins: Margins,
+    pub percentiles: Percentiles,
     /// Also lower limits.
     pub lower_limits: bool,
     /// In a Burstable pod, a memory request need not stay equal to its limit.

@@ -35,6 +35,10 @@ impl NoteKind {
         matches!(self, Self::Risk | Self::RecurringPeak | Self::Growth)
     }
 
+    pub(crate) const fn is_serious(self) -> bool {
+        self.is_risk() || matches!(self, Self::Warning)
+    }
+
     pub(crate) fn note(self, text: impl Into<String>) -> Note {
         Note { kind: self, text: text.into() }
     }

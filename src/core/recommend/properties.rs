@@ -91,6 +91,7 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
         (0..60u32, 0..60u32).prop_map(|(request, limit)| Margins { request, limit })
     ];
     let options = (margins, any::<[bool; 2]>()).prop_map(|(margins, [lower_limits, overcommit_memory])| Options {
+        percentiles: crate::core::model::percentiles::Percentiles::default(),
         margins,
         lower_limits,
         overcommit_memory,

@@ -82,6 +82,11 @@ impl Candidate {
         Some(WorkloadRef { kind, namespace, name })
     }
 
+    pub(crate) fn lacks_a_request_of(&self, values: &ContainerResources) -> bool {
+        let current = self.current();
+        values.settings().any(|value| !value.slot.key.is_limit() && current.amount(&value.slot).is_none())
+    }
+
     /// How its pods get the values that no resize applies.
     pub(super) fn new_pods(&self) -> NewPods {
         if self.operator().is_some() {

@@ -8,7 +8,9 @@ use super::balance::{Basis, weight};
 use super::candidate::has_equal_memory;
 use super::demand::Demand;
 use super::replacement::{Inclusion, NotResizable};
-use super::{Alternatives, Balance, Candidate, Note, NoteKind, SkipReason, Subject, requests_of};
+use super::{
+    Alternatives, Balance, Candidate, Note, NoteKind, SidecarRecommendation, SkipReason, Subject, requests_of,
+};
 use crate::core::analysis::usage::{UsageHistory, UsageSummary, WorkloadUsage};
 use crate::core::model::ineligible::PodWarning;
 use crate::core::model::managed_by::ManagedBy;
@@ -35,6 +37,10 @@ pub struct WorkloadRecommendation {
     /// Why there is no recommendation. The containers may still have risks.
     pub skipped: Option<SkipReason>,
     pub containers: Vec<ContainerRecommendation>,
+    /// Those that a mesh has injected.
+    pub sidecars: Vec<SidecarRecommendation>,
+    /// The values of all containers, also if it is skipped.
+    pub current: ContainerResources,
     /// Messages about values that stay unchanged or could not be checked.
     pub notes: Vec<Note>,
     /// Each container that was OOM-killed and has no higher limit since, with what to do if none is recommended.
@@ -116,6 +122,8 @@ impl WorkloadRecommendation {
             pods: candidate.pods.len(),
             skipped,
             containers: Vec::new(),
+            sidecars: Vec::new(),
+            current: candidate.current(),
             notes: Vec::new(),
             oom_kills: Vec::new(),
             unadopted: ContainerResources::new(),
@@ -134,6 +142,7 @@ impl WorkloadRecommendation {
         self.balance = Balance::unexamined(self.requested);
         self.not_resizable_delta = RequestsDelta::default();
         self.alternatives = Alternatives::default();
+        self.sidecars.clear();
         for container in &mut self.containers {
             (container.recommended, container.not_resizable) = (Resources::default(), None);
             container.unrounded = Resources::default();
@@ -230,7 +239,7 @@ impl WorkloadRecommendation {
             return self;
         }
         self.requests_delta = RequestsDelta::of(&report.plan);
-        self.balance = candidate.balance(&self.containers, Some(&report.plan));
+        self.balance = candidate.balance(&self, Some(&report.plan));
         let mut warnings = Vec::from_iter(heap_warnings(&report.heap_checks));
         warnings.extend(report.oversized_volumes.iter().map(ToString::to_string));
         warnings.extend(report.plan.eligible().find_map(|(_, eligible)| eligible.restart_warning()));

@@ -13,6 +13,8 @@ pub enum Rule {
     AddOn,
     /// The values of `--all-values` free it once they are merged.
     NoCanary,
+    /// Annotations of the pod template free it, through the injector of a mesh.
+    Injector,
     HpaUtilization,
     HpaAverageValue,
     Heap,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::balance::Basis;
 use super::bound::{self, Bound};
-use super::demand::{Demand, Usage};
+use super::demand::{Demand, Label, Usage};
 use super::past_runs::HeldValue;
 use super::proposal::Proposal;
 use super::value_bounds::floor;
@@ -189,9 +189,10 @@ impl Sizing<'_> {
     fn missing_request(&self, demand: &Demand, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
         let demand = match demand.typical {
-            Some(value) if self.is_daemon_set => {
-                Demand { steady: Usage { label: TYPICAL_USAGE, value, with_cache: None }, ..demand.only_steady() }
-            }
+            Some(value) if self.is_daemon_set => Demand {
+                steady: Usage { label: Label::Named(TYPICAL_USAGE), value, with_cache: None },
+                ..demand.only_steady()
+            },
             _ if demand.steady.with_cache.is_some() => demand.only_steady(),
             _ => Demand { lasting_peak: demand.lasting_peak.map(|peak| peak.min(demand.highest.value)), ..*demand },
         };

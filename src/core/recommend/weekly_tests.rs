@@ -170,7 +170,7 @@ fn only_changes_that_are_worth_a_review(#[case] current: &str, #[case] usage: Us
 
 /// The HPA has a target of 80% and at most 20 pods.
 #[rstest]
-#[case::at_its_maximum(4000, 200, "requests.cpu=290m")]
+#[case::at_its_maximum(4000, 200, "requests.cpu=310m")]
 #[case::has_pods_to_add(1500, 200, "")]
 #[case::only_a_burst(4000, 80, "")]
 fn a_request_is_raised_if_an_hpa_cannot_add_pods(#[case] total: u64, #[case] per_pod: u64, #[case] want: &str) {

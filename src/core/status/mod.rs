@@ -199,6 +199,11 @@ impl NewPodSources<'_> {
     }
 }
 
+fn parent_of(workload: &WorkloadView) -> Option<WorkloadRef> {
+    let owner = workload.related.first().filter(|_| workload.reference.kind.may_have_parent());
+    Some(owner.or(workload.progress.cron_job.as_ref())?.reference.clone())
+}
+
 /// Builds the snapshot. `ready_since` comes from the previous snapshot.
 pub fn status(
     workload: WorkloadRef,
@@ -229,8 +234,6 @@ pub fn status(
     let sources = NewPodSources { template: &template, policy: &overrides };
     let pods = pod_statuses(observation, inspection.as_ref(), &keys, sources);
     let new_pod_values = sources.differences_from(run);
-    let parent = view.and_then(|view| view.related.first()).filter(|_| workload.kind.may_have_parent());
-    let parent = parent.or(view.and_then(|view| view.progress.cron_job.as_ref()));
     let standing = Standing::of(&record, view, observation.pods.values());
     let undo = view.map(|view| Undo::of(run, &standing, view, observation.pods.values(), observation.now));
     let suggested = view.zip(undo.as_ref());
@@ -253,7 +256,7 @@ pub fn status(
         is_unpaused: view.is_none_or(|view| workload.kind.has_replica_sets() && !view.is_paused),
         workload,
         gone,
-        parent: parent.map(|parent| parent.reference.clone()),
+        parent: view.and_then(parent_of),
         deployer: observation.workload.deployer().cloned(),
         owner: observation.workload.owner(),
         holder,

@@ -1,6 +1,7 @@
 //! One row for each workload: what its busiest pod uses, and what is wrong.
 
 use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
@@ -9,7 +10,7 @@ use super::trouble::{Subject, Trouble, TroubleKind};
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::model::progress::JobState;
 use crate::core::model::resize::applied_resources;
-use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::resources::{Amounts, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 
@@ -28,6 +29,40 @@ pub(crate) struct WorkloadOverview {
     pub troubles: Vec<Trouble>,
     /// `Regressed` or `Suspect`, from the follow-up check.
     pub symptom: Option<&'static str>,
+    /// Only for `-o csv`.
+    pub containers: BTreeMap<String, ContainerOverview>,
+}
+
+/// The highest amounts of a container in any pod.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ContainerOverview {
+    pub values: Resources,
+    pub used: Amounts,
+}
+
+impl ContainerOverview {
+    /// Without pods, those of the template.
+    pub(crate) fn all(workload: &WorkloadView, pods: &[PodView]) -> BTreeMap<String, Self> {
+        let mut containers = BTreeMap::<String, Self>::new();
+        let all = pods.iter().filter(|pod| pod.is_live()).flat_map(|pod| &pod.containers);
+        for (name, view) in all.filter(|(_, view)| view.role != ContainerRole::Init) {
+            let highest = containers.entry(name.to_string()).or_default();
+            for (key, amount) in applied_resources(view).without_zero_limits().present() {
+                highest.values.set(key, highest.values.get(key).max(Some(amount)));
+            }
+            highest.used = Amounts {
+                cpu: highest.used.cpu.max(view.usage.cpu),
+                memory: highest.used.memory.max(view.usage.memory),
+            };
+        }
+
+        for (name, values) in &workload.template {
+            containers
+                .entry(name.clone())
+                .or_insert(Self { values: values.with_implied_requests(), used: Amounts::default() });
+        }
+        containers
+    }
 }
 
 /// The order of the list, as in `kubectl top`.
@@ -150,6 +185,7 @@ impl WorkloadOverview {
             memory: ResourceOverview::of(workload, pods, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory),
             troubles: subject.troubles(record, &[]),
             symptom: None,
+            containers: BTreeMap::new(),
         }
     }
 

@@ -155,9 +155,7 @@ impl PreflightRunner<'_> {
                     results.push((candidate.clone(), strictness.availability(checked)));
                 }
             }
-            if coverage != Coverage::ThesePods {
-                auto::without_any_series(&mut results, &policy);
-            }
+            auto::name_missing_series(&mut results, &policy, coverage);
             if !report.plan.has_control_group() {
                 auto::without_control_group(&mut results);
             }
@@ -173,9 +171,7 @@ impl PreflightRunner<'_> {
             report.notices.push(selection.summary);
             report.not_checked.extend(selection.not_checked);
         }
-        if !policy.uses_request_metrics() {
-            policy.http_metrics = None;
-        }
+        policy.http_metrics = policy.http_metrics.take().filter(|_| policy.uses_request_metrics());
         report.notices.extend(preflight::delay_notice(&timing));
         report.resolved_analysis = Some(policy);
         Ok(Some(timing))

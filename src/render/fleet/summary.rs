@@ -281,9 +281,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             }
         }
         let files = shared_selection(&merged, totals, matches).filter(|_| default_verb != Verb::Rollout);
-        if files.is_none() {
-            merged = with_one_commit(merged, flags);
-        }
+        let mut merged = if files.is_none() { with_one_commit(merged, flags) } else { merged };
         // The gate refuses a merge until the whole branch is validated.
         merged.retain(|(_, next)| {
             !(next.verb == Verb::Adopt && next.reads_branch() && first_with(needs_rerun).is_some())
@@ -299,8 +297,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         }
     }
     if let Some(item) = first_with(is_explained_by_history) {
-        let run = item.outcome.run.map_or_else(String::new, |run| format!(" --run {run}"));
-        add("to see why", &with_flags(command("history", &item.member.workload).with_flags(&run), item));
+        add("to see why", &with_flags(history_of_run(item), item));
     }
     if first_with(needs_rerun).is_some() {
         let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };
@@ -310,6 +307,11 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         add("to check tomorrow", &line);
     }
     text
+}
+
+fn history_of_run(item: &FleetItem) -> Suggestion {
+    let run = item.outcome.run.map_or_else(String::new, |run| format!(" --run {run}"));
+    command("history", &item.member.workload).with_flags(&run)
 }
 
 /// Replaces the commits of one context with one for all namespaces, unless an `export` must stand beside each.

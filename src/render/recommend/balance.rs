@@ -1,5 +1,7 @@
 //! The balance as text, Markdown and JSON.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::rules::{name, next_step};
@@ -7,6 +9,7 @@ use super::totals::RESOURCES;
 use super::{RecommendView, flags};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::base::name_list::name_list;
+use crate::core::model::percentiles::Percentiles;
 use crate::core::model::resources::ResourceKey;
 use crate::core::recommend::{Balance, Capacity, Holding};
 use crate::core::status::report::RequestsChange;
@@ -128,6 +131,18 @@ pub(super) fn held_line(view: &RecommendView) -> Option<String> {
     (!amounts.is_empty()).then(|| format!("{}; -o wide says why", amounts.join(" and ")))
 }
 
+/// `None` if every container has the default percentiles.
+pub(super) fn percentiles(view: &RecommendView) -> Option<String> {
+    let containers = view.workloads.iter().flat_map(|workload| &workload.containers);
+    let all = containers.map(|container| container.usage.percentiles).collect::<Vec<_>>();
+    let [cpu, memory] = ResourceKey::REQUESTS.map(|key| {
+        let distinct = all.iter().map(|percentiles| percentiles.of(key)).collect::<BTreeSet<_>>();
+        distinct.iter().map(|percentile| format!("p{percentile}")).collect::<Vec<_>>().join(" or ")
+    });
+    (!all.iter().all(Percentiles::are_default))
+        .then(|| format!("USED is {cpu} of CPU usage, and {memory} of memory usage"))
+}
+
 /// The namespaces, the sums and the rules. Empty if no request was examined.
 pub(super) fn text(view: &RecommendView) -> String {
     if view.totals.balance.reserved == view.totals.balance.not_examined {
@@ -136,7 +151,8 @@ pub(super) fn text(view: &RecommendView) -> String {
 
     let namespaces = table(NAMESPACES, namespace_rows(view));
     let mut tables = Vec::from_iter((!namespaces.is_empty()).then(|| namespaces.to_string()));
-    tables.push(table(SUMS, sum_rows(view)).to_string());
+    let percentiles = percentiles(view).map(|line| line + "\n").unwrap_or_default();
+    tables.push(table(SUMS, sum_rows(view)).to_string() + &percentiles);
 
     let holdings = Holding::all(&view.workloads);
     if !holdings.is_empty() {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rules::{replacement_fields, replacement_text};
-use super::{RecommendView, flags};
+use super::{RecommendView, flags, sidecars};
 use crate::core::base::name_list::name_list;
 use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
@@ -13,7 +13,7 @@ use crate::render::term::page::Page;
 use crate::render::term::text::plural;
 
 /// An overview has the manual steps of this many workloads, and names this many of a list that exceeds a line.
-const MAX_NAMES: usize = 3;
+pub(super) const MAX_NAMES: usize = 3;
 
 /// A page cuts longer lines, so with details a message is repeated for further names.
 const NAMES_PER_LINE: usize = 10;
@@ -44,7 +44,7 @@ impl Messages {
     }
 }
 
-fn line(view: &RecommendView, names: &str, message: &str) -> String {
+pub(super) fn line(view: &RecommendView, names: &str, message: &str) -> String {
     if view.workloads.len() == 1 { message.to_owned() } else { format!("{names}: {message}") }
 }
 
@@ -70,6 +70,7 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
     page.messages("skipped", skipped.lines(view, has_details));
     page.messages("notes", notes(view, has_details));
     page.messages("targets", replacements(view));
+    sidecars::add(view, has_details, page);
     flags::add(view, has_details, page);
     page.messages("evictable", each(overcommitted));
     page.messages("at risk", each(risks));
@@ -166,7 +167,7 @@ pub(super) fn chart_caveat(view: &RecommendView) -> Option<String> {
 }
 
 pub(super) fn risks(workload: &WorkloadRecommendation) -> Vec<String> {
-    let containers = workload.containers.iter();
+    let containers = workload.containers.iter().chain(workload.sidecars.iter().map(|one| &one.container));
     let risks = containers.flat_map(|one| one.risks.iter().map(|risk| format!("container {} {risk}", one.name)));
     risks.chain(workload.next_steps().cloned()).collect()
 }

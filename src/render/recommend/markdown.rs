@@ -1,6 +1,7 @@
 //! The recommendations as the text of a pull request.
 
-use super::{KEYS, RecommendView, balance, findings, flags, marker, nodes, rules, totals};
+use super::{KEYS, RecommendView, balance, findings, flags, marker, nodes, rules, sidecars, totals};
+use crate::core::recommend::WorkloadRecommendation;
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
@@ -12,27 +13,10 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
     let mut values = Section::values();
     let mut skipped = Section::folded("Skipped");
     let mut notes = Section::folded("Notes");
-    notes.add("In total", totals::manual(view).iter().chain(&view.notes));
+    notes.add("In total", totals::manual(view).iter().chain(&view.notes).chain(&balance::percentiles(view)));
     for workload in &view.workloads {
         let name = &code(&view.workload_name(workload));
-        for container in &workload.containers {
-            for key in KEYS.into_iter().filter(|key| container.changes().get(*key).is_some()) {
-                let usage = container.usage;
-                let remark = findings::new_pods(workload).unwrap_or_else(|| "manual, see the notes".to_owned());
-                let remark =
-                    if marker(workload, container, key).is_empty() { String::new() } else { format!(" ({remark})") };
-                values.value(&ValueRow {
-                    workload: name,
-                    container: (workload.containers.len() > 1).then_some(&container.name),
-                    key,
-                    old: container.current.get(key),
-                    new: container.changes().get(key),
-                    p95: if key.is_cpu() { usage.cpu_p95 } else { usage.memory_steady },
-                    peak: if key.is_cpu() { usage.cpu_peak.or(usage.cpu_busiest) } else { usage.memory_peak },
-                    reason: &(container.reasons.get(&key).cloned().unwrap_or_default() + &remark),
-                });
-            }
-        }
+        add_values(workload, name, &mut values);
         risks.add(name, findings::risks(workload));
         untested.add(name, workload.without_canary());
         evictable.add(name, findings::overcommitted(workload));
@@ -52,9 +36,31 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
     }
 
     let [namespaces, sums, held] = balance::markdown(view);
+    let steps = [targets, sidecars::markdown(view), flags::markdown(view)];
     let sections =
-        [risks, untested, evictable, values, skipped, notes, targets, flags::markdown(view), namespaces, sums, held];
-    document(headline(view), &sections)
+        [risks, untested, evictable, values, skipped, notes].into_iter().chain(steps).chain([namespaces, sums, held]);
+    document(headline(view), &sections.collect::<Vec<_>>())
+}
+
+fn add_values(workload: &WorkloadRecommendation, name: &str, values: &mut Section) {
+    for container in &workload.containers {
+        for key in KEYS.into_iter().filter(|key| container.changes().get(*key).is_some()) {
+            let usage = container.usage;
+            let remark = findings::new_pods(workload).unwrap_or_else(|| "manual, see the notes".to_owned());
+            let remark =
+                if marker(workload, container, key).is_empty() { String::new() } else { format!(" ({remark})") };
+            values.value(&ValueRow {
+                workload: name,
+                container: (workload.containers.len() > 1).then_some(&container.name),
+                key,
+                old: container.current.get(key),
+                new: container.changes().get(key),
+                p95: if key.is_cpu() { usage.cpu_p95 } else { usage.memory_p95.or(usage.memory_steady) },
+                peak: if key.is_cpu() { usage.cpu_peak.or(usage.cpu_busiest) } else { usage.memory_peak },
+                reason: &(container.reasons.get(&key).cloned().unwrap_or_default() + &remark),
+            });
+        }
+    }
 }
 
 fn headline(view: &RecommendView) -> String {

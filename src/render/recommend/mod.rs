@@ -13,6 +13,8 @@ mod flags;
 mod markdown;
 mod nodes;
 mod rules;
+mod sidecars;
+mod spreadsheet;
 mod table;
 mod totals;
 
@@ -22,6 +24,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 pub(crate) use self::markdown::markdown;
+pub(crate) use self::spreadsheet::csv;
 pub(crate) use self::table::table;
 use super::term::page::Page;
 use super::term::text::{plural, sanitize};
@@ -122,6 +125,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "skipped": workload.skipped.as_ref().map(ToString::to_string),
             "ignored": workload.is_ignored(),
             "containers": workload.containers,
+            "sidecars": workload.sidecars.iter().map(sidecars::json).collect::<Vec<_>>(),
             "notes": view.note_texts(workload),
             "balance": balance::sums_json(view, &workload.balance),
             "hpaTargets": workload.alternatives.hpa_targets.iter().map(rules::replacement_json).collect::<Vec<_>>(),

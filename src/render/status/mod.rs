@@ -7,5 +7,6 @@ pub(crate) mod json;
 pub(crate) mod list;
 pub(crate) mod overview;
 mod pods;
+mod spreadsheet;
 pub(crate) mod withdrawn;
 pub(crate) mod workload;

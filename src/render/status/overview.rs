@@ -84,7 +84,7 @@ fn label(kind: &TroubleKind) -> &str {
 }
 
 /// The worst first. A symptom of a lowered value comes before what is no failure.
-fn labels(row: &WorkloadOverview) -> Vec<&str> {
+pub(super) fn labels(row: &WorkloadOverview) -> Vec<&str> {
     let mut labels = row.troubles.iter().map(|trouble| label(&trouble.kind)).collect::<Vec<_>>();
     let position = row.troubles.iter().take_while(|trouble| trouble.kind.is_failure()).count();
     labels.splice(position..position, row.symptom);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::risks::UsageShape;
 use crate::core::model::duration_text;
+use crate::core::model::percentiles::Percentiles;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// Gaps up to this share of the period are normal for scraping.
@@ -73,7 +74,9 @@ pub struct UsageHistory {
     pub above_request: Option<u64>,
     /// Number of those samples above the new CPU limit.
     pub above_limit: Option<u64>,
-    /// These four are not read for a run.
+    /// These five are not read for a run.
+    #[serde(skip)]
+    pub percentiles: Percentiles,
     #[serde(skip)]
     pub cpu_p95: Option<u64>,
     #[serde(skip)]
@@ -229,6 +232,7 @@ pub(super) mod tests {
     /// A quiet week for a container whose new limits are 128Mi and 250m.
     pub(crate) fn week() -> UsageHistory {
         UsageHistory {
+            percentiles: Percentiles::default(),
             cpu_p95: None,
             memory_p95: None,
             cpu_shape: UsageShape::default(),

@@ -13,7 +13,6 @@
 
 use std::collections::BTreeMap;
 
-use super::PERCENTILE;
 use super::track::quantile;
 use crate::core::analysis::series::round_to_u64;
 
@@ -41,8 +40,8 @@ impl Histogram {
     }
 
     /// The upper bound of the bucket that has the percentile.
-    fn percentile(&self) -> Option<u64> {
-        let rank = (self.0.values().sum::<u64>() * PERCENTILE as u64).div_ceil(100);
+    fn percentile(&self, percentile: u8) -> Option<u64> {
+        let rank = (self.0.values().sum::<u64>() * u64::from(percentile)).div_ceil(100);
         let mut seen = 0;
         self.0.iter().find_map(|(bound, samples)| {
             seen += samples;
@@ -59,8 +58,9 @@ impl Histogram {
 }
 
 /// The pods of one container in one part of the period.
-#[derive(Default)]
+#[expect(clippy::struct_field_names, reason = "the other fields describe these pods")]
 pub(super) struct Pods<'a> {
+    percentile: u8,
     pods: Vec<Pod<'a>>,
     histogram: Histogram,
 }
@@ -121,9 +121,13 @@ pub(super) fn levels<const N: usize>(parts: &[Pods<'_>; N]) -> [Option<Level>; N
 }
 
 impl<'a> Pods<'a> {
+    pub(super) fn new(percentile: u8) -> Self {
+        Self { percentile, pods: Vec::new(), histogram: Histogram::default() }
+    }
+
     /// `samples` are in millicores, bytes or percent.
     pub(super) fn add(&mut self, name: &'a str, intervals: Vec<usize>, mut samples: Vec<f64>) {
-        let Some(percentile) = quantile(&mut samples, PERCENTILE).map(round_to_u64) else { return };
+        let Some(percentile) = quantile(&mut samples, self.percentile.into()).map(round_to_u64) else { return };
         let median = quantile(&mut samples, 50).map_or(percentile, round_to_u64);
 
         self.histogram.add(&samples);
@@ -159,7 +163,7 @@ impl<'a> Pods<'a> {
 
     /// The percentile of all samples. A pod's percentile within its bucket is more exact than the bucket's bound.
     fn pooled(&self) -> Option<u64> {
-        let bound = self.histogram.percentile()?;
+        let bound = self.histogram.percentile(self.percentile)?;
         let exact = self.percentiles().filter(|value| *value <= bound && is_close(*value, bound)).max();
         exact.or(Some(bound))
     }
@@ -215,7 +219,7 @@ mod tests {
 
     /// The level of a week. `usage` gets the replica and the hour, and the pods are replaced every `life` hours.
     fn level(replicas: usize, life: usize, usage: fn(usize, usize) -> u32) -> u64 {
-        let mut pods = Pods::default();
+        let mut pods = Pods::new(95);
         for replica in 0..replicas {
             for start in (0..168).step_by(life) {
                 let hours = start..start + life;

@@ -161,12 +161,11 @@ impl WorkloadUsage {
             (!usage.cpu_histogram.is_empty()).then_some(count)
         };
         let above = |key| samples_at_least(target.without_zero_limits().get(key)?.saturating_add(1));
-        let shape = |steady, Patterns { recurring_peak, growth, .. }| UsageShape { steady, recurring_peak, growth };
         let [cpu_patterns, memory_patterns] = self.patterns(container);
-        let working_set = summary.memory_steady.map(|highest| summary.memory_last_week.level(highest));
         UsageHistory {
-            cpu_shape: shape(summary.cpu_p95.map(|highest| summary.cpu_last_week.level(highest)), cpu_patterns),
-            memory_shape: shape(summary.uncached_steady.or(working_set), memory_patterns),
+            cpu_shape: UsageShape::of(ResourceKey::RequestsCpu, &summary, &cpu_patterns),
+            memory_shape: UsageShape::of(ResourceKey::RequestsMemory, &summary, &memory_patterns),
+            percentiles: summary.percentiles,
             container: container.to_owned(),
             span: self.period.span,
             covered: summary.covered,
@@ -176,7 +175,7 @@ impl WorkloadUsage {
             above_request: above(ResourceKey::RequestsCpu),
             above_limit: above(ResourceKey::LimitsCpu),
             cpu_p95: summary.cpu_p95,
-            memory_p95: summary.memory_steady,
+            memory_p95: summary.memory_p95.or(summary.memory_steady),
             cpu: usage.cpu_peak.clone(),
             cpu_line: self.or_empty(usage.cpu_chart.as_ref()),
             memory: usage.memory_peak.clone(),

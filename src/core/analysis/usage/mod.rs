@@ -39,7 +39,7 @@ pub use self::measured::WorkloadUsage;
 pub(crate) use self::patterns::{HotPod, Patterns};
 pub use self::period::Period;
 pub use self::reader::UsageReader;
-pub(crate) use self::summary::{DailyThrottling, LastWeek, Recurrence, UsageSummary};
+pub(crate) use self::summary::{ChosenLevel, DailyThrottling, LastWeek, Recurrence, UsageSummary};
 pub(crate) use self::target::MemoryThreshold;
 pub use self::target::{Figure, UsageTarget};
 pub(crate) use self::timeline::{CPU_MARGIN, HOUR, INCIDENT_DELAY, MEMORY_MARGIN, Timeline, Timelines, WHOLE};
@@ -61,9 +61,6 @@ const WEEK: Duration = Duration::from_hours(7 * 24);
 
 /// With less data, a daily peak may be missing.
 pub(crate) const MIN_HISTORY: Duration = Duration::from_hours(24);
-
-/// The percentile that counts as steady usage.
-pub(crate) const PERCENTILE: usize = 95;
 
 /// At or above this share of throttled CFS periods, in percent, usage understates demand.
 pub(crate) const HEAVY_THROTTLING: u64 = 25;

@@ -12,8 +12,10 @@
 use std::fmt;
 
 use super::history::{UsageHistory, UsageRisk, short_duration};
-use super::patterns::Growth;
+use super::patterns::{Growth, Patterns};
+use super::summary::UsageSummary;
 use crate::core::model::current_usage::{is_near_limit, near_new_limit};
+use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 use crate::core::model::resources::ResourceKey;
 
 const MIB: u64 = 1 << 20;
@@ -21,10 +23,28 @@ const MIB: u64 = 1 << 20;
 /// How a container uses one resource, in millicores or bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct UsageShape {
-    /// The p95 of the last week, without page cache where that is known.
+    /// The p95 of the last week, or the lower percentile that was chosen, without page cache where that is known.
     pub(crate) steady: Option<u64>,
     pub(crate) recurring_peak: Option<u64>,
     pub(crate) growth: Option<Growth>,
+}
+
+impl UsageShape {
+    /// The choice of a percentile is no risk: neither the usage above a lower one, nor that below a higher one.
+    pub(super) fn of(key: ResourceKey, summary: &UsageSummary, patterns: &Patterns) -> Self {
+        let level = if key.is_cpu() {
+            let p95 = summary.cpu_p95.map(|highest| summary.cpu_last_week.level(highest));
+            summary.cpu_chosen.map(|chosen| chosen.last_week.level(chosen.highest)).or(p95)
+        } else {
+            summary.uncached_steady.or(summary.memory_steady.map(|highest| summary.memory_last_week.level(highest)))
+        };
+        let accepted_peak = summary.accepted_usage(key).map(|usage| usage.saturating_mul(2));
+        Self {
+            steady: level.map(|level| level.min(summary.p95_beside_chosen(key).unwrap_or(level))),
+            recurring_peak: patterns.recurring_peak.filter(|peak| Some(*peak) > accepted_peak),
+            growth: patterns.growth,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,11 +105,10 @@ impl UsageHistory {
             if let Some(request) = self.new_value(key) {
                 let effect = format!("the new request of {}: on a full node it may be {harm}", key.display(request));
                 if let Some(usage) = steady.filter(|usage| *usage > request) {
-                    add(
-                        key,
-                        RiskKind::AboveRequest,
-                        format!("its {resource} usage is {} (p95), above {effect}", show(usage)),
-                    );
+                    let percentile = self.percentiles.of(key).min(DEFAULT_PERCENTILE);
+                    let description =
+                        format!("its {resource} usage is {} (p{percentile}), above {effect}", show(usage));
+                    add(key, RiskKind::AboveRequest, description);
                 }
                 if let Some(peak) = recurring_peak
                     && peak > request.saturating_mul(2)

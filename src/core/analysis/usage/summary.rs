@@ -18,6 +18,8 @@ use serde::Serialize;
 use super::{HEAVY_THROTTLING, Timeline, WEEK, WHOLE};
 use crate::core::base::time::elapsed;
 use crate::core::model::duration_text;
+use crate::core::model::percentiles::{DEFAULT_PERCENTILE, Percentiles};
+use crate::core::model::resources::ResourceKey;
 
 /// How the last week compares with the history before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -38,6 +40,14 @@ impl LastWeek {
             Self::NoPods => 0,
         }
     }
+}
+
+/// The CPU levels at another percentile than the 95th. The fields are like `cpu_p95` and the two that follow it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChosenLevel {
+    pub highest: u64,
+    pub last_week: LastWeek,
+    pub typical: Option<u64>,
 }
 
 /// Whether the highest level of the last hours is a daily or weekly peak.
@@ -92,6 +102,13 @@ pub struct UsageSummary {
     /// How much of the period has data.
     #[serde(with = "duration_text")]
     pub covered: Duration,
+    #[serde(skip_serializing_if = "Percentiles::are_default")]
+    pub percentiles: Percentiles,
+    #[serde(skip)]
+    pub cpu_chosen: Option<ChosenLevel>,
+    /// That of the last week, if the other figures of memory are at another percentile.
+    #[serde(skip)]
+    pub memory_p95: Option<u64>,
     /// Running pods have no data, and may need more than the others.
     #[serde(skip)]
     pub lacks_pods: bool,
@@ -166,6 +183,22 @@ impl UsageSummary {
     /// How much of the period has CPU rates.
     pub(crate) const fn cpu_usable(&self) -> Duration {
         self.covered.saturating_sub(self.without_cpu_rates)
+    }
+
+    /// The 95th percentile of the last week, if the request is sized for another one.
+    pub(crate) fn p95_beside_chosen(&self, key: ResourceKey) -> Option<u64> {
+        if key.is_cpu() {
+            self.cpu_chosen.and(self.cpu_p95).map(|p95| self.cpu_last_week.level(p95))
+        } else {
+            self.memory_p95
+        }
+    }
+
+    /// With a lower percentile, a team accepts usage up to this amount. The default request would have covered it.
+    pub(crate) fn accepted_usage(&self, key: ResourceKey) -> Option<u64> {
+        const DEFAULT_HEADROOM_PERCENT: u64 = 115;
+        let p95 = self.p95_beside_chosen(key).filter(|_| self.percentiles.of(key) < DEFAULT_PERCENTILE)?;
+        Some(p95.saturating_mul(DEFAULT_HEADROOM_PERCENT) / 100)
     }
 
     pub(crate) fn is_heavily_throttled(&self) -> bool {

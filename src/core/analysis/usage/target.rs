@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use super::Signal;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::base::time::elapsed;
+use crate::core::model::percentiles::Percentiles;
 use crate::core::model::pod::{ContainerState, PodPhase, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
@@ -53,6 +54,7 @@ pub struct UsageTarget {
     /// How far to look back.
     pub(crate) span: Duration,
     pub figures: BTreeSet<Figure>,
+    pub(crate) percentiles: Percentiles,
     /// By container, the working set above which page cache must be told apart from other memory.
     pub(crate) cache_thresholds: BTreeMap<String, MemoryThreshold>,
     /// The values whose symptoms the follow-up check looks for.
@@ -92,6 +94,7 @@ impl UsageTarget {
             running_containers: 0,
             span,
             figures,
+            percentiles: Percentiles::default(),
             cache_thresholds: BTreeMap::new(),
             lowered: BTreeSet::new(),
         }

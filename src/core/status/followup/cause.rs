@@ -19,6 +19,7 @@ use super::{BASELINE, Finding, Symptom};
 use crate::core::analysis::usage::CPU_MARGIN;
 use crate::core::analysis::usage::{MIN_HISTORY, Signal, Timeline, WHOLE};
 use crate::core::base::time::elapsed;
+use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 use crate::core::model::resources::ResourceKey;
 
 /// Usage is near a request from this percentage of it.
@@ -81,7 +82,9 @@ impl Case<'_> {
 
     /// Without PSI, the usage of the last week stands in for pressure.
     pub(super) fn usage_at_request(&self) -> Option<Evidence> {
-        if self.cut.slot.key.is_limit() || self.measures_symptom() {
+        // With a lower percentile, the team has chosen a request that usage often reaches.
+        let is_chosen = self.workload.percentiles.of(self.cut.slot.key) < DEFAULT_PERCENTILE;
+        if self.cut.slot.key.is_limit() || self.measures_symptom() || is_chosen {
             return None;
         }
         let mut hours = self.usage_peaks();

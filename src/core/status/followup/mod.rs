@@ -42,6 +42,7 @@ use crate::core::analysis::pod_names::PodNames;
 use crate::core::analysis::usage::{Figure, INCIDENT_DELAY, MIN_HISTORY, Signal, Timeline, UsageTarget, WorkloadUsage};
 use crate::core::base::time::{after, elapsed};
 use crate::core::model::hpa::{Hpa, UtilizationTarget};
+use crate::core::model::percentiles::Percentiles;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ResourceKey, Setting, Slot};
 use crate::core::model::suggestion::{Suggestion, command};
@@ -79,6 +80,8 @@ pub struct ChangedWorkload {
     acceptable: Vec<Acceptable>,
     /// Those with utilization targets, or why they cannot be read.
     pub hpas: Result<Vec<Hpa>, String>,
+    /// Those of its annotations.
+    pub percentiles: Percentiles,
     /// Including those that have failed.
     pods: Vec<PodView>,
     /// When the last run that left its values started.
@@ -124,6 +127,7 @@ impl ChangedWorkload {
             cuts,
             values: standing.timelines,
             hpas: Ok(Vec::new()),
+            percentiles: Percentiles::default(),
             pods,
             changed_at: runs.iter().rfind(|run| run.leaves_values()).map(|run| run.at),
             undo,

@@ -42,6 +42,7 @@ impl Week {
         let workload = ChangedWorkload {
             reference: testing::workload("").reference,
             hpas: Ok(Vec::new()),
+            percentiles: Percentiles::default(),
             pods: vec![testing::pod(&[("app", &format!("{key}={}", key.exact(new)))])],
             undo: Undo::after(&cut),
             cuts: vec![cut],

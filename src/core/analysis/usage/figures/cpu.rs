@@ -11,7 +11,7 @@ use crate::core::analysis::usage::query_kind::{PodSeries, UsageQuery};
 use crate::core::analysis::usage::reading::{ByPod, Reading, busiest, map_pods};
 use crate::core::analysis::usage::recent::Recent;
 use crate::core::analysis::usage::track::{Track, step_at_or_after};
-use crate::core::analysis::usage::{Figure, MILLICORES_PER_CORE, Patterns, STARTUP};
+use crate::core::analysis::usage::{ChosenLevel, Figure, MILLICORES_PER_CORE, Patterns, STARTUP};
 
 fn millicores(cores: f64) -> u64 {
     round_to_u64(cores * MILLICORES_PER_CORE)
@@ -55,13 +55,24 @@ pub(super) fn measure_levels(
 ) {
     let rates = reading.pods(PodSeries::CPU);
     let steady = starts.lives.at_age(&rates, STARTUP);
-    let weeks = if reading.wants(Figure::ShortRuns) {
-        presence.weeks(&reading.short_runs(), Units { step: BURST_STEP, ..Units::CPU })
-    } else {
-        presence.weeks(if starts.pattern == StartPattern::Frequent { &steady } else { &rates }, Units::CPU)
+    let short_runs = reading.wants(Figure::ShortRuns).then(|| reading.short_runs());
+    let (tracks, units) = match &short_runs {
+        Some(runs) => (runs, Units { step: BURST_STEP, ..Units::CPU }),
+        None if starts.pattern == StartPattern::Frequent => (&steady, Units::CPU),
+        None => (&rates, Units::CPU),
     };
+    let weeks = presence.weeks(tracks, units);
 
     let summary = &mut usage.summary;
+    let percentile = reading.target.percentiles.cpu;
+    if percentile != units.percentile {
+        let chosen = presence.weeks(tracks, Units { percentile, ..units });
+        summary.cpu_chosen = chosen.highest().map(|highest| ChosenLevel {
+            highest,
+            last_week: chosen.last_week(),
+            typical: chosen.typical(),
+        });
+    }
     summary.cpu_p95 = weeks.highest();
     summary.cpu_last_week = weeks.last_week();
     summary.cpu_typical = weeks.typical();

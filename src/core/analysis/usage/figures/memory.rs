@@ -47,9 +47,12 @@ fn time_of(reading: &Reading<'_>, peak: &Peak, step: i64) -> Option<Timestamp> {
 pub(super) fn measure_levels(reading: &Reading<'_>, presence: &Presence<'_>, usage: &mut ContainerUsage) {
     let period = reading.period;
     let peaks = reading.pods(PodSeries::Peak(MEMORY));
-    let weeks = presence.weeks(&peaks, Units::MEMORY);
+    let weeks = presence.weeks(&peaks, units(reading));
 
     let summary = &mut usage.summary;
+    if units(reading).percentile != Units::MEMORY.percentile {
+        summary.memory_p95 = Some(presence.weeks(&peaks, Units::MEMORY).last_level());
+    }
     summary.memory_steady = weeks.highest();
     summary.memory_last_week = weeks.last_week();
     summary.memory_typical = weeks.typical();
@@ -85,6 +88,10 @@ pub(super) fn measure_levels(reading: &Reading<'_>, presence: &Presence<'_>, usa
     }
     let by_pod = presence.by_pod.values().map(|peaks| peaks.iter().map(|peak| round_to_u64(peak.value)).collect());
     usage.memory_patterns = Patterns::of(period, &presence.busiest.values, by_pod, weeks.last);
+}
+
+const fn units(reading: &Reading<'_>) -> Units {
+    Units { percentile: reading.target.percentiles.memory, ..Units::MEMORY }
 }
 
 fn recent(reading: &Reading<'_>) -> Recent {
@@ -142,7 +149,7 @@ fn measure_without_cache(
         points.map(|(step, bytes)| (step, without_cache(bytes, tracks.map(|track| track?.get(step))))).collect()
     });
     let [_, last_week] = reading.period.weeks();
-    if let Some(level) = presence.level(&uncached, Units::MEMORY, &last_week) {
+    if let Some(level) = presence.level(&uncached, units(reading), &last_week) {
         summary.uncached_steady = Some(level.value);
         summary.memory_typical = Some(level.typical);
     }

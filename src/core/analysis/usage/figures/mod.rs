@@ -61,6 +61,7 @@ pub(super) fn measure(target: &UsageTarget, now: Timestamp, points: &WorkloadPoi
 
 fn of_container(reading: &Reading<'_>) -> ContainerUsage {
     let mut usage = ContainerUsage::default();
+    usage.summary.percentiles = reading.target.percentiles;
     kills::measure(reading, &mut usage);
     if reading.wants(Figure::CpuSamples) {
         cpu::measure_samples(reading, &mut usage);

@@ -32,7 +32,7 @@ pub(super) fn measure(reading: &Reading<'_>, presence: &Presence<'_>, starts: &S
     let whole = 0..period.intervals;
     let interval = seconds(period.interval);
     let shares = throttled_share(reading, starts.lives, interval);
-    let level = presence.level(&shares, Units { step: interval, scale: PERCENT }, &whole);
+    let level = presence.level(&shares, Units { step: interval, scale: PERCENT, ..Units::CPU }, &whole);
     summary.throttled_percent = level.map(|level| level.value);
 
     if summary.is_heavily_throttled() {
@@ -42,7 +42,7 @@ pub(super) fn measure(reading: &Reading<'_>, presence: &Presence<'_>, starts: &S
     if summary.is_heavily_throttled() && starts.pattern == StartPattern::Frequent {
         let shares = starts.lives.at_age(&throttled_share(reading, starts.lives, STEP), STARTUP);
         // Its shorter windows may make the steady figure the higher one.
-        if let Some(steady) = presence.level(&shares, Units { step: STEP, scale: PERCENT }, &whole) {
+        if let Some(steady) = presence.level(&shares, Units { step: STEP, scale: PERCENT, ..Units::CPU }, &whole) {
             summary.throttled_percent = summary.throttled_percent.min(Some(steady.value));
         }
     }

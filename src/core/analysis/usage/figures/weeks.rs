@@ -12,17 +12,20 @@ use crate::core::analysis::usage::query_kind::PodSeries;
 use crate::core::analysis::usage::reading::{ByPod, Reading};
 use crate::core::analysis::usage::track::{Track, quantile};
 use crate::core::analysis::usage::{LastWeek, MILLICORES_PER_CORE, MIN_HISTORY, Period, WEEK};
+use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 
 /// The step of some tracks in seconds, and the factor from their values to millicores, bytes or percent.
 #[derive(Clone, Copy)]
 pub(super) struct Units {
     pub step: i64,
     pub scale: f64,
+    /// That of their level.
+    pub percentile: u8,
 }
 
 impl Units {
-    pub(super) const CPU: Self = Self { step: STEP, scale: MILLICORES_PER_CORE };
-    pub(super) const MEMORY: Self = Self { step: STEP, scale: 1.0 };
+    pub(super) const CPU: Self = Self { step: STEP, scale: MILLICORES_PER_CORE, percentile: DEFAULT_PERCENTILE };
+    pub(super) const MEMORY: Self = Self { step: STEP, scale: 1.0, percentile: DEFAULT_PERCENTILE };
 }
 
 /// A pod's highest point in one interval.
@@ -85,7 +88,7 @@ impl<'a> Presence<'a> {
     /// A pod without memory data counts for all the intervals.
     fn part<'p>(&self, tracks: &ByPod<'p>, units: Units, intervals: &Range<usize>) -> Pods<'p> {
         let steps = self.period.range_of(intervals).steps(units.step);
-        let mut pods = Pods::default();
+        let mut pods = Pods::new(units.percentile);
         for (pod, track) in tracks {
             let life = match self.by_pod.get(*pod) {
                 Some(peaks) => {
@@ -110,8 +113,11 @@ impl<'a> Presence<'a> {
         let has_earlier_day = self.period.length(earlier.end.saturating_sub(first)) >= MIN_HISTORY;
 
         let last = self.part(tracks, units, &last);
-        let earlier =
-            if has_earlier_day || last.is_empty() { self.part(tracks, units, &earlier) } else { Pods::default() };
+        let earlier = if has_earlier_day || last.is_empty() {
+            self.part(tracks, units, &earlier)
+        } else {
+            Pods::new(units.percentile)
+        };
         let [earlier, last] = levels(&[earlier, last]);
         Weeks { earlier, last }
     }
@@ -125,6 +131,10 @@ impl Weeks {
     pub(super) fn last_week(&self) -> LastWeek {
         let last = self.last.as_ref().map(|level| level.value);
         if last < self.highest() { last.map_or(LastWeek::NoPods, LastWeek::Lower) } else { LastWeek::Highest }
+    }
+
+    pub(super) fn last_level(&self) -> u64 {
+        self.last.as_ref().map_or(0, |level| level.value)
     }
 
     /// The level of the median pod in the last week.
