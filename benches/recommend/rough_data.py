@@ -148,7 +148,9 @@ def settled_pods(usage_of_pod: Callable[[int], float], request: float) -> int:
 def saturated_case(rng: random.Random, resource: str) -> Case:
     """10. After an increase, an HPA that was at its maximum returns to its minimum when quiet, and stays below it at the peak."""
     name, size = f"saturated-{resource}", rng.randint(550, 900) * MIB
-    quiet, peak = rng.uniform(0.4, 1.2), rng.uniform(1.5, 2.4)
+    quiet = rng.uniform(0.4, 1.2)
+    # An HPA on memory has the same pods at any load, and one thread must be able to carry a pod's share of it.
+    peak = rng.uniform(1.5, 2.4) if resource == "cpu" else rng.uniform(1.2, 1.5)
 
     def series(pods: list[str], end: int) -> Iterator[Series]:
         for pod in pods:
@@ -160,6 +162,8 @@ def saturated_case(rng: random.Random, resource: str) -> Case:
         at_peak = settled_pods(lambda pods: peak / pods if resource == "cpu" else size, request)
         if when_quiet > MIN_PODS or at_peak == MAX_PODS:
             yield f"property 10: with a request of {request:.4g}, the HPA keeps {when_quiet} to {at_peak} pods"
+        if answer.after["requests.cpu"] < peak / at_peak:
+            yield f"property 10: {at_peak} pods share {peak:.2f} cores, with a request of {answer.after['requests.cpu']}"
 
     deployment = harness.deployment(NAMESPACE, name, {"requests": {"cpu": "100m", "memory": "512Mi"}}, MAX_PODS)
     return Case(name, [deployment, autoscaler(name, resource)], series, violations)

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
+use crate::core::model::hpa::Hpa;
 use crate::core::model::mesh::Mesh;
 use crate::core::model::pod::ContainerView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
@@ -40,6 +41,32 @@ struct Context {
     span: Duration,
     holds: Vec<HeldValue>,
     unused_reason: Option<&'static str>,
+}
+
+/// Adds the bounds with which `hpa` meets its targets, if it misses one at `maxReplicas`.
+fn relieve(
+    hpa: &Hpa,
+    current: &ContainerResources,
+    sizings: &mut BTreeMap<String, Sizing<'_>>,
+    usage: &Summaries,
+    margin: u32,
+) {
+    let mut ceilings = ContainerResources::new();
+    for (name, sizing) in &*sizings {
+        for key in ResourceKey::REQUESTS {
+            ceilings.entry(name.clone()).or_default().set(key, sizing.team_ceiling(key).map(|ceiling| ceiling.value));
+        }
+    }
+
+    let relief = saturation::Pods { hpa, current, ceilings: &ceilings, usage, margin }.relief();
+    for sizing in sizings.values_mut() {
+        sizing.loses_pods |= relief.removes_pods;
+    }
+    for (name, key, minimum) in relief.minimums {
+        if let Some(sizing) = sizings.get_mut(&name) {
+            sizing.saturated.push((key, minimum));
+        }
+    }
 }
 
 impl Candidate {
@@ -223,6 +250,7 @@ impl Candidate {
             heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),
             autoscaled: Vec::new(),
             saturated: Vec::new(),
+            loses_pods: false,
             utilization_targets: targets.filter(|(_, target)| target.applies_to(name)).collect(),
             average_value_floors: Vec::new(),
             pods: u64::try_from(self.pods.len().max(1)).unwrap_or(u64::MAX),
@@ -248,12 +276,7 @@ impl Candidate {
     ) {
         let mut requests = self.current();
         for hpa in self.hpas() {
-            let margin = constraints.options.margins.request;
-            for (name, key, minimum) in saturation::minimums(hpa, &requests, summaries, margin) {
-                if let Some(sizing) = sizings.get_mut(&name) {
-                    sizing.saturated.push((key, minimum));
-                }
-            }
+            relieve(hpa, &requests, sizings, summaries, constraints.options.margins.request);
         }
         for summaries in [&Summaries::new(), summaries].into_iter().filter(|_| self.hpas().next().is_some()) {
             let floors = self

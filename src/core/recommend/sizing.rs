@@ -72,6 +72,8 @@ pub(super) struct Sizing<'a> {
     pub autoscaled: Vec<(ResourceKey, Proposal)>,
     /// For each such request with which the HPA misses its target at `maxReplicas`, the value with which it does not.
     pub saturated: Vec<(ResourceKey, Proposal)>,
+    /// Those values make the HPA remove pods.
+    pub loses_pods: bool,
     /// The utilization targets that measure the container.
     pub utilization_targets: Vec<(&'a Hpa, &'a UtilizationTarget)>,
     /// What `AverageValue` targets need of its requests and limits.

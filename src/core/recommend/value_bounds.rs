@@ -201,7 +201,7 @@ impl Sizing<'_> {
         demand.usable < MIN_HISTORY_FOR_DEEP_CUTS && !was_asked_for
     }
 
-    /// What keeps a value from any cut, whatever the usage: past runs, a pod without data, or that the workload is unused.
+    /// What keeps a value from any cut, whatever the usage: past runs, missing data, fewer pods, or an unused workload.
     fn kept(&self, demand: &Demand, key: ResourceKey, current: u64) -> Vec<Proposal> {
         let holds = self.holds.iter().filter(|hold| hold.slot.key == key);
         let holds = holds.filter(|hold| hold.kind != HoldKind::RecentCut || self.has_short_history(demand));
@@ -212,6 +212,9 @@ impl Sizing<'_> {
         }
         if self.usage.lacks_pods {
             kept.push(Proposal::new(current, "not lowered: a running pod has no data").by(Rule::MissingData));
+        }
+        if self.loses_pods {
+            kept.push(Proposal::new(current, "not lowered: fewer pods will share the load").by(Rule::HpaUtilization));
         }
         if let Some(unused) = self.unused {
             let follows_released = self.follows_limit(demand) && unused.released.get(demand.request_key).is_some();

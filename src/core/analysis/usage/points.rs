@@ -61,10 +61,10 @@ impl WorkloadPoints {
         }
     }
 
-    /// The last step at which each pod has a working set.
-    pub(super) fn last_measured_steps(&self) -> BTreeMap<&str, i64> {
+    /// The last step at which each pod has a point of this series.
+    pub(super) fn last_steps(&self, series: PodSeries) -> BTreeMap<&str, i64> {
         let mut last_steps = BTreeMap::new();
-        let tracks = self.containers.values().filter_map(|points| points.tracks.get(&PodSeries::Peak(MEMORY)));
+        let tracks = self.containers.values().filter_map(|points| points.tracks.get(&series));
         for (pod, instances) in tracks.flatten() {
             let last = last_steps.entry(&**pod).or_insert(i64::MIN);
             *last = instances.values().map(|track| track.steps().end).fold(*last, i64::max);

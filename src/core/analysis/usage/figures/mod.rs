@@ -19,11 +19,14 @@ use self::weeks::Presence;
 use super::measured::ContainerUsage;
 use super::period::{STEP, seconds};
 use super::points::{ContainerPoints, WorkloadPoints};
+use super::query_kind::PodSeries;
 use super::query_kind::{Need, UsageQuery};
 use super::reading::Reading;
 use super::target::RunningPod;
 use super::{Figure, Period, RECENT, Signal, UsageTarget, WorkloadUsage};
 use crate::core::analysis::coverage::Coverage;
+use crate::core::analysis::metric_names::MEMORY;
+use std::collections::BTreeMap;
 
 pub(super) struct Measured {
     /// It holds only if all of `needs` had been fetched.
@@ -109,11 +112,16 @@ fn add_doubts(usage: &mut WorkloadUsage, target: &UsageTarget, points: &Workload
     }
 }
 
-/// The running pods that have no data, or whose data ends hours before that of the others.
+/// The running pods that lack memory or CPU data, or whose data ends hours before that of the others.
 fn unmeasured_pods<'a>(target: &'a UsageTarget, points: &WorkloadPoints, now: Timestamp) -> Vec<&'a RunningPod> {
-    let last_steps = points.last_measured_steps();
-    let Some(newest) = last_steps.values().max() else { return Vec::new() };
+    let of_series = [PodSeries::Peak(MEMORY), PodSeries::CPU].map(|series| points.last_steps(series));
+    let pods = target.running.iter().filter(|pod| pod.must_have_data(now));
+    pods.filter(|pod| of_series.iter().any(|last_steps| lags_behind(&pod.name, last_steps))).collect()
+}
+
+/// No pod lags behind in a series that none has.
+fn lags_behind(pod: &str, last_steps: &BTreeMap<&str, i64>) -> bool {
+    let Some(newest) = last_steps.values().max() else { return false };
     let oldest_recent = newest - seconds(RECENT) / STEP;
-    let has_data = |pod: &RunningPod| last_steps.get(&*pod.name).is_some_and(|last| *last >= oldest_recent);
-    target.running.iter().filter(|pod| pod.must_have_data(now) && !has_data(pod)).collect()
+    last_steps.get(pod).is_none_or(|last| *last < oldest_recent)
 }
