@@ -34,7 +34,7 @@ use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
 use crate::cli::args;
 use crate::cli::args::fleet::FleetArgs;
-use crate::cli::args::global::{KubeFlags, OutputFlags};
+use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::pod::NamedPods;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::args::selection::SelectionArgs;
@@ -280,7 +280,8 @@ async fn dispatch(cli: Cli) -> CommandResult {
     }
     kube.is_read_only = command.is_read_only();
     // These have their own output formats.
-    if !matches!(command, Command::Report(_) | Command::Plan(_) | Command::Recommend(_)) {
+    let is_status_csv = matches!(command, Command::Status(_)) && output.output == OutputFormat::Csv;
+    if !is_status_csv && !matches!(command, Command::Report(_) | Command::Plan(_) | Command::Recommend(_)) {
         output.output.expect_common().map_err(CommandError::usage)?;
     }
     let open = |verb| Session::open(&kube, &output, verb);

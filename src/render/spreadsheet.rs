@@ -2,7 +2,9 @@
 
 use super::term::text::sanitize;
 use crate::core::model::resources::{Amounts, ResourceKey, Resources};
-use crate::core::model::sheet_columns::{least_plain_amount, new_amount_title, unit, unit_name, value_name};
+use crate::core::model::sheet_columns::{
+    current_amount_title, least_plain_amount, new_amount_title, unit, used_amount_title,
+};
 
 /// The amounts of one container.
 pub(crate) struct ContainerCells {
@@ -16,9 +18,9 @@ pub(crate) struct ContainerCells {
 pub(crate) fn amount_titles(has_new_amounts: bool) -> Vec<String> {
     let mut titles = Vec::new();
     for (request, limit) in ResourceKey::PAIRS {
-        titles.push(format!("Used {} ({})", if request.is_cpu() { "CPU" } else { "memory" }, unit_name(request)));
+        titles.push(used_amount_title(request));
         for key in [request, limit] {
-            titles.push(format!("Current {} ({})", value_name(key), unit_name(key)));
+            titles.push(current_amount_title(key));
             titles.extend(has_new_amounts.then(|| new_amount_title(key)));
         }
     }

@@ -277,12 +277,16 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
 /// Lists the columns that would work, for a table that has others.
 fn table_error(text: &str) -> Option<InputError> {
     let is_structured = ["apiVersion", "\"scans\"", "scans:"].into_iter().any(|key| text.contains(key));
-    if is_structured {
+    if is_structured || krr::table::read(text).is_some() {
         return None;
     }
-    let of_krr = krr::table::header_problem(text);
-    let problem =
-        of_krr.or_else(|| sheet::is_table(text).then(|| "kapr does not know the columns of this table".to_owned()))?;
+
+    let problem = if spreadsheet::has_name_columns(text) {
+        "the table has no column of new amounts".to_owned()
+    } else {
+        let of_krr = krr::table::header_problem(text);
+        of_krr.or_else(|| sheet::is_table(text).then(|| "kapr does not know the columns of this table".to_owned()))?
+    };
     Some(InputError { span: None, text: format!("{problem}; {}", spreadsheet::expected_columns()) })
 }
 

@@ -100,7 +100,7 @@ const REPORT: &str = r#"{"scans": [
 fn a_krr_report_is_read() {
     assert_snapshot!(show(REPORT), @r#"
     input:2 shop/deployment/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [proportional limits: ]
-    skipped from input: 2 entries: deployment/web (KRR has no values for a container); cronjob/backup (a "CronJob" is not supported in reports)
+    skipped from input: 2 entries: deployment/web (KRR has no values for a container); cronjob/backup (only `commit -f` with --all-values takes the values of a CronJob)
     "#);
     assert!(show(&REPORT.replace("\"log\"", "\"app\"").replace("\"?\"", "1e6")).contains("is duplicated"));
     assert!(show("scans: []\n").contains("contains no recommendation"));
@@ -324,7 +324,7 @@ fn a_recommendation_and_a_report_may_share_a_stream(
 #[case::values("Namespace,Name,Type,Container,CPU\na,web,Deployment,app,1\n", "none of the columns CPU Requests")]
 #[case::in_a_cell("Namespace,Name,Type,Container,CPU Limits\na,web,Deployment,app,1\u{a0}m\n", "no-break space")]
 #[case::in_yaml("apiVersion: kapr.dev/v1alpha1\nkind:\u{a0}Recommendation\n", "line 2 has a no-break space")]
-#[case::cr_after_a_title("Report\rNamespace,Name,Type,Container,CPU Limits\ra,web,Deployment,app,1\r", "CR-only")]
+#[case::no_new_amounts("Namespace,Kind,Name,Container,CPU\na,Deployment,web,app,1\n", "no column of new amounts")]
 #[case::cr_after_a_comment("# Reasons.\rapiVersion: kapr.dev/v1alpha1\rkind: Recommendation\r", "CR-only")]
 fn an_error_names_its_cause(#[case] text: &str, #[case] want: &str) {
     let shown = show(text);

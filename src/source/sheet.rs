@@ -67,6 +67,13 @@ impl Sheet {
         Some(Self { delimiter, header, rows })
     }
 
+    /// The first row with a cell of several lines, of which a later one has the shape of a row.
+    pub(super) fn row_with_unclosed_quote(&self) -> Option<&Row> {
+        let separators = self.header.cells.len() - 1;
+        let is_row = |line: &str| line.matches(char::from(self.delimiter)).count() + 1 >= separators;
+        self.rows.iter().find(|row| row.cells.iter().any(|cell| cell.lines().skip(1).any(is_row)))
+    }
+
     pub(super) fn column(&self, title: &str) -> Option<usize> {
         self.header.titles().iter().position(|own| own.eq_ignore_ascii_case(title))
     }

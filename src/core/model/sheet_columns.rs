@@ -18,7 +18,7 @@ pub(crate) const fn value_name(key: ResourceKey) -> &'static str {
     }
 }
 
-pub(crate) const fn unit_name(key: ResourceKey) -> &'static str {
+const fn unit_name(key: ResourceKey) -> &'static str {
     if key.is_cpu() { "millicores" } else { "MiB" }
 }
 
@@ -30,6 +30,14 @@ pub(crate) const fn unit(key: ResourceKey) -> u64 {
 /// A plain number for less than this was probably meant in cores or GiB.
 pub(crate) const fn least_plain_amount(key: ResourceKey) -> u64 {
     if key.is_cpu() { 5 } else { 12 * MIB }
+}
+
+pub(crate) fn used_amount_title(key: ResourceKey) -> String {
+    format!("Used {} ({})", if key.is_cpu() { "CPU" } else { "memory" }, unit_name(key))
+}
+
+pub(crate) fn current_amount_title(key: ResourceKey) -> String {
+    format!("Current {} ({})", value_name(key), unit_name(key))
 }
 
 pub(crate) fn new_amount_title(key: ResourceKey) -> String {

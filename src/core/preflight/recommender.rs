@@ -233,8 +233,10 @@ impl FitInputs<'_> {
         if excluded.keys().any(|obstacle| obstacle.needs_new_pods()) {
             reasons += if self.delivery == Delivery::ResizeOrNewPods {
                 "; they are left for the next cycle, so that the other values keep their canary"
-            } else {
+            } else if recommended.is_empty() {
                 "; `commit -f` writes such values with --all-values"
+            } else {
+                "; once the other values are deployed, `commit -f` writes these with --all-values"
             };
         }
         if recommended.is_empty() {

@@ -342,7 +342,7 @@ fn invalid_workloads_are_rejected_with_a_hint() {
       |                                         ^^^^^^^^^^
     "#);
     assert_snapshot!(show_edited("kind: Deployment", "kind: Service"), @r#"
-    web.yaml:5:41: spec.workload.kind "Service" cannot be resized; supported kinds are Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout, Job, CronJob
+    web.yaml:5:41: spec.workload.kind "Service" cannot be resized; supported kinds are Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout, CronJob, Job
       |
     5 |   workload: {apiVersion: apps/v1, kind: Service, name: web}
       |                                         ^^^^^^^

@@ -2,7 +2,7 @@
 
 use crate::core::base::quote::quote;
 use crate::core::model::resources::ResourceKey;
-use crate::core::model::sheet_columns::least_plain_amount;
+use crate::core::model::sheet_columns::{self, least_plain_amount};
 use crate::source::quantity;
 
 const SEPARATORS: [char; 2] = ['.', ','];
@@ -44,13 +44,19 @@ impl NumberFormat {
         if number.is_empty() || !suffix.chars().all(|c| c.is_ascii_alphabetic()) {
             return Err(format!("{} is no amount: write a number, or a quantity such as {example}", quote(cell)));
         }
-        let number = self.with_decimal_point(number).ok_or_else(|| {
+        // Nobody writes thousands of cores or gibibytes, but three decimals of them are usual.
+        let may_group = suffix.is_empty() && unit == Some(sheet_columns::unit(key));
+        let format = if may_group { self } else { Self::default() };
+        let number = format.with_decimal_point(number).ok_or_else(|| {
             format!(
                 "{} is ambiguous: write it without a separator of thousands, and without three decimals",
                 quote(cell)
             )
         })?;
         if !suffix.is_empty() {
+            if key.is_cpu() && (suffix != "m" || number.starts_with("0.")) {
+                return Err(format!("{} is no amount of CPU: write millicores, such as {example}", quote(cell)));
+            }
             let suffix = suffix.strip_suffix('B').filter(|prefix| prefix.ends_with('i')).unwrap_or(suffix);
             return quantity::parse(key, &format!("{number}{suffix}")).map(Some);
         }

@@ -14,7 +14,9 @@ use super::{LoadedRecommendation, Origin};
 use crate::core::base::quote::quote;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::model::sheet_columns::{NAME_COLUMNS, new_amount_title, parse_kind, unit, value_name};
+use crate::core::model::sheet_columns::{
+    NAME_COLUMNS, current_amount_title, new_amount_title, parse_kind, unit, used_amount_title, value_name,
+};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::run::policy::PolicyPatch;
 
@@ -47,16 +49,21 @@ pub(super) fn expected_columns() -> String {
     format!("a table of `recommend -o csv` needs the columns {}, and any of {amounts}", NAME_COLUMNS.join(", "))
 }
 
+/// Whether a line names containers as such a table does, whatever its other columns are.
+pub(super) fn has_name_columns(content: &str) -> bool {
+    Sheet::find(content, has_names).is_some()
+}
+
+fn has_names(titles: &[String]) -> bool {
+    NAME_COLUMNS[1..].iter().all(|name| titles.iter().any(|title| title.eq_ignore_ascii_case(name)))
+}
+
 pub(super) fn is_spreadsheet(content: &str) -> bool {
     find(content).is_some()
 }
 
 fn find(content: &str) -> Option<Sheet> {
-    let is_header = |titles: &[String]| {
-        let has_names =
-            NAME_COLUMNS[1..].iter().all(|name| titles.iter().any(|title| title.eq_ignore_ascii_case(name)));
-        has_names && !amount_columns(titles).is_empty()
-    };
+    let is_header = |titles: &[String]| has_names(titles) && !amount_columns(titles).is_empty();
     // This spares other files the search for a header.
     content
         .as_bytes()
@@ -93,6 +100,12 @@ fn amount_columns(titles: &[String]) -> Vec<AmountColumn> {
     columns
 }
 
+/// The edits in such a column would be lost without a word.
+fn resembles_new_amount(title: &str) -> bool {
+    let has_any = |words: [&str; 2]| words.iter().any(|word| title.contains(word));
+    title.starts_with("new ") && has_any(["cpu", "mem"]) && has_any(["req", "lim"])
+}
+
 /// As a spreadsheet names it: `A` to `Z`, then `AA`.
 fn column_letters(index: usize) -> String {
     let letter = char::from(b'A' + u8::try_from(index % 26).unwrap_or(0));
@@ -114,11 +127,20 @@ impl Table {
                     format!("column {} repeats {}: rename or delete one of them", column_letters(index), quote(title));
                 return Err(InputError::at_line(sheet.header.line, text));
             }
+            if amount.is_none() && resembles_new_amount(title) {
+                let text = format!("column {} is {}, but {}", column_letters(index), quote(title), expected_columns());
+                return Err(InputError::at_line(sheet.header.line, text));
+            }
+        }
+        if let Some(row) = sheet.row_with_unclosed_quote() {
+            let text = format!("row {}: a quotation mark is not closed, so a cell has the rows below it", row.line);
+            return Err(InputError::at_line(row.line, text));
         }
 
         // kapr writes whole numbers into these.
-        let is_written = |index: &usize| titles[*index].starts_with("current ") || titles[*index].starts_with("used ");
-        let written = (0..titles.len()).filter(is_written);
+        let own_titles =
+            ResourceKey::ALL.into_iter().flat_map(|key| [used_amount_title(key), current_amount_title(key)]);
+        let written = own_titles.filter_map(|title| sheet.column(&title));
         let numbers =
             NumberFormat::of(written.flat_map(|index| sheet.rows.iter().map(move |row| row.cell(Some(index)))));
         Ok(Self { names: NAME_COLUMNS.map(|title| sheet.column(title)), amounts, numbers, sheet })
@@ -160,7 +182,8 @@ impl Table {
         // An apostrophe keeps a spreadsheet from taking text for a formula.
         let [namespace, kind, name, container] = self.names.map(|column| row.cell(column).trim_start_matches('\''));
         let filled = [kind, name, container].iter().filter(|cell| !cell.is_empty()).count();
-        let is_total = filled == 0 || (filled == 1 && container.is_empty());
+        let names_workload = !namespace.is_empty() && !name.is_empty();
+        let is_total = filled == 0 || (filled == 1 && container.is_empty() && !names_workload);
         if is_total || row.titles() == self.sheet.header.titles() {
             return Ok(None);
         }

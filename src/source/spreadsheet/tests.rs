@@ -35,12 +35,27 @@ fn a_cell_is_read_in_any_language(#[case] cells: &str, #[case] want: &str) {
 #[case::gibibytes("512;;2", "row 2, column G")]
 #[case::bytes("512;;268435456", "row 2, column G")]
 #[case::rounded("512;;1E+03", "row 2, column G")]
+#[case::decimals_or_thousands_of_gibibytes("2.048;;1.250Gi", "row 2, column G")]
+#[case::millions_of_cores("512;250M;", "row 2, column F")]
+#[case::a_fraction_of_a_millicore("512;0,25m;", "row 2, column F")]
+#[case::only_a_namespace_and_a_name("512;250;\nshop;;api;;512;300;", "row 3, column B")]
+#[case::an_unclosed_quote("512;250;;\"ask Bo\nshop;Deployment;api;app;512;300;", "row 2: a quotation mark")]
 #[case::a_date("512;01.05.2027;", "row 2, column F")]
 #[case::an_error("512;#REF!;", "row 2, column F")]
 #[case::twice("512;250;\nshop;Deployment;web;app;512;300;", "row 3")]
 #[case::no_container("512;250;\nshop;Deployment;api;;512;300;", "row 3, column D")]
 fn a_doubt_names_its_cell(#[case] cells: &str, #[case] want: &str) {
     let error = values(&format!("{HEADER}\nshop;Deployment;web;app;{cells}\n")).unwrap_err();
+    assert!(error.starts_with(want), "{error}");
+}
+
+#[rstest]
+#[case::a_ratio("Current cost;New CPU request (millicores)", "1.125;120.375", "row 2, column F")]
+#[case::gibibytes("Used memory (MiB);New memory request (GiB)", "1.074;1.250", "row 2, column F")]
+#[case::a_mistyped_title("New CPU request (millicores);New memory requests (MiB)", "250;512", "column F is")]
+fn edited_columns_are_not_misread(#[case] titles: &str, #[case] cells: &str, #[case] want: &str) {
+    let error =
+        values(&format!("Namespace;Kind;Name;Container;{titles}\nshop;Deployment;web;app;{cells}\n")).unwrap_err();
     assert!(error.starts_with(want), "{error}");
 }
 

@@ -55,7 +55,7 @@ fn many_containers() -> Vec<u8> {
 #[case::escaped_escapes(&with_spec("  \"\\e[2J\\u202econtainers\": 1\n"), &["file.yaml:5:3", "\\u{1b}[2J"])]
 #[case::binary(&[0xff, 1, 0, 1, 2],
     &["file.yaml is not a text file: line 1 is neither UTF-8 nor UTF-16; save it as UTF-8"])]
-#[case::empty(b"", &["file.yaml contains no recommendation"])]
+#[case::empty(b"", &["nothing to change: file.yaml is empty"])]
 #[case::web_page(b"<!DOCTYPE html><html>\n", &["file.yaml:1:1"])]
 #[case::name_with_escapes(&with_spec("  containers:\n  - name: \"a\\e[31m\"\n    requests: {cpu: 1}\n"),
     &["file.yaml:6:", "\\u{1b}[31m"])]

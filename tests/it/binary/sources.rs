@@ -89,6 +89,9 @@ async fn rows_that_a_resize_cannot_apply_do_not_stop_a_report() {
         cluster.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods("shop", name) == 1).await.unwrap();
         writeln!(report, "shop,{name},1,0,Deployment,app,OK,,1 -> 50m,unset,,1Gi -> 300Mi,1Gi -> 300Mi").unwrap();
     }
+    let listed = workdir.run(&["status", "-n", "shop", "-o", "csv"]);
+    assert!(listed.stdout.contains("\nshop,Deployment,db,app,"), "{listed:?}");
+
     workdir.put("krr.csv", report);
     let run = |line: &str| workdir.run(&format!("{line} -n shop -f krr.csv").split(' ').collect::<Vec<_>>());
     run("plan deployment/bare").assert_error(7, &["none of the recommended values", "BestEffort"]);

@@ -74,7 +74,6 @@ fn missing_containers_are_skipped_and_injected_ones_kept() {
         notices,
         [
             "skipped from vpa.yaml: containers not found in deployment/api: gone",
-            "mesh is injected into the pods of deployment/api: new pods get its values from the injector, not the template",
             "cannot check vpa.yaml for conflicts with an HPA of deployment/api: forbidden",
         ]
     );
