@@ -98,7 +98,7 @@ pub(crate) async fn run(args: &AllowArgs, session: &Session) -> CommandResult<Co
             return Ok(Some(Entry::Accepted { values: run.values.clone(), symptoms: symptoms.clone() }));
         }
         if !symptoms.is_empty() {
-            let message = format!("revision {prefix} does not name one cut that stands on {reference}");
+            let message = format!("revision {prefix} does not match exactly one decrease that {reference} still has");
             return Err(CommandError::refused(message).hint(command("status", &reference).with_flags(" --verify")));
         }
         let revision = find_revision(&listed, prefix, &reference).map_err(|error| CommandError { hints, ..error })?;

@@ -39,6 +39,19 @@ fn documents_name_commands_that_exist() {
     assert!(unknown.is_empty(), "no such command:\n{}", unknown.join("\n"));
 }
 
+#[test]
+fn the_manual_uses_plain_words_and_sends_nobody_to_the_source() {
+    let rejected = Regex::new(r"(?i)\b(stands|overtaken)\b|\]\([^)]*\.rs(#[^)]*)?\)").unwrap();
+    let is_manual =
+        |page: &Path| page.parent().is_some_and(|dir| dir.ends_with("guides") || dir.ends_with("reference"));
+
+    let mut found = Vec::new();
+    for (page, text) in pages().into_iter().filter(|(page, _)| is_manual(page)) {
+        found.extend(rejected.find_iter(&text).map(|hit| format!("{}: {}", page.display(), hit.as_str())));
+    }
+    assert!(found.is_empty(), "see the glossary in CONTRIBUTING.md:\n{}", found.join("\n"));
+}
+
 /// Whether the page has a heading that GitHub gives this anchor.
 fn has_anchor(page: &Path, anchor: &str) -> bool {
     let text = std::fs::read_to_string(page).unwrap();

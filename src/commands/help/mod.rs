@@ -76,8 +76,7 @@ const OUTPUT: &str = "output";
 /// Applies the help layout to the root command and every subcommand.
 pub(crate) fn with_help_layout(command: Command) -> Command {
     let output = command.get_arguments().find(|arg| arg.get_id() == OUTPUT).cloned();
-    let template = groups::template(&command);
-    without_shared_flags(command).help_template(template).mut_subcommands(|subcommand| {
+    groups::with_root_help(without_shared_flags(command)).mut_subcommands(|subcommand| {
         let path = subcommand.get_name().to_owned();
         apply_layout(subcommand, &path, output.as_ref())
     })

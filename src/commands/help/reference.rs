@@ -199,7 +199,8 @@ fn syntax(arg: &Arg) -> String {
         (None, None) => return arg.to_string(),
     };
     let values = arg.get_value_names().filter(|_| arg.get_action().takes_values()).unwrap_or_default();
-    values.iter().fold(flag, |syntax, value| format!("{syntax} {value}"))
+    let separator = if arg.is_require_equals_set() { '=' } else { ' ' };
+    values.iter().fold(flag, |syntax, value| format!("{syntax}{separator}{value}"))
 }
 
 #[cfg(test)]

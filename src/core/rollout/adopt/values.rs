@@ -198,7 +198,7 @@ impl AdoptableValues {
 fn origin(last: &Run) -> String {
     let number = last.started.run;
     if last.is_validated() {
-        format!("what stands of run {number}")
+        format!("the remaining validated values of run {number}")
     } else {
         format!("what run {number} was undone to")
     }
