@@ -16,7 +16,7 @@ fn label_of_verb(command: &Suggestion) -> &'static str {
         Verb::Adopt if command.flags.contains(FROM_GIT) => "to merge it",
         Verb::Adopt if command.deploys() => "to deploy it",
         Verb::Adopt | Verb::Export => "to keep it",
-        Verb::Commit if !command.has_operands() => "to revert it",
+        Verb::Commit if command.flags.contains(FROM_GIT) => "to revert it",
         Verb::Commit => "to commit it",
         Verb::SetResources => "with restart",
         Verb::Status if command.is_follow_up() => "in a day",
