@@ -142,6 +142,7 @@ pub struct PodEvent {
     pub node: Option<Arc<str>>,
     /// The zero-based step that selected the pod.
     pub step: usize,
+    #[serde(flatten, serialize_with = "PodState::serialize_with_resize")]
     pub state: PodState,
     /// The kubelet's or API server's message, if any.
     pub message: String,

@@ -121,6 +121,7 @@ pub struct OldValues {
 pub struct PodResult {
     pub name: Box<str>,
     pub uid: Box<str>,
+    #[serde(flatten, serialize_with = "PodState::serialize_with_resize")]
     pub state: PodState,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,

@@ -1,6 +1,6 @@
 //! The display style of each pod state: symbol, label and priority.
 
-use crate::core::record::run::pod_state::PodState;
+use crate::core::record::run::pod_state::{PodState, ResizeState};
 use crate::render::term::style::TextStyle;
 
 /// The display priority when not every pod fits, highest first.
@@ -40,27 +40,27 @@ const DOT: &str = "·";
 impl StateStyle {
     /// `restoring` is set while the pod is being rolled back.
     pub(crate) fn of(state: PodState, restoring: bool) -> Self {
-        let style = |symbol, text_style, label, priority| Self { symbol, text_style, label, priority };
-        match state {
-            PodState::Chosen | PodState::Pending | PodState::InProgress | PodState::Applied if restoring => {
-                style(IN_FLIGHT, TextStyle::Attention, "Restoring", DisplayPriority::InFlight)
-            }
-            PodState::Chosen => style(DOT, TextStyle::Faint, "Chosen", DisplayPriority::Queued),
-            PodState::Pending => style(IN_FLIGHT, TextStyle::InFlight, "Pending", DisplayPriority::InFlight),
-            PodState::InProgress => style(IN_FLIGHT, TextStyle::InFlight, "InProgress", DisplayPriority::InFlight),
-            PodState::Applied => style(IN_FLIGHT, TextStyle::Good, "Applied", DisplayPriority::InFlight),
-            PodState::Deferred => style(CLOCK, TextStyle::Attention, "Deferred", DisplayPriority::Waiting),
-            PodState::Infeasible => style(BAD, TextStyle::Bad, "Infeasible", DisplayPriority::Failing),
-            PodState::Failed => style(BAD, TextStyle::Bad, "Failed", DisplayPriority::Failing),
-            PodState::Diverged => style(BAD, TextStyle::Bad, "Diverged", DisplayPriority::Failing),
-            PodState::Unhealthy => style(BAD, TextStyle::Bad, "Unhealthy", DisplayPriority::Failing),
-            PodState::NotRestored => style(BAD, TextStyle::Bad, "NotRestored", DisplayPriority::Failing),
-            PodState::Foreign => style(WARNING, TextStyle::Attention, "Foreign", DisplayPriority::Excluded),
-            PodState::Skipped => style(WARNING, TextStyle::Attention, "Skipped", DisplayPriority::Excluded),
-            PodState::Ready => style(GOOD, TextStyle::Good, "Ready", DisplayPriority::Ok),
-            PodState::Restored => style(GOOD, TextStyle::Good, "Restored", DisplayPriority::Ok),
-            PodState::Gone => style(DOT, TextStyle::Faint, "Gone", DisplayPriority::Gone),
+        let is_resizing = matches!(state.resize(), Some(ResizeState::Pending | ResizeState::InProgress));
+        if restoring && (is_resizing || state == PodState::Applied) {
+            let priority = DisplayPriority::InFlight;
+            return Self { symbol: IN_FLIGHT, text_style: TextStyle::Attention, label: "Restoring", priority };
         }
+
+        let (symbol, text_style, priority) = match state {
+            PodState::Chosen => (DOT, TextStyle::Faint, DisplayPriority::Queued),
+            PodState::Pending | PodState::InProgress => (IN_FLIGHT, TextStyle::InFlight, DisplayPriority::InFlight),
+            PodState::Applied => (IN_FLIGHT, TextStyle::Good, DisplayPriority::InFlight),
+            PodState::Deferred => (CLOCK, TextStyle::Attention, DisplayPriority::Waiting),
+            PodState::Infeasible
+            | PodState::Failed
+            | PodState::Diverged
+            | PodState::Unhealthy
+            | PodState::NotRestored => (BAD, TextStyle::Bad, DisplayPriority::Failing),
+            PodState::Foreign | PodState::Skipped => (WARNING, TextStyle::Attention, DisplayPriority::Excluded),
+            PodState::Ready | PodState::Restored => (GOOD, TextStyle::Good, DisplayPriority::Ok),
+            PodState::Gone => (DOT, TextStyle::Faint, DisplayPriority::Gone),
+        };
+        Self { symbol, text_style, label: state.label(), priority }
     }
 }
 
@@ -141,6 +141,18 @@ mod tests {
                 let style = StateStyle::of(state, restoring);
                 assert!(text::width(style.label) <= STATE_LABEL_WIDTH, "{}", style.label);
                 assert_eq!(text::width(style.symbol), 1, "{}", style.symbol);
+            }
+        }
+    }
+
+    #[test]
+    fn text_and_json_name_the_same_resize_state() {
+        let counts = [PodState::Chosen, PodState::Pending, PodState::InProgress].into_iter().collect::<StateCounts>();
+        assert_eq!(counts.summary(), "2 InProgress, 1 Pending");
+
+        for state in STATE_ORDER.into_iter().filter(|state| *state != PodState::Ready) {
+            if let Some(resize) = state.resize() {
+                assert_eq!(serde_json::json!(resize), state.label());
             }
         }
     }

@@ -122,6 +122,7 @@ fn pod_json(status: &Status, pod: &PodStatus) -> Value {
         "createdAt": pod.created_at,
         "step": pod.in_run.as_ref().map(|event| event.step),
         "state": pod.in_run.as_ref().map(|event| event.state),
+        "resize": pod.in_run.as_ref().and_then(|event| event.state.resize()),
         "restoring": pod.in_run.as_ref().is_some_and(|event| event.restoring),
         "message": pod.in_run.as_ref().map(|event| &event.message),
         "values": values.collect::<Vec<_>>(),

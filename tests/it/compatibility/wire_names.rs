@@ -59,7 +59,10 @@ fn wire_name(ident: &Ident, attributes: &[Attribute], rule: Option<&str>) -> Str
 
 fn field_names(fields: &Fields, rule: Option<&str>) -> Names {
     let serialized = fields.iter().filter(|field| {
-        !has_argument(&field.attrs, "serde", "skip") && !has_argument(&field.attrs, "serde", "flatten")
+        // A flattened field with its own serializer writes its name, and further fields beside it.
+        let is_replaced_by_its_fields =
+            has_argument(&field.attrs, "serde", "flatten") && serde_option(&field.attrs, "serialize_with").is_none();
+        !has_argument(&field.attrs, "serde", "skip") && !is_replaced_by_its_fields
     });
     serialized.filter_map(|field| Some(wire_name(field.ident.as_ref()?, &field.attrs, rule))).collect()
 }

@@ -135,7 +135,7 @@ impl From<PodState> for StalledState {
 impl fmt::Display for StalledState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unacknowledged => f.write_str("Pending"),
+            Self::Unacknowledged => f.write_str(PodState::Pending.label()),
             Self::Other(name) => f.write_str(name),
         }
     }

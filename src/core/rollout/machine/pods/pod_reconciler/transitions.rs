@@ -270,10 +270,10 @@ impl PodReconciler<'_> {
                 (attempt_started, policy.resize_timeout)
             };
             if deadlines.has_elapsed(since, timeout) {
-                let (pod_state, message) = (to_pod_state(state), kubelet_message(state));
+                let (pod_state, message) = (to_pod_state(state).label(), kubelet_message(state));
                 let colon = if message.is_empty() { "" } else { ": " };
                 return PodTransition::AbandonRestore(
-                    format!("still {pod_state:?} after {}s{colon}{message}", timeout.as_secs()).into(),
+                    format!("still {pod_state} after {}s{colon}{message}", timeout.as_secs()).into(),
                 );
             }
         }
