@@ -21,6 +21,8 @@ pub struct Progress {
     pub last_success: Option<Timestamp>,
     /// When a `CronJob` has last created a Job.
     pub last_schedule: Option<Timestamp>,
+    /// When its newest Job was created, which may be long after the scheduled time.
+    pub last_job: Option<Timestamp>,
     /// A `CronJob` does not keep its failed Jobs for long.
     pub deletes_failed_jobs: bool,
 }
@@ -54,6 +56,7 @@ impl WorkloadView {
         self.progress.changed_at = active.first().and_then(|job| job.progress.created_at);
         let of_jobs = failed.or(active.first().copied()).and_then(|job| job.progress.job.clone());
         self.progress.job = of_jobs.or_else(|| self.deleted_failure(jobs));
+        self.progress.last_job = jobs.iter().filter_map(|job| job.progress.created_at).max();
         self.pod_owners = open.iter().map(|job| job.uid.clone()).collect();
         self
     }

@@ -65,7 +65,9 @@ impl Warnings {
     /// Why a `CronJob` has created no Job since its last one.
     pub(super) fn schedule_failure(&self, workload: &WorkloadView) -> Option<&String> {
         let event = self.messages.get(&workload.uid).filter(|_| workload.reference.kind == WorkloadKind::CronJob)?;
-        (event.at > workload.progress.last_schedule).then_some(&event.message)
+        let progress = &workload.progress;
+        let last_created = progress.last_schedule.max(progress.last_job).max(progress.last_success);
+        (event.at > last_created).then_some(&event.message)
     }
 
     pub(super) fn of_pod(&self, pod: &PodView) -> Option<&String> {

@@ -42,7 +42,10 @@ impl Subject<'_> {
         let wanted = if in_event.is_some() { workload.replicas } else { self.wanted_pods(workload) };
         let missing = wanted.saturating_sub(live);
         let of_schedule = self.reports.warnings.schedule_failure(workload);
-        let failure = workload.progress.create_failure.as_ref().or(in_event.filter(|_| missing > 0)).or(of_schedule);
+        let in_condition = workload.progress.create_failure.as_ref();
+        // A condition keeps the message of the first failure, although the cause may have changed since.
+        let latest = in_event.filter(|_| missing > 0 || in_condition.is_some()).or(in_condition);
+        let failure = latest.or(of_schedule);
 
         let is_excused = missing == 0 || self.is_creating_pods(workload);
         if workload.terminating || (failure.is_none() && is_excused) {

@@ -164,3 +164,36 @@ fn an_old_pod_that_begins_to_die_is_restarting() {
         Some(ContainerTermination { reason: "Error".into(), exit_code: 1, started_at: ago(27), finished_at: ago(12) });
     assert_eq!(kinds(&testing::workload("requests.cpu=10m"), &[pod]).len(), 1);
 }
+
+fn with_event(uid: &str, age: i64, message: &str) -> Reports {
+    let messages = [(uid.to_owned(), Warning { at: ago(age), message: message.to_owned() })].into();
+    Reports { warnings: Arc::new(Warnings { messages, ..Warnings::default() }), ..Reports::default() }
+}
+
+#[test]
+fn an_event_names_a_later_cause_than_the_condition() {
+    let mut workload =
+        WorkloadView { replicas: 2, pod_owners: ["set".to_owned()].into(), ..testing::workload("requests.cpu=10m") };
+    workload.progress.create_failure = Some("limited: pods".to_owned());
+
+    let reports = &with_event("set", 1, "limited: requests.memory");
+    let subject = Subject { workload: Some(&workload), pods: &[&pod(60, true)], reports, now: NOW };
+
+    let findings = serde_json::json!(subject.troubles(&Record::default(), &[])).to_string();
+    assert!(findings.contains("limited: requests.memory"), "{findings}");
+}
+
+#[rstest]
+#[case::created_late(3, false)]
+#[case::created_before_the_event(7, true)]
+fn a_cron_job_is_blocked_until_it_creates_a_job(#[case] job_age: i64, #[case] is_blocked: bool) {
+    let mut job = testing::workload("requests.cpu=10m");
+    (job.progress.job, job.progress.created_at) = (Some(JobState::Succeeded), ago(job_age));
+    let mut cron_job = testing::workload("requests.cpu=10m");
+    (cron_job.reference.kind, cron_job.progress.last_schedule) = (WorkloadKind::CronJob, ago(8));
+    let cron_job = cron_job.with_jobs(&[&job]);
+
+    let reports = &with_event(&cron_job.uid, 5, "exceeded quota");
+    let subject = Subject { workload: Some(&cron_job), pods: &[], reports, now: NOW };
+    assert_eq!(!subject.troubles(&Record::default(), &[]).is_empty(), is_blocked);
+}
