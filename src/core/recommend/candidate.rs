@@ -227,7 +227,8 @@ impl Candidate {
             (Figure::MemoryTotalPeak, is_autoscaled(ResourceKey::RequestsMemory)),
             (Figure::PageCache, true),
             (Figure::CpuStartup, !is_job),
-            (Figure::CpuTotalPeak, is_autoscaled(ResourceKey::RequestsCpu)),
+            // The pods that an HPA on memory leaves must carry the total.
+            (Figure::CpuTotalPeak, ResourceKey::REQUESTS.into_iter().any(is_autoscaled)),
             (Figure::OomKills, true),
             (Figure::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
             (Figure::Throttling, is_set(ResourceKey::LimitsCpu)),

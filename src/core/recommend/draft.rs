@@ -245,6 +245,9 @@ impl Candidate {
             is_daemon_set: self.is_daemon_set(),
             is_intermittent: self.pod_template.is_some(),
             has_operator: self.operator().is_some(),
+            has_killed_pod: self
+                .instances(name)
+                .any(|(_, view)| view.last_termination().is_some_and(|end| end.is_oom_kill())),
             is_left_to_provider: !self.is_named && self.workload().is_some_and(|workload| workload.add_on.is_some()),
             limit_range: constraints.limit_ranges.container,
             heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),

@@ -64,6 +64,8 @@ pub(super) struct Sizing<'a> {
     /// It runs on a schedule or on demand. Its runs may have a few samples each, which miss the peak.
     pub is_intermittent: bool,
     pub has_operator: bool,
+    /// The status of a pod shows an OOM kill, as opposed to the history alone.
+    pub has_killed_pod: bool,
     /// The cluster's provider would undo any change, and the user has not named the workload.
     pub is_left_to_provider: bool,
     pub limit_range: LimitRange,

@@ -178,7 +178,7 @@ impl Fixture {
     usage(),
     "requests.cpu=120m,requests.memory=232Mi,limits.cpu=130m,limits.memory=512Mi"
 )]
-#[case::oom_killed(BURSTABLE, UsageSummary { oom_kills: Some(1), oom_limit: Some(2048 * MIB), ..usage() }, "requests.cpu=120m,limits.memory=4Gi")]
+#[case::oom_killed(BURSTABLE, UsageSummary { oom_kills: Some(1), oom_limit: Some(2048 * MIB), ..usage() }, "requests.cpu=120m,limits.memory=2560Mi")]
 #[case::oom_killed_at_an_unknown_limit(BURSTABLE, UsageSummary { oom_kills: Some(1), ..usage() }, "requests.cpu=120m")]
 #[case::throttled("requests.cpu=1,limits.cpu=2", UsageSummary { throttled_percent: Some(25), throttled_limit: Some(2000), ..usage() }, "limits.cpu=2500m")]
 #[case::cpu_not_measured("requests.cpu=1,requests.memory=1Gi", UsageSummary { cpu_p95: None, ..usage() }, "requests.memory=232Mi")]

@@ -71,7 +71,8 @@ impl Sizing<'_> {
             && let Some(limit) = starvation.limit
         {
             let label = format!("{} at", starvation.label);
-            let raise = if key.is_cpu() {
+            // The pods that have replaced a killed one get by with this limit, so the margin is enough.
+            let raise = if key.is_cpu() || !self.has_killed_pod {
                 Proposal::with_margin(key, &label, limit, self.options.margins.limit)
             } else {
                 let mut cuts = self.regressed.iter().map(|value| &value.cut);
