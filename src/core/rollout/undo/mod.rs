@@ -36,7 +36,7 @@ use super::final_check::rollback::{ChangedValues, has_value};
 use crate::core::model::pod::PodView;
 use crate::core::model::resize::reports_values;
 use crate::core::model::resources::restrict_to_keys;
-use crate::core::model::resources::{ContainerResources, format_set_flags};
+use crate::core::model::resources::{ContainerResources, Setting, format_set_flags};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
@@ -265,7 +265,11 @@ impl<'a> Situation<'a> {
         let undone = self.changes().by_run.as_ref().filter(|change| change.is_undone());
         let restorable = within_limits(undone.map(Change::old_values).unwrap_or_default(), &self.workload.template);
         let values = restrict_to_keys(&undone.map(Change::new_values).unwrap_or_default(), &restorable);
-        let values = values.settings().filter(|value| !run.started.target.has(value)).collect();
+        // The undo has left such an increase in the template, so new pods are meant to have it.
+        let is_kept = |value: &Setting| {
+            self.workload.template.gives(value) && restorable.amount(&value.slot) < Some(value.amount)
+        };
+        let values = values.settings().filter(|value| !run.started.target.has(value) && !is_kept(value)).collect();
         pods.filter(|pod| {
             let is_left_behind = run.started.task.is_stuck(&pod.uid) && !reports_values(pod, &run.started.target);
             has_any(pod, &values) || (is_left_behind && !has_hotfix(pod, &run.started.target))
