@@ -173,11 +173,16 @@ impl Destination {
     }
 }
 
+/// The key of a line ends before this.
+const MAX_KEY_COLUMN: usize = 256;
+
 /// Whether an unknown configuration says where the path in this statement goes.
 pub(super) fn has_destination(text: &Text, statement: &Statement) -> bool {
     let names_target = |index: usize| {
-        let words = words(&text.lines()[index]);
-        words
+        let line = &text.lines()[index];
+        // Only the first words count, and a line of data can have megabytes.
+        let start = &line[..line.floor_char_boundary(MAX_KEY_COLUMN)];
+        words(start)
             .iter()
             .take(2)
             .any(|word| is_in(&["namespace namespace: cluster cluster: environment environment:", REPEAT_KEYS], word))

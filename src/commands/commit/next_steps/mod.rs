@@ -377,7 +377,8 @@ impl Checkout {
             (_, Some(files)) => Some(Suggestion::kapr("adopt").with_flags(files)),
             (Some(flags), None) if has_namespaces => Some(of_branch.with_flags(flags)),
             (_, None) => {
-                (has_namespaces && self.reach == Reach::Cluster).then(|| Suggestion::kapr("adopt").in_all_namespaces())
+                let of_cluster = Suggestion::kapr("adopt").in_all_namespaces().with_flags(" --all");
+                (has_namespaces && self.reach == Reach::Cluster).then_some(of_cluster)
             }
         }
     }
