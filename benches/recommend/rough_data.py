@@ -5,6 +5,7 @@ import itertools
 import math
 import random
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import harness
 import synthetic
@@ -29,7 +30,7 @@ class Answer:
 @dataclasses.dataclass
 class Case:
     name: str
-    manifests: list[dict]
+    manifests: list[dict[str, Any]]
     # It gets the names of the running pods, and the time at which the history ends.
     series: Callable[[list[str], int], Iterator[Series]]
     violations: Callable[[Answer], Iterator[str]]
@@ -56,7 +57,8 @@ def clean_pod(pod: str, end: int, cores: Callable[[int], float], size: int) -> I
 
 def refreshed_counter(pod: str, scrapes: range, cores: float, has_kubelet_time: bool) -> Series:
     """The kubelet reads the counter every 10 to 20 seconds, and a scrape gets its last reading."""
-    rng, chunks = random.Random(pod), []
+    rng = random.Random(pod)
+    chunks: list[tsdb.Chunk] = []
     read = float(scrapes.start)
     refresh = read + rng.uniform(10, 20)
     for scrape in scrapes:
@@ -68,7 +70,7 @@ def refreshed_counter(pod: str, scrapes: range, cores: float, has_kubelet_time: 
     return labels("container_cpu_usage_seconds_total", pod), chunks
 
 
-def autoscaler(name: str, resource: str) -> dict:
+def autoscaler(name: str, resource: str) -> dict[str, Any]:
     manifest = harness.cpu_autoscaler(NAMESPACE, name, MIN_PODS, HPA_TARGET)
     manifest["spec"]["maxReplicas"] = MAX_PODS
     manifest["spec"]["metrics"][0]["resource"]["name"] = resource
@@ -182,7 +184,7 @@ def all_series(cases: list[Case], end: int) -> Iterator[Series]:
         yield from case.series(running.get(case.name, []), end)
 
 
-def violations(cases: list[Case], result: dict) -> Iterator[str]:
+def violations(cases: list[Case], result: dict[str, Any]) -> Iterator[str]:
     """`result` is the JSON of `recommend --lower-limits`."""
     workloads = {workload["workload"]["name"]: workload for workload in result["workloads"]}
     for case in cases:

@@ -17,7 +17,7 @@ use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
 use crate::core::model::hpa::Hpa;
 use crate::core::model::mesh::Mesh;
-use crate::core::model::pod::ContainerView;
+use crate::core::model::pod::{ContainerTermination, ContainerView};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
 use crate::core::model::suggestion::command;
 use crate::core::model::team_settings::{Minimums, TeamSettings};
@@ -247,7 +247,7 @@ impl Candidate {
             has_operator: self.operator().is_some(),
             has_killed_pod: self
                 .instances(name)
-                .any(|(_, view)| view.last_termination().is_some_and(|end| end.is_oom_kill())),
+                .any(|(_, view)| view.last_termination().is_some_and(ContainerTermination::is_oom_kill)),
             is_left_to_provider: !self.is_named && self.workload().is_some_and(|workload| workload.add_on.is_some()),
             limit_range: constraints.limit_ranges.container,
             heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),

@@ -316,7 +316,7 @@ mod tests {
         #[case] request: &str,
         #[case] pods: &str,
     ) {
-        let relief = relief(&[key], "requests.cpu=100m,requests.memory=512Mi", "", usage);
+        let relief = relief(&[key], "requests.cpu=100m,requests.memory=512Mi", "", &usage);
 
         let (_, _, raise) = &relief.minimums[0];
         assert_eq!(key.display(raise.value), request);
@@ -341,11 +341,11 @@ mod tests {
         #[case] minimums: &[&str],
         #[case] pods: &str,
     ) {
-        let UsageSummary { memory_peak, memory_total_peak, memory_steady, memory_quiet, .. } = memory(600);
+        let UsageSummary { memory_steady, memory_peak, memory_total_peak, memory_quiet, .. } = memory(600);
         let usage =
-            UsageSummary { memory_peak, memory_total_peak, memory_steady, memory_quiet, ..cpu(total_cpu, total_cpu) };
+            UsageSummary { memory_steady, memory_peak, memory_total_peak, memory_quiet, ..cpu(total_cpu, total_cpu) };
 
-        let relief = relief(targets, &format!("{cpu_values},requests.memory=512Mi"), ceiling, usage);
+        let relief = relief(targets, &format!("{cpu_values},requests.memory=512Mi"), ceiling, &usage);
 
         let amounts = relief.minimums.iter().map(|(_, key, minimum)| key.display(minimum.value));
         assert_eq!(amounts.collect::<Vec<_>>(), minimums);
@@ -353,12 +353,12 @@ mod tests {
         assert_eq!(relief.removes_pods, pods != "6 after");
     }
 
-    fn relief(keys: &[ResourceKey], current: &str, ceiling: &str, usage: UsageSummary) -> Relief {
+    fn relief(keys: &[ResourceKey], current: &str, ceiling: &str, usage: &UsageSummary) -> Relief {
         let targets =
             keys.iter().map(|key| UtilizationTarget { key: *key, container: None, percent: 80, current_percent: None });
         let hpa = Hpa { targets: targets.collect(), min_replicas: 2, max_replicas: 6, ..Hpa::default() };
         let ceilings = if ceiling.is_empty() { ContainerResources::new() } else { containers(&[("app", ceiling)]) };
-        let usage = [("app".to_owned(), usage)].into();
+        let usage = [("app".to_owned(), *usage)].into();
         Pods { hpa: &hpa, current: &containers(&[("app", current)]), ceilings: &ceilings, usage: &usage, margin: 15 }
             .relief()
     }

@@ -69,6 +69,7 @@ impl PodState {
     }
 
     /// Writes the fields `state` and `resize` of a pod.
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
     pub(crate) fn serialize_with_resize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         struct Fields {
