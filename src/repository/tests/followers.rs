@@ -101,5 +101,6 @@ fn a_value_with_a_follower_can_be_taken_out_again() {
 fn an_init_container_does_not_follow_beyond_its_limit() {
     let mut tree = chart(LIMITED_INIT);
     tree.options.allow_shared = true;
-    assert!(tree.refusal().ends_with("a request of container db to more than its limit"));
+    let refusal = tree.refusal();
+    assert!(refusal.contains("a request of container db of ") && refusal.ends_with("more than its limit"), "{refusal}");
 }

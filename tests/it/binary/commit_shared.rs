@@ -79,6 +79,8 @@ async fn the_key_gets_the_highest_amount_that_any_workload_needs(#[case] files: 
 async fn a_request_above_the_limit_of_the_other_workload_is_refused() {
     let limited = template("web").replace("resources:\n", "resources:\n          limits: {cpu: 200m}\n");
     let shop = Shop::start(&limited).await;
-    shop.propose("api=300m").assert_error(7, &["more than its limit"]);
+    let refused = shop.propose("api=300m");
+    assert_eq!(refused.code, Some(7), "{refused:?}");
+    assert!(refused.stderr.contains("more than its limit"), "{refused:?}");
     assert_eq!(shop.tree.commits(), 1);
 }
