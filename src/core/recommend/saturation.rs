@@ -51,7 +51,6 @@ pub(super) struct Pods<'a> {
 }
 
 /// What lets an HPA meet its targets.
-#[derive(Default)]
 pub(super) struct Relief {
     /// By container and request.
     pub minimums: Vec<(String, ResourceKey, Proposal)>,
@@ -94,6 +93,10 @@ impl Pods<'_> {
                 requests.entry(name.clone()).or_default().set(target.key, Some(amount));
                 raises.push((name, target, raise));
             }
+        }
+
+        if raises.is_empty() {
+            return Relief { minimums: Vec::new(), removes_pods: false };
         }
 
         let before = self.expected_pods(self.current);

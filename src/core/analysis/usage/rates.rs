@@ -111,8 +111,9 @@ fn mean(rates: &[Rate]) -> f64 {
 fn is_burst(run: &[Rate], index: usize) -> bool {
     let rate = run[index];
     let earlier = run[..index].iter().rposition(|before| before.to <= rate.to - SMOOTHING_MILLIS);
-    let later = (index + 1..run.len()).find(|after| run[*after].to >= rate.to + 2 * SMOOTHING_MILLIS);
-    let Some(reference) = earlier.or(later) else { return true };
+    let reference =
+        earlier.or_else(|| (index + 1..run.len()).find(|after| run[*after].to >= rate.to + 2 * SMOOTHING_MILLIS));
+    let Some(reference) = reference else { return true };
 
     let highest_reference =
         mean(window_until(run, reference)) * float(SMOOTHING_MILLIS) / float(SMOOTHING_MILLIS - REFRESH_MILLIS);
