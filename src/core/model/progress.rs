@@ -19,7 +19,7 @@ pub struct Progress {
     pub cron_job: Option<RelatedWorkload>,
     /// When a Job of a `CronJob` has last succeeded. Kubernetes may have deleted that Job.
     pub last_success: Option<Timestamp>,
-    /// When a `CronJob` has last created a Job.
+    /// The `lastScheduleTime` of a `CronJob`.
     pub last_schedule: Option<Timestamp>,
     /// When its newest Job was created, which may be long after the scheduled time.
     pub last_job: Option<Timestamp>,
@@ -36,15 +36,15 @@ pub enum JobState {
 }
 
 impl WorkloadView {
-    /// A `CronJob` that owns the pods of its unfinished Jobs, and of the failed ones that no later Job has mended.
+    /// A `CronJob` that owns the pods of its unfinished Jobs, and of those that have failed since its last success.
     #[must_use]
     pub(crate) fn with_jobs(mut self, jobs: &[&Self]) -> Self {
         let succeeded = jobs.iter().filter(|job| job.progress.job == Some(JobState::Succeeded));
         // The time of the last success is that of its end, and an earlier Job may end after a later one.
-        let mended_until = succeeded.filter_map(|job| job.progress.created_at).max().or(self.progress.last_success);
+        let last_success = succeeded.filter_map(|job| job.progress.created_at).max().or(self.progress.last_success);
         let mut open = jobs.to_vec();
         open.retain(|job| match job.progress.job {
-            Some(JobState::Failed { .. }) => mended_until.is_none() || job.progress.created_at > mended_until,
+            Some(JobState::Failed { .. }) => last_success.is_none() || job.progress.created_at > last_success,
             Some(JobState::Succeeded) => false,
             Some(JobState::Suspended | JobState::Active) | None => true,
         });

@@ -18,7 +18,7 @@ pub struct SidecarRecommendation {
 }
 
 impl Candidate {
-    /// The values of the `own` containers do not depend on these, because nobody may set the annotations.
+    /// The values of the `own` containers do not depend on these, because the user might never apply the annotations.
     pub(super) fn recommend_sidecars<'a>(
         &self,
         mut sidecars: BTreeMap<String, Sizing<'a>>,

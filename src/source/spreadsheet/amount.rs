@@ -44,7 +44,7 @@ impl NumberFormat {
         if number.is_empty() || !suffix.chars().all(|c| c.is_ascii_alphabetic()) {
             return Err(format!("{} is no amount: write a number, or a quantity such as {example}", quote(cell)));
         }
-        // Nobody writes thousands of cores or gibibytes, but three decimals of them are usual.
+        // Only millicores and MiB have thousands separators. In cores or GiB, `1.250` may be a decimal.
         let may_group = suffix.is_empty() && unit == Some(sheet_columns::unit(key));
         let format = if may_group { self } else { Self::default() };
         let number = format.with_decimal_point(number).ok_or_else(|| {

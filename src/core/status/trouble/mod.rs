@@ -206,7 +206,7 @@ impl Subject<'_> {
         time.is_some_and(|time| elapsed(time, self.now) < span)
     }
 
-    /// Whether pods may still be on their way. New pods do not excuse a workload that has been down for longer.
+    /// Whether unready pods can count as starting. They cannot once the workload has been unavailable for [`START`].
     fn may_be_starting(&self) -> bool {
         let since = self.workload.and_then(|workload| workload.progress.unavailable_since);
         since.is_none() || self.is_within(START, since)
