@@ -14,6 +14,7 @@ use super::helmfile::Helmfiles;
 use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
 use super::release::is_manifest;
+use super::renames::{self, Rename};
 use crate::core::model::workload::WorkloadKind;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
@@ -61,6 +62,7 @@ pub(crate) struct Catalog {
     pub source_resolver: SourceResolver,
     /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
     definitions: BTreeMap<(String, String), BTreeSet<String>>,
+    renames: Vec<Rename>,
     /// The kustomization files that read a file, directly or through a base. Empty if only Components do.
     readers: BTreeMap<String, Vec<String>>,
     /// The kustomization files that another one includes.
@@ -85,6 +87,7 @@ impl Catalog {
             parsed_files: ParsedFiles::default(),
             source_resolver,
             definitions,
+            renames: Vec::new(),
             readers,
             bases,
             owners,
@@ -99,6 +102,7 @@ impl Catalog {
             if is_kustomization(file) {
                 let inputs = catalog.inputs(&Build::of_file(file));
                 catalog.bases.extend(inputs.kustomizations.iter().filter(|base| *base != file).cloned());
+                catalog.renames.extend(renames::of_kustomization(&catalog.files, file, text));
                 let reader = (!text.contains("kind: Component")).then(|| file.to_owned());
                 for input in inputs.files.iter().filter(|input| *input != file) {
                     catalog.readers.entry(input.clone()).or_default().extend(reader.clone());
@@ -259,14 +263,24 @@ impl Catalog {
         self.readers(file).filter(|reader| !self.bases.contains(*reader)).map(str::to_owned).collect()
     }
 
-    /// The files that may define an object, allowing for name prefixes and suffixes.
+    /// The files that may define an object, allowing for name prefixes, suffixes and patches of the name.
     pub(crate) fn definitions(&self, kind: &str, name: &str) -> BTreeSet<&str> {
         let is_indexed = WorkloadKind::from_kind(kind).is_some() || ["CronJob", "HelmRelease"].contains(&kind);
         if !is_indexed {
             return self.custom_definitions(kind, name);
         }
         let fits = |(defined_kind, defined): &(String, String)| defined_kind == kind && may_become(defined, name);
-        self.definitions.iter().filter(|(key, _)| fits(key)).flat_map(|(_, files)| files).map(String::as_str).collect()
+        let manifests = self.definitions.iter().filter(|(key, _)| fits(key)).flat_map(|(_, files)| files);
+        let renaming = self.renames_to(kind, name).into_iter().map(|rename| &rename.kustomization);
+        manifests.chain(renaming).map(String::as_str).collect()
+    }
+
+    /// The patches that may have given an object its name. The longest name fits best: `web-api`, and not `web`.
+    pub(crate) fn renames_to(&self, kind: &str, name: &str) -> Vec<&Rename> {
+        let of_kind = self.renames.iter().filter(|rename| rename.kind.as_ref().is_none_or(|own| own == kind));
+        let mut fitting = of_kind.filter(|rename| may_become(&rename.new_name, name)).collect::<Vec<_>>();
+        fitting.sort_by_key(|rename| std::cmp::Reverse(rename.new_name.len()));
+        fitting
     }
 
     /// Few commands ask for a custom resource, so these are not indexed.

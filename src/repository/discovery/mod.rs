@@ -10,4 +10,5 @@ pub(crate) mod helmfile;
 pub(crate) mod owner;
 pub(crate) mod pipeline;
 pub(crate) mod release;
+pub(crate) mod renames;
 pub(crate) mod select;

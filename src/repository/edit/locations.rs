@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::custom;
 use super::documents::{Addressees, SourceDocument, collect_documents, input_documents};
 use super::helmfile::in_release;
 use super::patches::{self, Addition};
+use super::{custom, renamed};
 use crate::core::model::resources::ResourceKey;
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
@@ -94,15 +94,16 @@ pub(crate) fn in_manifests(
         return custom::locations(lookup, &leaf, &documents, workload, container);
     }
     // "ontainers" matches both `containers` and `initContainers`.
-    let documents = input_documents(lookup, &builds, &["ontainers"]);
+    let documents = input_documents(lookup, &builds, &["ontainers", "/metadata/name"]);
     let addressees = Addressees::of(lookup, &leaf, &documents, workload);
     let (others, own): (Vec<_>, Vec<_>) = documents.iter().cloned().partition(|one| addressees.is_for_another(one));
 
-    let mut locations = in_documents(&own, workload, container);
+    let mut locations = renamed::locations(lookup, &documents, workload, container);
+    locations.extend(in_documents(&own, workload, container));
     if lookup.workload.kind.merges_containers() {
         locations.extend(patches::for_container(lookup, &leaf, &own, workload, container));
     }
-    // A patch may have renamed the workload.
+    // A replacement or a transformer may have renamed the workload.
     let unlikely = in_documents(&others, workload, container).into_iter();
     locations.extend(unlikely.map(|location| EditLocation { preference: Preference::LastResort, ..location }));
     locations

@@ -33,6 +33,7 @@ mod locations;
 mod order;
 mod patches;
 mod probe;
+mod renamed;
 mod risks;
 pub(crate) mod search;
 pub(crate) mod take_out;

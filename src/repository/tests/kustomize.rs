@@ -206,3 +206,27 @@ fn a_base_that_may_have_been_applied_directly_is_advised() {
     assert_eq!((tree.options.file.as_deref(), tree.options.allow_shared), (Some("base/kustomization.yaml"), false));
     assert_eq!(Vec::from_iter(tree.advice().shared_with.unwrap()), ["eu/kustomization.yaml", "us/kustomization.yaml"]);
 }
+
+/// `prod` has two copies of a base, each with a new name for the Deployment and for its container.
+#[rstest]
+#[case::only_the_renaming_patch("", "web/kustomization.yaml")]
+#[case::a_patch_under_the_old_names("- path: size.yaml\n", "web/size.yaml")]
+#[ignore = "needs kubectl"]
+fn a_renamed_workload_is_edited_beside_its_new_name(#[case] first_patch: &str, #[case] file: &str) {
+    let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", "resources: [../web, ../api]\n")]);
+    for (file, text) in [("base/web.yaml", WEB), ("web/size.yaml", PATCH), ("api/size.yaml", PATCH)] {
+        tree.put(file, &text.replace("name: web", "name: template").replace("name: app", "name: main"));
+    }
+    for name in ["web", "api"] {
+        // A strategic merge moves its container to the front.
+        let position = usize::from(first_patch.is_empty());
+        let renaming = inline(&format!(
+            "- {{op: replace, path: /metadata/name, value: {name}}}\n\
+             - {{op: replace, path: /spec/template/spec/containers/{position}/name, value: app}}"
+        ));
+        let patches = renaming.replace("patches:\n", &format!("patches:\n{first_patch}"));
+        tree.put(&format!("{name}/kustomization.yaml"), &format!("resources: [../base]\n{patches}"));
+    }
+
+    tree.assert_edit(&[file], render_prod, &[]);
+}
