@@ -20,9 +20,9 @@ pub(super) enum Kind {
     Manifest,
 }
 
-/// Documentation, images, archives and lock files.
+/// Documentation, images, archives, data and lock files.
 const INERT_EXTENSIONS: &str = "md mdx markdown rst adoc txt html css svg png jpg jpeg gif ico pdf drawio excalidraw puml \
-    tgz gz zip jar woff woff2 ttf lock sum log csv patch diff snap";
+    tgz gz zip jar woff woff2 ttf lock sum log csv jsonl ndjson patch diff snap";
 
 /// The start of the names of project documents, and of the settings of editors, linters and dependency bots.
 const INERT_NAMES: &str = "readme license changelog codeowners owners notice mkdocs .git .kapr. .editorconfig .dockerignore \

@@ -50,11 +50,12 @@ mod paths;
 mod shell;
 pub(super) mod stages;
 mod statement;
+mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use self::action::{Action, action, helm_values};
+use self::action::{Action, helm_values};
 use self::destination::Destination;
 use self::kind::Kind;
 use self::paths::{Match, Reference};
@@ -237,7 +238,7 @@ impl<'a> EditedFile<'a> {
             let index = reference.index;
             for (path, route) in &self.routes {
                 let Some(certainty) = reference.matches(path, *route == Route::File) else { continue };
-                let action = action(text, statement, index, *route == Route::Ancestor);
+                let action = reference.action(text, statement, *route == Route::Ancestor);
                 let is_literal = is_literal(statement, reference);
                 let usage = match action {
                     Action::Checks => continue,

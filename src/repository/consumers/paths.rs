@@ -1,5 +1,8 @@
 //! The tracked paths that a word of a statement may stand for.
 
+use std::sync::OnceLock;
+
+use super::action::{Action, action};
 use super::kind::Kind;
 use super::listing::{found_below, has_exclusions};
 use super::statement::{PARAMETER, Statement, Text, VARIABLE};
@@ -19,7 +22,7 @@ pub(super) enum Match {
 }
 
 /// A word that is a path.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Reference {
     /// The position in the statement.
     pub index: usize,
@@ -33,6 +36,8 @@ pub(super) struct Reference {
     outer_path: Option<String>,
     /// A filter may leave out some of the files.
     is_filtered: bool,
+    /// Many edited files share a directory, so each answer of [`Self::action`] is kept.
+    actions: [OnceLock<Action>; 2],
 }
 
 impl Reference {
@@ -54,7 +59,7 @@ impl Reference {
         let own = path.strip_prefix(VARIABLE).and_then(|rest| rest.strip_prefix("/."));
         if let Some(rest) = own.filter(|rest| !has_name && is_argument && !rest.contains([VARIABLE, PARAMETER])) {
             let patterns = join(folder(&text.file), &format!(".{rest}")).into_iter().collect();
-            return Some(Self { index, is_fixed: true, patterns, suffix: None, outer_path: None, is_filtered: false });
+            return Some(Self { index, is_fixed: true, patterns, ..Self::default() });
         }
         // A name such as `$APP.yaml` may be any file of its directory.
         let is_any_name = !has_name && !is_here && literal != path && ["-f", "--values"].contains(&previous);
@@ -93,7 +98,13 @@ impl Reference {
             suffix: suffix.filter(|_| has_name).map(|suffix| suffix.trim_start_matches(['.', '/']).to_owned()),
             outer_path: paths.into_iter().next().filter(|_| is_outside && is_active).or(in_checkout),
             is_filtered,
+            actions: Default::default(),
         })
+    }
+
+    /// What its statement does with a file that it names, or that is somewhere below it.
+    pub(super) fn action(&self, text: &Text, statement: &Statement, is_ancestor: bool) -> Action {
+        *self.actions[usize::from(is_ancestor)].get_or_init(|| action(text, statement, self.index, is_ancestor))
     }
 
     /// The ends of a path that starts outside the repository, longest first.
@@ -120,7 +131,7 @@ impl Reference {
         if let Some(is_certain) = matching.map(is_specific).max() {
             return Some(if is_certain && !self.is_filtered { Match::Certain } else { Match::Possible });
         }
-        if self.tails().any(|tail| glob(tail, path)) {
+        if self.outer_path.is_some() && self.tails().any(|tail| glob(tail, path)) {
             return Some(Match::Possible);
         }
         let suffix = self.suffix.as_ref().filter(|suffix| is_file || suffix.contains('/'))?;
@@ -152,8 +163,9 @@ fn may_be_directory(statement: &Statement, index: usize) -> bool {
 /// A wildcard matches within one name, and `**` any number of directories.
 fn glob(pattern: &str, path: &str) -> bool {
     // Most of the many pairs differ at once.
-    let first = pattern.as_bytes().first();
-    if first.is_some_and(u8::is_ascii_alphanumeric) && first != path.as_bytes().first() {
+    if let ([first, .., last], [path_first, .., path_last]) = (pattern.as_bytes(), path.as_bytes())
+        && (first.is_ascii_alphanumeric() && first != path_first || last.is_ascii_alphanumeric() && last != path_last)
+    {
         return false;
     }
 

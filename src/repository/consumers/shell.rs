@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-use super::statement::find_variable;
+use super::variables::find_variable;
 
 /// A path with alternatives, as in `k8s/{web,db}.yaml`.
 static BRACES: LazyLock<Regex> = LazyLock::new(|| {
