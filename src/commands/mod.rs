@@ -34,6 +34,7 @@ use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
 use crate::cli::args;
 use crate::cli::args::fleet::FleetArgs;
+use crate::cli::args::git::checkout_flags;
 use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::pod::NamedPods;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
@@ -153,6 +154,18 @@ impl Cli {
 }
 
 impl Command {
+    /// `commit` adds them to its next steps itself.
+    fn checkout_flags(&self) -> String {
+        let git = match self {
+            Self::Rollout(args) => &args.git,
+            Self::Plan(args) => &args.git,
+            Self::Adopt(args) => &args.git,
+            Self::Rollback(args) => return checkout_flags(args.repo.as_deref(), args.offline),
+            _ => return String::new(),
+        };
+        checkout_flags(git.repo.as_deref(), git.offline)
+    }
+
     /// The name and the arguments of a command that selects workloads.
     const fn selection(&self) -> Option<(&'static str, &SelectionArgs)> {
         Some(match self {
@@ -212,6 +225,7 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
             // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.
             args.ends_with_separator = words.last().is_some_and(|last| last == "--");
         }
+        cli.kube.checkout_flags = cli.command.checkout_flags();
         cli.kube.is_for_all_namespaces = cli.command.selection().is_some_and(|(_, selection)| selection.all_namespaces);
         Ok(cli)
     };
@@ -294,7 +308,7 @@ async fn dispatch(cli: Cli) -> CommandResult {
         Command::History(args) if args.contexts_arg.is_set() => history::run_in_contexts(&args, &kube, &output).await,
         Command::History(args) => history::run(&args, &open("history").await?).await,
         Command::Report(args) => Box::pin(report::run(&args, &open("report").await?)).await,
-        Command::Denied(args) => denied::run(&args, &open("denied").await?).await,
+        Command::Denied(args) => Box::pin(denied::run(&args, &open("denied").await?)).await,
         Command::Allow(args) => Ok(Box::pin(allow::run(&args, &open("allow").await?)).await?.exit()),
         Command::Resume(args) => Ok(resume::run(&args, &kube, &output).await?.exit()),
         Command::Rollback(args) => Ok(rollback::run(args, &kube, &output).await?.exit()),

@@ -53,13 +53,22 @@ pub struct ConnectionFlags {
     namespace: Option<String>,
     /// The command has `-A`, so a suggested command reads the whole branch too.
     all_namespaces: bool,
+    /// The flags with which the command has read its branch.
+    checkout: String,
     /// The command runs outside a git work tree, where a suggested `commit` would fail.
     lacks_repository: bool,
 }
 
 impl ConnectionFlags {
     pub(crate) const fn new(context: Option<String>, others: Vec<(&'static str, String)>) -> Self {
-        Self { context, others, namespace: None, all_namespaces: false, lacks_repository: false }
+        Self {
+            context,
+            others,
+            namespace: None,
+            all_namespaces: false,
+            checkout: String::new(),
+            lacks_repository: false,
+        }
     }
 
     pub(crate) fn in_namespace(self, namespace: Option<String>) -> Self {
@@ -68,6 +77,10 @@ impl ConnectionFlags {
 
     pub(crate) fn for_all_namespaces(self, all_namespaces: bool) -> Self {
         Self { all_namespaces, ..self }
+    }
+
+    pub(crate) fn with_checkout(self, checkout: String) -> Self {
+        Self { checkout, ..self }
     }
 
     /// The one that `-n` names.
@@ -129,7 +142,7 @@ impl ConnectionFlags {
 
     /// The sanitized text of a hint or a suggestion, with these flags.
     pub(crate) fn show(&self, hint: impl Into<Hint>) -> String {
-        let hint = hint.into().in_default_namespace(self.namespace.as_ref());
+        let hint = hint.into().in_default_namespace(self.namespace.as_ref()).with_checkout(&self.checkout);
         let hint = if self.all_namespaces { hint.for_whole_branch() } else { hint };
         sanitize(&hint.format(&|program| self.arguments(program))).into_owned()
     }
@@ -173,6 +186,14 @@ mod tests {
     fn flags(context: Option<&str>, others: &[(&'static str, &str)]) -> ConnectionFlags {
         let others = others.iter().map(|(flag, value)| (*flag, (*value).to_owned()));
         ConnectionFlags::new(context.map(str::to_owned), others.collect())
+    }
+
+    #[rstest]
+    #[case(" --from git --hold", "kubectl kapr adopt --from git --offline --hold")]
+    #[case(" --all", "kubectl kapr adopt --all")]
+    fn a_command_that_reads_the_branch_repeats_the_checkout(#[case] own: &str, #[case] want: &str) {
+        let flags = ConnectionFlags::default().with_checkout(" --offline".into());
+        assert_eq!(flags.show(Suggestion::kapr("adopt").with_flags(own)), want);
     }
 
     #[rstest]

@@ -1,6 +1,6 @@
 //! The flags of `--from git`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 
@@ -31,9 +31,10 @@ impl GitArgs {
     pub(crate) const fn is_set(&self) -> bool {
         self.repo.is_some() || self.offline || self.require_canary
     }
+}
 
-    /// For a suggested command that reads the same work tree.
-    pub(crate) fn repo_flag(&self) -> String {
-        self.repo.as_ref().map(|repo| format!(" --repo {}", shell_quote(&repo.to_string_lossy()))).unwrap_or_default()
-    }
+/// The flags with which a suggested command reads the same work tree in the same way.
+pub(crate) fn checkout_flags(repo: Option<&Path>, is_offline: bool) -> String {
+    let repo = repo.map(|repo| format!(" --repo {}", shell_quote(&repo.to_string_lossy())));
+    repo.unwrap_or_default() + if is_offline { " --offline" } else { "" }
 }

@@ -33,6 +33,9 @@ pub struct KubeFlags {
     /// The command has `-A`.
     #[arg(skip)]
     pub is_for_all_namespaces: bool,
+    /// Its `--repo` and `--offline`.
+    #[arg(skip)]
+    pub checkout_flags: String,
     /// Path to the kubeconfig file to use for CLI requests
     #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = path_or_empty())]
     pub kubeconfig: Option<PathBuf>,
@@ -166,6 +169,7 @@ impl KubeFlags {
         ConnectionFlags::new(options.context, flags)
             .in_namespace(self.namespace.clone())
             .for_all_namespaces(self.is_for_all_namespaces)
+            .with_checkout(self.checkout_flags.clone())
             .lacking_repository(!is_in_work_tree())
     }
 }

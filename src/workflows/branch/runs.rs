@@ -70,8 +70,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, all_namespaces: bool, session:
     }
     if !has_own_run && !all_namespaces {
         for namespace in Box::pin(other_namespaces(session, &reader)).await? {
-            let rollback =
-                session.connection_flags.show(from_git("rollback", &namespace).with_flags(&args.repo_flag()));
+            let rollback = session.connection_flags.show(from_git("rollback", &namespace));
             session.warn(&[format!("the cuts of this branch in namespace {namespace} stay; to undo them: {rollback}")]);
             cuts.is_partial = true;
         }

@@ -374,6 +374,16 @@ impl Hint {
         self
     }
 
+    /// Adds flags after each `--from git`.
+    pub(crate) fn with_checkout(mut self, flags: &str) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(command) = part {
+                command.flags = command.flags.replacen(FROM_GIT, &format!("{FROM_GIT}{flags}"), 1);
+            }
+        }
+        self
+    }
+
     /// For JSON, and for the messages of records and events. Those get their flags where they are printed.
     pub fn to_data(&self) -> String {
         self.format(&|_| String::new())
