@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use super::period::{STEP, TimeRange};
-use super::points::merge_series;
-use super::rates::{Use, rates};
+use super::points::{merge_series, merge_tracks};
+use super::rates::{Rate, Use, rates};
 use super::track::{Mean, Track, step_at_or_after};
-use crate::core::analysis::series::{HistorySeries, Sample};
+use crate::core::analysis::series::HistorySeries;
 
 /// The seconds between the times at which pods are compared.
 pub(super) const BURST_STEP: i64 = 30;
@@ -37,10 +37,11 @@ impl BurstPeaks {
         let mut running = Mean::default();
         let mut started = Mean::default();
         for series in by_pod(series).values() {
-            let all = merge_series(series, |samples| latest_rates(samples, range, Use::Peak));
+            let rates = series.iter().map(|one| rates(&one.samples, Use::Peak)).collect::<Vec<_>>();
+            let all = merge_tracks(series, rates.iter().map(|rates| latest_rates(rates, range)));
             self.of_a_pod = self.of_a_pod.into_iter().chain(all.highest()).reduce(f64::max);
-            running.add(&merge_series(series, |samples| current_rates(samples, range, 0)));
-            started.add(&merge_series(series, |samples| current_rates(samples, range, START_MILLIS)));
+            running.add(&merge_tracks(series, rates.iter().map(|rates| current_rates(rates, range, 0))));
+            started.add(&merge_tracks(series, rates.iter().map(|rates| current_rates(rates, range, START_MILLIS))));
         }
 
         let average = started.track();
@@ -54,9 +55,9 @@ pub(super) fn of_short_runs<'a>(
     series: &[&'a HistorySeries],
     range: TimeRange,
 ) -> impl Iterator<Item = (&'a str, Track)> {
-    by_pod(series)
-        .into_iter()
-        .map(move |(pod, series)| (pod, merge_series(&series, |samples| latest_rates(samples, range, Use::Level))))
+    by_pod(series).into_iter().map(move |(pod, series)| {
+        (pod, merge_series(&series, |samples| latest_rates(&rates(samples, Use::Level), range)))
+    })
 }
 
 fn by_pod<'a>(series: &[&'a HistorySeries]) -> BTreeMap<&'a str, Vec<&'a HistorySeries>> {
@@ -68,9 +69,9 @@ fn by_pod<'a>(series: &[&'a HistorySeries]) -> BTreeMap<&'a str, Vec<&'a History
 }
 
 /// At each step that has a sample of its own, the last rate before it.
-fn latest_rates(samples: &[Sample], range: TimeRange, purpose: Use) -> Track {
-    let mut points = Vec::with_capacity(samples.len());
-    for rate in rates(samples, purpose) {
+fn latest_rates(rates: &[Rate], range: TimeRange) -> Track {
+    let mut points = Vec::with_capacity(rates.len());
+    for rate in rates {
         let step = step_at_or_after(rate.to, STEP_MILLIS);
         points.pop_if(|(last, _)| *last == step);
         points.push((step, rate.cores));
@@ -80,9 +81,9 @@ fn latest_rates(samples: &[Sample], range: TimeRange, purpose: Use) -> Track {
 
 /// At each step between two samples, the rate between those, if the container has this age. So a pod never counts at the
 /// same time as one that starts after its end.
-fn current_rates(samples: &[Sample], range: TimeRange, min_age_millis: i64) -> Track {
-    let mut points = Vec::with_capacity(samples.len());
-    for rate in rates(samples, Use::Peak) {
+fn current_rates(rates: &[Rate], range: TimeRange, min_age_millis: i64) -> Track {
+    let mut points = Vec::with_capacity(rates.len());
+    for rate in rates {
         let first = step_at_or_after((rate.from + 1).max(rate.started + min_age_millis), STEP_MILLIS);
         for step in first..step_at_or_after(rate.to + 1, STEP_MILLIS) {
             points.push((step, rate.cores));
@@ -98,7 +99,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::analysis::series::Labels;
+    use crate::core::analysis::series::{Labels, Sample};
 
     /// A sample in each of these minutes. `cores` gets the minute.
     fn pod(name: &str, minutes: Range<i64>, cores: fn(i64) -> f64) -> HistorySeries {

@@ -137,15 +137,20 @@ fn instance(series: &HistorySeries) -> &str {
 
 /// One track for the series of a container. Those that cAdvisor exports per CPU are summed, and duplicates count once.
 pub(super) fn merge_series(series: &[&HistorySeries], track_of: impl Fn(&[Sample]) -> Track) -> Track {
-    if let [only] = series {
-        return track_of(&only.samples);
+    merge_tracks(series, series.iter().map(|one| track_of(&one.samples)))
+}
+
+/// Like [`merge_series`], with one track for each series.
+pub(super) fn merge_tracks(series: &[&HistorySeries], mut tracks: impl Iterator<Item = Track>) -> Track {
+    if series.len() == 1 {
+        return tracks.next().unwrap_or_default();
     }
 
     let mut whole = Track::default();
     let mut by_cpu = BTreeMap::<&str, Track>::new();
-    for one in series {
+    for (one, track) in series.iter().zip(tracks) {
         let cpu = one.labels.get("cpu").filter(|cpu| *cpu != "total");
-        cpu.map_or(&mut whole, |cpu| by_cpu.entry(cpu).or_default()).merge(&track_of(&one.samples));
+        cpu.map_or(&mut whole, |cpu| by_cpu.entry(cpu).or_default()).merge(&track);
     }
 
     let mut sum = Track::default();

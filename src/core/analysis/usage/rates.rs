@@ -48,9 +48,10 @@ pub(super) fn rates(samples: &[Sample], purpose: Use) -> Vec<Rate> {
 
     let mut smoothed = Vec::with_capacity(raw.len());
     for run in raw.chunk_by(|one, next| one.started == next.started) {
+        let means = (0..run.len()).map(|index| mean(window_until(run, index))).collect::<Vec<_>>();
         for (index, rate) in run.iter().enumerate() {
-            let is_kept = purpose == Use::Peak && is_burst(run, index);
-            let cores = if is_kept { rate.cores } else { mean(window_until(run, index)) };
+            let is_kept = purpose == Use::Peak && is_burst(run, &means, index);
+            let cores = if is_kept { rate.cores } else { means[index] };
             smoothed.push(Rate { cores, ..*rate });
         }
     }
@@ -108,15 +109,14 @@ fn mean(rates: &[Rate]) -> f64 {
 
 /// Whether the rate at `index` is higher than the usage before it could make it appear. That usage ends two minutes
 /// earlier, so that it does not include the beginning of the same burst.
-fn is_burst(run: &[Rate], index: usize) -> bool {
+fn is_burst(run: &[Rate], means: &[f64], index: usize) -> bool {
     let rate = run[index];
     let earlier = run[..index].iter().rposition(|before| before.to <= rate.to - SMOOTHING_MILLIS);
     let reference =
         earlier.or_else(|| (index + 1..run.len()).find(|after| run[*after].to >= rate.to + 2 * SMOOTHING_MILLIS));
     let Some(reference) = reference else { return true };
 
-    let highest_reference =
-        mean(window_until(run, reference)) * float(SMOOTHING_MILLIS) / float(SMOOTHING_MILLIS - REFRESH_MILLIS);
+    let highest_reference = means[reference] * float(SMOOTHING_MILLIS) / float(SMOOTHING_MILLIS - REFRESH_MILLIS);
     let lowest_rate = rate.cores * float(rate.millis()) / float(rate.millis() + REFRESH_MILLIS);
     lowest_rate > highest_reference
 }
