@@ -37,9 +37,11 @@ pub(super) type Summaries = BTreeMap<String, UsageSummary>;
 const PODS_PER_UNMEASURED_POD: usize = 20;
 
 /// What holds for all containers of a workload.
+#[derive(Default)]
 struct Context {
     span: Duration,
     holds: Vec<HeldValue>,
+    before_increases: ContainerResources,
     unused_reason: Option<&'static str>,
 }
 
@@ -52,15 +54,19 @@ fn relieve(
     margin: u32,
 ) {
     let mut ceilings = ContainerResources::new();
+    let mut earlier = ContainerResources::new();
     for (name, sizing) in &*sizings {
+        earlier.insert(name.clone(), sizing.before_increases);
         for key in ResourceKey::REQUESTS {
             ceilings.entry(name.clone()).or_default().set(key, sizing.team_ceiling(key).map(|ceiling| ceiling.value));
         }
     }
 
-    let relief = saturation::Pods { hpa, current, ceilings: &ceilings, usage, margin }.relief();
+    let pods = saturation::Pods { hpa, current, ceilings: &ceilings, usage, margin };
+    let relief = pods.relief();
+    let loses_pods = relief.removes_pods || pods.were_more_with(&earlier);
     for sizing in sizings.values_mut() {
-        sizing.loses_pods |= relief.removes_pods;
+        sizing.loses_pods |= loses_pods;
     }
     for (name, key, minimum) in relief.minimums {
         if let Some(sizing) = sizings.get_mut(&name) {
@@ -170,11 +176,7 @@ impl Candidate {
         if draft.skipped.is_some() {
             return draft;
         }
-        let holds = self.workload().map(|workload| {
-            let standing = Standing::of(constraints.record, Some(workload), self.pods.iter());
-            past_runs::holds(&standing.timelines, &workload.reference, constraints.now)
-        });
-        let context = Context { span, holds: holds.unwrap_or_default(), unused_reason: self.unused_reason(summaries) };
+        let context = self.context(summaries, span, constraints);
         draft.notes.extend(context.unused_reason.map(|reason| NoteKind::Unused.note(self.unused_note(reason))));
         let (mut sizings, mut no_data_reason) = (BTreeMap::new(), None);
         let mut sidecars = BTreeMap::new();
@@ -213,6 +215,18 @@ impl Candidate {
         }
         draft.notes.extend(self.unadopted_note(constraints.record));
         draft
+    }
+
+    fn context(&self, summaries: &Summaries, span: Duration, constraints: &Constraints<'_>) -> Context {
+        let context = Context { span, unused_reason: self.unused_reason(summaries), ..Context::default() };
+        let Some(workload) = self.workload() else { return context };
+
+        let timelines = Standing::of(constraints.record, Some(workload), self.pods.iter()).timelines;
+        Context {
+            holds: past_runs::holds(&timelines, &workload.reference, constraints.now),
+            before_increases: past_runs::before_recent_increases(&timelines, constraints.now),
+            ..context
+        }
     }
 
     fn unadopted_note(&self, record: &Record) -> Option<Note> {
@@ -254,6 +268,7 @@ impl Candidate {
             autoscaled: Vec::new(),
             saturated: Vec::new(),
             loses_pods: false,
+            before_increases: context.before_increases.get(name).copied().unwrap_or_default(),
             utilization_targets: targets.filter(|(_, target)| target.applies_to(name)).collect(),
             average_value_floors: Vec::new(),
             pods: u64::try_from(self.pods.len().max(1)).unwrap_or(u64::MAX),

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::sizing::MIN_HISTORY_FOR_DEEP_CUTS;
 use crate::core::base::time::after;
-use crate::core::model::resources::Slot;
+use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::standing::timeline::ValueTimelines;
@@ -45,6 +45,17 @@ pub(super) fn holds(timelines: &ValueTimelines, workload: &WorkloadRef, now: Tim
         }
     }
     holds
+}
+
+/// What the values were before an increase that is too recent for the history to show its effect.
+pub(super) fn before_recent_increases(timelines: &ValueTimelines, now: Timestamp) -> ContainerResources {
+    let earlier = timelines.iter().filter_map(|timeline| {
+        let period = timeline.current()?;
+        let amount = period.before?;
+        let is_recent = now < after(period.since?, MIN_HISTORY_FOR_DEEP_CUTS);
+        (is_recent && amount < period.amount?).then(|| Setting { slot: timeline.slot.clone(), amount })
+    });
+    earlier.collect()
 }
 
 fn reason(until: Option<Timestamp>, event: &str) -> String {

@@ -180,7 +180,7 @@ proptest! {
     fn recommendations_are_idempotent(mut fixture in any_fixture()) {
         let first = fixture.draft();
         fixture.apply(&first.target());
-        // An increase that makes an HPA remove pods defers the decreases to the next round.
+        // An increase that makes an HPA remove pods defers the decreases. Nothing dates it here, so they come at once.
         let raises = first.containers.iter().any(|one| ResourceKey::REQUESTS.into_iter().any(|key| one.after().get(key) > one.current.get(key)));
         if raises && fixture.candidate.hpas().next().is_some() {
             let deferred = fixture.draft().target();

@@ -74,6 +74,12 @@ struct PodRange {
     peak: u64,
 }
 
+impl PodRange {
+    const fn is_below(self, other: Self) -> bool {
+        self.quiet < other.quiet || self.peak < other.peak
+    }
+}
+
 impl fmt::Display for PodRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { quiet, peak } = self;
@@ -101,7 +107,7 @@ impl Pods<'_> {
 
         let before = self.expected_pods(self.current);
         let after = self.expected_pods(&requests);
-        let removes_pods = after.quiet < before.quiet || after.peak < before.peak;
+        let removes_pods = after.is_below(before);
         let has_unknown_metric = self.hpa.has_other_metrics && self.hpa.targets.len() == 1;
         let basis = if has_unknown_metric { " by this metric" } else { "" };
         let mut minimums = Vec::new();
@@ -118,6 +124,12 @@ impl Pods<'_> {
             minimums.extend(self.cpu_shares(after.peak));
         }
         Relief { minimums, removes_pods }
+    }
+
+    /// Whether the HPA ran more pods while some requests had these `earlier` amounts.
+    pub(super) fn were_more_with(&self, earlier: &ContainerResources) -> bool {
+        let requests = self.current.settings().chain(earlier.settings()).collect();
+        self.expected_pods(self.current).is_below(self.expected_pods(&requests))
     }
 
     fn scaling<'a>(&'a self, target: &'a UtilizationTarget) -> Scaling<'a> {

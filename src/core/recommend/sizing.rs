@@ -74,8 +74,10 @@ pub(super) struct Sizing<'a> {
     pub autoscaled: Vec<(ResourceKey, Proposal)>,
     /// For each such request with which the HPA misses its target at `maxReplicas`, the value with which it does not.
     pub saturated: Vec<(ResourceKey, Proposal)>,
-    /// Those values make the HPA remove pods.
+    /// Those values, or a recent increase, leave the HPA with fewer pods than the history shows.
     pub loses_pods: bool,
+    /// The earlier amount of each value that was raised in the last days.
+    pub before_increases: Resources,
     /// The utilization targets that measure the container.
     pub utilization_targets: Vec<(&'a Hpa, &'a UtilizationTarget)>,
     /// What `AverageValue` targets need of its requests and limits.

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use rstest::rstest;
 
+use super::Candidate;
 use super::proposal::MIB;
 use super::tests::{Fixture, usage};
 use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::Holder;
+use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::workload::WorkloadView;
 use crate::core::review::tests::record;
 use crate::core::testing::{annotations, containers};
 
@@ -178,4 +181,28 @@ fn a_request_is_raised_if_an_hpa_cannot_add_pods(#[case] total: u64, #[case] per
     let mut fixture = Fixture::new(&[("app", "requests.cpu=100m")], usage);
     fixture.autoscale(&[ResourceKey::RequestsCpu], 2);
     assert_eq!(fixture.values(), want);
+}
+
+/// The history has 20 pods with 600Mi each. Since the increase, the HPA needs far fewer.
+#[rstest]
+#[case::the_next_day(1, false)]
+#[case::a_week_later(7, true)]
+fn no_decrease_follows_an_increase_that_removes_pods(#[case] days: u32, #[case] is_lowered: bool) {
+    let of_pod = Some(600 * MIB);
+    let memory = UsageSummary { memory_steady: of_pod, memory_quiet: of_pod, memory_peak: of_pod, ..usage() };
+    let usage = UsageSummary { memory_total_peak: Some(20 * 600 * MIB), cpu_total_peak: Some(2000), ..memory };
+    let mut fixture = Fixture::new(&[("app", "requests.cpu=1,requests.memory=1088Mi")], usage);
+    let revisions = [(1, "512Mi"), (2, "1088Mi")].map(|(number, memory)| TemplateRevision {
+        number,
+        since: Some(fixture.now + Duration::from_secs(number)),
+        first_released: None,
+        template: containers(&[("app", &format!("requests.cpu=1,requests.memory={memory}"))]),
+    });
+    let workload = WorkloadView { revisions: Some(revisions.into()), ..fixture.candidate.workload().unwrap().clone() };
+    fixture.candidate = Candidate::new(workload, fixture.candidate.pods.clone());
+    fixture.autoscale(&[ResourceKey::RequestsMemory], 2);
+
+    fixture.now += DAY * days;
+
+    assert_eq!(fixture.values(), if is_lowered { "requests.cpu=120m" } else { "" });
 }
