@@ -19,6 +19,7 @@ RELEASES = 1, 4, 14
 REPLICAS = 2
 MIB = 1 << 20
 PAGE_CACHE = 16 * MIB
+CPU_USAGE = "container_cpu_usage_seconds_total"
 WORKING_SET = "container_memory_working_set_bytes"
 
 
@@ -54,7 +55,7 @@ def pod_samples(cores: float, memory: float, life: range, rng: random.Random) ->
     working_set = [memory * (0.9 + 0.1 * level) // 4096 * 4096 for level in load]
     microseconds = itertools.accumulate(int(cores * level * SCRAPE_SECONDS * 1e6) for level in load)
     return {
-        "container_cpu_usage_seconds_total": [total / 1e6 for total in microseconds],
+        CPU_USAGE: [total / 1e6 for total in microseconds],
         "container_cpu_cfs_periods_total": list(itertools.accumulate(min(300, int(200 * level)) for level in load)),
         "container_cpu_cfs_throttled_periods_total": list(itertools.accumulate(int(level > 1.7) for level in load)),
         WORKING_SET: working_set,
@@ -64,13 +65,27 @@ def pod_samples(cores: float, memory: float, life: range, rng: random.Random) ->
     }
 
 
-def encode(pods: list[dict[str, list[float]]], life: range, start_seconds: int) -> Release:
-    def chunks(values: list[float], replica: int = 0) -> list[tsdb.Chunk]:
-        # Scrapes are aligned neither with the steps of a query nor with those of another node.
-        last_seconds = start_seconds + life[-1] * SCRAPE_SECONDS + 7 + 11 * replica
-        return list(tsdb.encode_series(last_seconds * 1000, SCRAPE_SECONDS * 1000, values))
+def with_kubelet_times(first_seconds: int, counter: list[float]) -> list[tsdb.Chunk]:
+    """Each scrape gets a reading that is up to 15 seconds old, with the time of that reading. The rates stay the same."""
+    rng = random.Random(counter[-1])
+    times_ms = [(first_seconds + scrape * SCRAPE_SECONDS) * 1000 - rng.randrange(15_000) for scrape in range(len(counter))]
 
-    encoded = [{metric: chunks(values, replica) for metric, values in pod.items()} for replica, pod in enumerate(pods)]
+    values = counter[:1]
+    for scrape in range(1, len(counter)):
+        cores = (counter[scrape] - counter[scrape - 1]) / SCRAPE_SECONDS
+        values.append(round(values[-1] + cores * (times_ms[scrape] - times_ms[scrape - 1]) / 1000, 6))
+    return list(tsdb.encode_stamped(times_ms, values))
+
+
+def encode(pods: list[dict[str, list[float]]], life: range, start_seconds: int) -> Release:
+    def chunks(values: list[float], replica: int = 0, metric: str = "") -> list[tsdb.Chunk]:
+        # Scrapes are aligned neither with the steps of a query nor with those of another node.
+        origin = start_seconds + 7 + 11 * replica
+        if metric == CPU_USAGE:
+            return with_kubelet_times(origin + life[0] * SCRAPE_SECONDS, values)
+        return list(tsdb.encode_series((origin + life[-1] * SCRAPE_SECONDS) * 1000, SCRAPE_SECONDS * 1000, values))
+
+    encoded = [{metric: chunks(values, replica, metric) for metric, values in pod.items()} for replica, pod in enumerate(pods)]
     return Release(pods=encoded, zeros=chunks([0] * len(life)), ones=chunks([1] * len(life)))
 
 

@@ -125,6 +125,8 @@ class History:
                 self.peaks[name] = int(memory * rng.uniform(1.5, 2))
                 metrics["container_memory_working_set_bytes"][rng.randrange(samples)] = self.peaks[name]
             labels = cadvisor_labels(self.namespace, pod, rng)
+            usage = profiles.with_kubelet_times((self.first_hour + start) * 3600 + 7, metrics.pop(profiles.CPU_USAGE))
+            yield {"__name__": profiles.CPU_USAGE, **labels}, usage
             for metric, values in metrics.items():
                 yield {"__name__": metric, **labels}, [self.chunk(start, values)]
             common = {"job": "kube-state-metrics", "namespace": self.namespace}

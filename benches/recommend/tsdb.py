@@ -1,13 +1,15 @@
-"""Writes Prometheus TSDB blocks for series with a fixed scrape interval.
+"""Writes Prometheus TSDB blocks.
 
 `promtool tsdb create-blocks-from` would parse about 300 million lines of text for the large benchmark. Here a chunk is
 encoded once and shared by many series. The format is described in tsdb/docs/format of prometheus/prometheus."""
 
 import collections
 import functools
+import itertools
 import json
 import operator
 import struct
+from collections.abc import Iterable
 
 # The largest block that Prometheus compacts to with its default retention.
 BLOCK_MS = 18 * 3600 * 1000
@@ -57,12 +59,12 @@ def table(entries):
     return struct.pack(">I", len(body)) + with_crc(body)
 
 
-def encode_changes(words: tuple[int, ...]) -> bytes:
-    """The bits of all samples but the first. Each begins with a 0 for an unchanged interval, except for the second sample."""
+def encode_changes(words: tuple[int, ...], shifts_ms: Iterable[int] = ()) -> bytes:
+    """The bits of all samples but the first. Each begins with the change of the interval, except for the second sample."""
     stream, length = 0, -1
     # The window of bits in which values differ, and a mask of the others.
     width, trailing, outside = 0, 0, -1
-    for delta in map(operator.xor, words, words[1:]):
+    for delta, shift in itertools.zip_longest(map(operator.xor, words, words[1:]), shifts_ms):
         if delta == 0:
             code, size = 0, 2
         elif not delta & outside:
@@ -73,6 +75,9 @@ def encode_changes(words: tuple[int, ...]) -> bytes:
             outside = ~(((1 << width) - 1) << trailing)
             header = 0b011 << 11 | leading << 6 | width % 64
             code, size = header << width | delta >> trailing, 14 + width
+        if shift:
+            # 17 bits and their prefix replace the 0 of an unchanged interval.
+            code, size = (0b110 << 17 | shift % (1 << 17)) << size - 1 | code, size + 19
         stream = stream << size | code
         length += size
 
@@ -107,6 +112,19 @@ def encode_series(last_ms, interval_ms, values):
         else:
             chunks.append(encode_chunk(first_ms, interval_ms, samples))
         first_ms, start = first_ms + count * interval_ms, start + count
+    return chunks
+
+
+def encode_stamped(times_ms: list[int], values: list[float]) -> list[Chunk]:
+    """The chunks of samples with their own timestamps. Neighboring intervals must differ by less than a minute."""
+    chunks = []
+    for _, samples in itertools.groupby(zip(times_ms, values), key=lambda sample: sample[0] // 3_600_000):
+        times, amounts = zip(*samples)
+        words = struct.unpack(f">{len(amounts)}Q", struct.pack(f">{len(amounts)}d", *amounts))
+        data = struct.pack(">H", len(words)) + varint(times[0]) + struct.pack(">Q", words[0])
+        if intervals := list(map(operator.sub, times[1:], times)):
+            data += uvarint(intervals[0]) + encode_changes(words, [0, *map(operator.sub, intervals[1:], intervals)])
+        chunks.append(Chunk(times[0], times[-1], len(words), uvarint(len(data)) + with_crc(XOR_ENCODING + data)))
     return chunks
 
 
