@@ -1,20 +1,10 @@
-//! [`KubeCluster`]: the engine's access to a cluster, with the informers and caches that a fleet shares. Reads
-//! are retried by the client; writes are sent once.
+//! [`KubeCluster`]: the engine's access to a cluster, with the informers and caches that a fleet shares.
 //!
-//! # API server responses
+//! The client retries reads. A write is sent only once, because a write that seems to have failed may still have been
+//! applied. The server's response is turned into a value, from which the engine decides what to do next.
 //!
-//! Observed on 1.34, 1.37 and 1.38.
-//!
-//! | case | response | treated as |
-//! |---|---|---|
-//! | more than the node's allocatable | since 1.36, 403 with cause `NodeCapacity`; before, 200 and the condition | Infeasible |
-//! | a LimitRange or `ResourceQuota` is exceeded | 403 | `NamespaceLimit`: rolled back, not denied |
-//! | admission denies it, or mutates the values | 400 to 500, or 200 with other values | Refused, Altered |
-//! | a required webhook does not respond | 500 `failed calling webhook` | a dry run is refused; a run retries |
-//! | no permission | 403 with the verb and resource | the run stops |
-//! | the pod was recreated or deleted | 422 on `metadata.uid`, or 404 | Gone |
-//! | a conflict, or throttling | 409, 429 | retried with a backoff of 0.5 s to 15 s, or after `Retry-After` |
-//! | anything else | 5xx, or none | unknown: the pod is read before a retry |
+//! The status code alone is not enough for that. For example, a resize gets a 403 if the pod would be too large for its
+//! node, if a quota is full, and if the user lacks permission. A run reacts differently to each of the three.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -356,9 +346,11 @@ impl KubeCluster {
     }
 }
 
-/// Classifies a rejected resize, as in the module's table.
+/// Classifies a rejected resize. The responses were observed on Kubernetes 1.34, 1.37 and 1.38.
 fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
     let message = errors::one_line(&status.message);
+    // Before 1.36, the server accepts a resize that is too large for the node, and the kubelet reports it as
+    // Infeasible.
     if status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.reason == "NodeCapacity") {
         return ResizePatchResult::NodeCapacity { message };
     }
@@ -396,5 +388,59 @@ fn classify_request_error(error: &kube::Error) -> ResizePatchResult {
     match errors::request_error(error) {
         Some(request_error) if !request_error.may_have_applied() => ResizePatchResult::Retryable { message },
         _ => ResizePatchResult::Lost { message },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const WEBHOOK_IS_DOWN: &str = "Internal error occurred: failed calling webhook \"team.example.com\"";
+
+    fn status(code: u16, message: &str, details: &Value) -> Status {
+        serde_json::from_value(json!({"status": "Failure", "message": message, "code": code, "details": details}))
+            .unwrap()
+    }
+
+    #[rstest]
+    #[case::quota(403, "is forbidden: exceeded quota: team", |message| ResizePatchResult::NamespaceLimit { message })]
+    #[case::limit_range(403, "maximum cpu usage per Pod is 1", |message| ResizePatchResult::NamespaceLimit { message })]
+    #[case::denied(400, "admission webhook \"a\" denied the request", |message| ResizePatchResult::Refused { message })]
+    #[case::webhook_is_down(500, WEBHOOK_IS_DOWN, |message| ResizePatchResult::Retryable { message })]
+    #[case::no_permission(
+        403,
+        "pods \"web-0\" is forbidden: User \"eve\" cannot patch resource \"pods/resize\" in API group \"\"",
+        |message| ResizePatchResult::Forbidden { message }
+    )]
+    #[case::recreated(422, "metadata.uid: field is immutable", |_| ResizePatchResult::Gone)]
+    #[case::deleted(404, "pods \"web-0\" not found", |_| ResizePatchResult::Gone)]
+    #[case::conflict(409, "the object has been modified", |message| ResizePatchResult::Retryable { message })]
+    #[case::server_error(500, "etcdserver: request timed out", |message| ResizePatchResult::Lost { message })]
+    fn a_rejected_resize_is_classified(
+        #[case] code: u16,
+        #[case] message: &str,
+        #[case] want: fn(String) -> ResizePatchResult,
+    ) {
+        assert_eq!(classify_rejection(&status(code, message, &json!({})), WriteMode::Real), want(message.to_owned()));
+    }
+
+    #[rstest]
+    #[case::too_large_for_the_node(
+        status(403, "no room", &json!({"causes": [{"reason": "NodeCapacity"}]})),
+        ResizePatchResult::NodeCapacity { message: "no room".into() }
+    )]
+    #[case::throttled(
+        status(429, "busy", &json!({"retryAfterSeconds": 7})),
+        ResizePatchResult::Throttled { message: "busy".into(), wait: Duration::from_secs(7) }
+    )]
+    #[case::webhook_is_down(
+        status(500, WEBHOOK_IS_DOWN, &json!({})),
+        ResizePatchResult::Refused { message: WEBHOOK_IS_DOWN.into() }
+    )]
+    fn a_rejected_dry_run_is_classified(#[case] response: Status, #[case] want: ResizePatchResult) {
+        assert_eq!(classify_rejection(&response, WriteMode::DryRun), want);
     }
 }

@@ -1,30 +1,12 @@
 //! Resolution of kubeconfig entries and flags into a [`kube::Config`].
 //!
-//! The `Config` is built field by field: `Config::from_custom_kubeconfig` fails on a trailing comma in `NO_PROXY`, and
-//! `Config::infer` silently falls back to the pod's service account.
+//! A plugin must reach the same server as kubectl, and as the same user. kube's own constructors do not ensure that:
+//! `Config::from_custom_kubeconfig` fails on a trailing comma in `NO_PROXY`, and `Config::infer` silently falls back to
+//! the pod's service account. This module therefore builds the `Config` field by field, following the rules of
+//! client-go. For example, `--token` replaces the user's token, but the user's client certificate is still sent.
 //!
-//! # Differences from kubectl
-//!
-//! | situation | kubectl | kapr |
-//! |---|---|---|
-//! | no current context, outside a pod | tries `localhost:8080`, or `KUBERNETES_MASTER` | refuses, and lists the contexts |
-//! | in a pod, the context names a cluster that does not exist or has no server | uses the service account | refuses, and names the cluster |
-//! | in a pod with no cluster selected, with impersonation or `--request-timeout` | tries `localhost:8080` | uses the service account with them |
-//! | the same with `--client-certificate` | ignores it | sends it |
-//! | a service account has no `ca.crt` | uses the system trust store | refuses, and names the file |
-//! | a file has several YAML documents | reads the first | also reads the others, with the lowest precedence; it cannot save `oidc` tokens there |
-//! | a file has two entries of one name | refuses | uses the first |
-//! | the removed `gcp` auth provider, a `v1alpha1` plugin, a wrong `kind`, or `tokenFile` with a password | refuses | accepts it |
-//! | `--username`, `--password`, `--cache-dir`, `--match-server-version` | accepts them | does not have them; a password can be in the kubeconfig |
-//! | the server redirects | follows | fails, and names the redirect |
-//! | the context names a user that does not exist, with TLS | continues without credentials | refuses, and names the user |
-//! | a token ends in a newline | fails | removes it; a line break inside a token is refused |
-//! | a client key is P-521, ECDSA without its public key, or RSA with under 2048 or over 4096 bits | accepts it | refuses, and lists the supported keys |
-//! | the server's certificates use P-521 or ECDSA with SHA-512, or its own is a CA other than the kubeconfig's | accepts them | fails, and names the limit |
-//! | refreshed `oidc` tokens cannot be saved | fails | warns, and continues with them |
-//! | `--insecure-skip-tls-verify=false` | keeps the kubeconfig's setting | enables verification |
-//! | a SOCKS proxy URL has a password | also accepts a proxy without authentication | needs password authentication |
-//! | an `http://` server and a proxy | forwards requests, also through `HTTP_PROXY` | uses only `proxy-url`, with `CONNECT` |
+//! `tests/it/kubeconfigs/table.rs` gives the same kubeconfigs to kapr and to kubectl. `docs/reference/connections.md`
+//! lists the known differences.
 
 use std::path::{Path, PathBuf};
 

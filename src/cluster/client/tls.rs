@@ -111,3 +111,17 @@ impl ServerCertVerifier for TrustVerifier {
         self.ca_verifier.supported_verify_schemes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::no_common_algorithm(Error::AlertReceived(AlertDescription::HandshakeFailure), "P-521")]
+    #[case::unusable_certificate(CertificateError::Other(rustls::OtherError(Arc::new(std::fmt::Error))).into(), "a CA")]
+    fn a_failure_that_kubectl_would_not_have_is_explained(#[case] error: Error, #[case] want: &str) {
+        assert!(likely_cause(&std::io::Error::other(error)).unwrap().contains(want));
+    }
+}

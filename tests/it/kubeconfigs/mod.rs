@@ -232,3 +232,20 @@ async fn refreshed_tokens_reach_every_link_of_the_kubeconfig() {
     call.connect().await.unwrap();
     assert!(std::fs::read_to_string(call.fixture.path("link")).unwrap().contains("refresh-token: second"));
 }
+
+#[tokio::test]
+async fn a_service_account_without_its_authority_is_refused() {
+    let call = Call::prepare(&[], "POD=1").await;
+    std::fs::remove_file(call.fixture.path("serviceaccount/ca.crt")).unwrap();
+    assert_eq!(call.difference(Client::Kapr, "refused: serviceaccount/ca.crt").await, None);
+}
+
+#[tokio::test]
+async fn an_unsupported_client_key_is_refused_with_the_supported_ones() {
+    let user = "client-certificate: ann.crt, client-key: ann.key";
+    let call = Call::prepare(&[kubeconfig("server: HTTPS, certificate-authority: ca.crt", user)], "").await;
+    // The key is not in the format that its label names.
+    let key = std::fs::read_to_string(call.fixture.path("ann.key")).unwrap();
+    call.fixture.write("ann.key", &key.replace("PRIVATE", "RSA PRIVATE"));
+    assert_eq!(call.difference(Client::Kapr, "refused: use RSA with 2048 to 4096 bits").await, None);
+}

@@ -1,7 +1,7 @@
 //! The kubeconfigs, variables and flags that kapr and kubectl are given, and what the server must then see:
 //! `SCHEME [CLIENT CERTIFICATE] [AUTHORIZATION] [as USER] [in GROUP] [EXTRA=VALUE] [at PATH] [-n NAMESPACE]`.
 //! `refused: TEXT` expects both to fail, and kapr's error to contain TEXT. `A | kubectl: B` is a known difference, which
-//! src/cluster/client/config.rs lists. [`super::fixture::Fixture::fill`] explains the placeholders.
+//! docs/reference/connections.md lists. [`super::fixture::Fixture::fill`] explains the placeholders.
 
 const TLS: &str = "server: HTTPS, certificate-authority: ca.crt";
 const PLAIN: &str = "server: HTTP";
@@ -28,6 +28,8 @@ pub const ENTRIES: &[(&str, &str, &str, &str, &str)] = &[
         "refused: the client key of user \"ann\" is missing"),
     ("token_and_password", TLS, "token: t, username: u, password: p", "",
         "refused: user \"ann\" has both a token and a user name"),
+    ("token_file_and_password", TLS, "tokenFile: token, username: u, password: p", "",
+        "https Basic dTpw | kubectl: refused: "),
     ("plugin_and_provider", TLS, "exec: PLUGIN, auth-provider: {name: oidc}", "",
         "refused: both a credential plugin and"),
     ("impersonation", TLS, "token: t, as: eve, as-groups: [g], as-user-extra: {k: [v]}", "",
@@ -56,6 +58,10 @@ pub const ENTRIES: &[(&str, &str, &str, &str, &str)] = &[
     ("as_flag", TLS, "token: t, as: bob, as-groups: [g], as-user-extra: {k: [v]}", "--as eve --as-user-extra l=w",
         "https Bearer t as eve in g k=v l=w"),
     ("as_group_flag_alone", TLS, "token: t", "--as-group g", "refused: names no user (--as)"),
+    ("password_flags", TLS, "", "--username u --password p", "refused: --username | kubectl: https Basic dTpw"),
+    ("cache_flag", TLS, "token: t", "--cache-dir DIR/cache", "refused: --cache-dir | kubectl: https Bearer t"),
+    ("version_flag", TLS, "token: t", "--match-server-version=false",
+        "refused: --match-server-version | kubectl: https Bearer t"),
     ("user_flag", TLS, "token: t", "--user eve", "https Bearer of-eve"),
     ("unknown_user_flag", TLS, "token: t", "--user eva", "refused: user \"eva\" does not exist; known users: ann, eve"),
     ("empty_flags", TLS, "token: t", "--context= --cluster= --user= --server= --token= --tls-server-name=",
@@ -76,6 +82,8 @@ pub const ENTRIES: &[(&str, &str, &str, &str, &str)] = &[
         "https Bearer t"),
     ("insecure_flag_over_authority", "server: HTTPS, certificate-authority: none.crt", "token: t", "--insecure-skip-tls-verify",
         "https Bearer t"),
+    ("insecure_flag_is_false", "server: HTTPS, insecure-skip-tls-verify: true", "token: t", "--insecure-skip-tls-verify=false",
+        "refused: certificate | kubectl: https Bearer t"),
     ("both_flags", "server: HTTPS", "token: t", "--insecure-skip-tls-verify --certificate-authority DIR/ca.crt",
         "refused: both a certificate authority and insecure"),
     ("other_name", "server: HTTPS, certificate-authority: ca.crt, tls-server-name: outside", "token: t", "",
@@ -174,6 +182,9 @@ pub const FILES: &[(&str, &[&str], &str, &str)] = &[
         "refused: cluster \"three\" does not exist; known clusters: one, two"),
     ("unnamed_entries", &[UNNAMED], "POD=1", "https Bearer t -n shop"),
     ("later_documents_do_not_override", &[LATER_DOCUMENTS, VALID], "", "https Bearer t"),
+    ("later_documents_are_read", &["{kind: Config}\n---\ncontexts: [{name: late, context: {cluster: one}}]", VALID],
+        "--context late", "http | kubectl: refused: "),
+    ("wrong_kind", &["{apiVersion: v1, kind: Pod}", VALID], "", "https Bearer t | kubectl: refused: "),
     ("stray_field", &[STRAY_FIELD, VALID], "", "http"),
     ("repeated_name", &[REPEATED_NAME, VALID], "", "https Bearer one | kubectl: refused: "),
     // Which files are read.
@@ -204,6 +215,10 @@ pub const FILES: &[(&str, &[&str], &str, &str)] = &[
         "https Bearer of-the-pod as eve -n runners | kubectl: http as eve at /default-server -n runners"),
     ("impersonating_user_in_a_pod", &[ONLY_A_USER], "POD=1",
         "https Bearer of-the-pod as eve -n runners | kubectl: http as eve at /default-server -n runners"),
+    ("request_timeout_in_a_pod", &[], "POD=1 --request-timeout 30s",
+        "https Bearer of-the-pod -n runners | kubectl: http at /default-server -n runners"),
+    ("certificate_flags_in_a_pod", &[], "POD=1 --client-certificate DIR/bob.crt --client-key DIR/bob.key",
+        "https bob Bearer of-the-pod -n runners | kubectl: https Bearer of-the-pod -n runners"),
     ("unknown_user_in_a_pod", &[], "POD=1 --user eva", "refused: user \"eva\" does not exist"),
     ("missing_cluster_in_a_pod", &[BROKEN], "POD=1",
         "refused: cluster \"gone\" does not exist | kubectl: https Bearer of-the-pod -n runners"),
