@@ -209,3 +209,18 @@ fn pod_selectors(spec: &Value) -> impl Iterator<Item = &Value> {
     };
     std::iter::once(spec).chain(peers("ingress", "from")).chain(peers("egress", "to")).map(|one| &one["podSelector"])
 }
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::protected_pods(json!({"podSelector": "web"}))]
+    #[case::ingress_peer(json!({"ingress": [{"from": [{"podSelector": "web"}]}]}))]
+    #[case::egress_peer(json!({"egress": [{"to": [{"podSelector": "web"}]}]}))]
+    fn every_pod_selector_of_a_network_policy_counts(#[case] spec: Value) {
+        assert!(pod_selectors(&spec).any(|selector| selector == "web"));
+    }
+}

@@ -1,24 +1,15 @@
 //! Availability of the selected pods' workloads, for `--max-unavailable`.
 //!
-//! Unready pods can always be evicted: one at a time, or all at once with `--node` or `--surge`. Concurrent `evict`
-//! commands do not count each other's evictions; only a PDB limits them together.
+//! An eviction ends when its pod is gone, but the workload lacks that pod until a replacement is available. Counting
+//! the evictions in flight is therefore not enough. This module also compares each workload's available pods with its
+//! desired replicas. If the owner does not say how many replicas it wants, the highest number of live pods seen so far
+//! is used.
+//!
+//! For example, a Deployment wants three replicas, `web-2` is unready, and `--max-unavailable` is 1. The eviction of
+//! the ready pod `web-1` must wait. `web-2` can be evicted, because that costs no availability.
 //!
 //! kapr checks the bound when an eviction starts, and again before it deletes the pod. In `request` mode the cluster
-//! deletes it, so only a PDB protects against a pod that fails in between. While a deletion waits, the eviction of an
-//! unready pod may start beside it.
-//!
-//! | owner | desired replicas |
-//! |---|---|
-//! | a Deployment, StatefulSet, DaemonSet, ReplicaSet or `ReplicationController` | its own, plus those of orphaned ReplicaSets with a Deployment's name, or a DaemonSet's misscheduled pods |
-//! | an Argo Rollout, or a deleted or unreadable Deployment | the sum of its ReplicaSets, and at least their `desired-replicas` annotation. So an unready canary or preview makes ready pods wait |
-//! | one of these that you may not read | the highest number of its live pods, ready or not. kapr warns, because it cannot know `minReadySeconds` |
-//! | any other kind | the highest number of its live pods; none once the owner and all its pods are deleted. `minReadySeconds` applies if the owner can be read |
-//! | a Job, or none | none: kapr does not wait for a replacement |
-//!
-//! If a missing pod blocks the next eviction and is not created within a minute, for example because of a quota, kapr
-//! stops. With known replicas, that minute starts when no other pod of the workload is starting or terminating. Where
-//! kapr counts live pods, it cannot tell a scale-down from a broken controller: rerun the command, or raise
-//! `--max-unavailable` if no replacements are expected.
+//! deletes the pod, so only a PDB protects against another pod that fails in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -95,7 +86,8 @@ struct WorkloadPods {
     state: Option<OwnerState>,
     /// The workload's desired replicas, if known.
     desired: Option<usize>,
-    /// The highest number of live pods observed, ready or not.
+    /// The highest number of live pods observed, ready or not. It never falls, because the pods alone do not tell a
+    /// scale-down from a broken controller.
     peak_live: usize,
 }
 

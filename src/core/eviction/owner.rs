@@ -88,6 +88,9 @@ mod tests {
     #[case::orphaned(Gone, &[found(4, false)], found(4, false))]
     #[case::name_taken(found(1, false), &[found(4, false)], found(5, false))]
     #[case::only_the_sets_are_readable(Unreadable, &[found(2, true), Gone], found(2, false))]
+    #[case::annotation_asks_for_more(Unreadable,
+        &[OwnerState::Found(OwnerView { controller_replicas: Some(3), ..found(2, true).view().unwrap() })],
+        found(3, false))]
     #[case::orphan_is_unreadable(Gone, &[Unreadable], Unreadable)]
     #[case::all_gone(Gone, &[Gone], Gone)]
     fn replica_sets_stand_in_for_their_deployment(

@@ -403,3 +403,16 @@ async fn warns_about_pods_that_ask_not_to_be_evicted(#[case] key: &str, #[case] 
     let output = workdir.run(&["evict", "deploy/web", "-n", "shop", "--dry-run=client"]);
     assert_eq!(output.stderr.contains(key), warns, "{output:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_that_a_service_selects_by_its_hash_does_not_surge() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let labels = cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["labels"].clone();
+    let service = serde_json::json!({"apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": "pinned", "namespace": "shop"}, "spec": {"selector": labels}});
+    cluster.sandbox.apply(service).await.unwrap();
+
+    let output = workdir.run(&["evict", "deploy/web", "-n", "shop", "--surge", "--yes"]);
+    assert!(output.code == Some(7) && format!("{output:?}").contains("pinned"), "{output:?}");
+}

@@ -1,14 +1,11 @@
-//! The writes that take a pod out of its ReplicaSet and put it back. The annotation is a stored format.
+//! The writes that take a pod out of its ReplicaSet and put it back.
 //!
-//! | after | the pod |
-//! |---|---|
-//! | a failure, `--timeout` or Ctrl-C | is put back, and its ReplicaSet deletes the replacement, to which kapr gives the lowest `pod-deletion-cost` |
-//! | `progressDeadlineSeconds` without a ready replacement | is put back, and the result says why. The Deployment's other pods are not tried. With `preferred`, it is evicted instead if the replacement is unschedulable and another replica is ready |
-//! | any of these, if the template has changed or its ReplicaSet is gone | is evicted if its replacement is ready, and otherwise stays detached. Its old ReplicaSet would delete it at once |
-//! | any of these, if it is replaced and another request asks for its eviction | stays detached until that request evicts it |
-//! | a failure to create its replacement | is put back, and with `preferred` then evicted. A full quota is awaited while other moves of the command use it, and an outage of admission for 30 s |
-//! | a scale-down to zero | is put back, and its ReplicaSet deletes it |
-//! | a kill of kapr | stays detached, and `status` names it |
+//! A ReplicaSet creates a pod only when it lacks one. To get a replacement while the old pod still serves, kapr removes
+//! the old pod's `pod-template-hash` label and its reference to the ReplicaSet. The same write saves both in the
+//! annotation `kapr.dev/detached`. If kapr is then killed, for example, the next `evict --surge` reads the annotation,
+//! and either finishes the move or puts the pod back.
+//!
+//! The annotation is a stored format: it holds a [`Detachment`] as JSON, which another version of kapr may read.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -469,3 +469,6 @@ impl PodMove {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

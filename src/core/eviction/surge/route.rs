@@ -1,24 +1,12 @@
-//! How a Deployment's pod moves under `--surge`. The dry run, the prompt and the run all ask [`SurgeFacts::route`].
+//! How a Deployment's pod moves under `--surge`.
 //!
-//! # Why a pod cannot surge
+//! A surge runs one extra pod for a while, and takes the old pod out of its ReplicaSet. That is not safe for every
+//! workload. [`SurgeFacts`] collects what could be in the way, and [`SurgeFacts::route`] decides. The dry run, the
+//! prompt and the eviction all call that function, so they agree. kapr calls it again just before it detaches a pod,
+//! because the facts may have changed since the prompt.
 //!
-//! - the strategy is `Recreate`, or `maxSurge` is 0;
-//! - it has a `ReadWriteOnce` or `ReadWriteOncePod` claim;
-//! - a Service, PDB or `NetworkPolicy` of its namespace selects it by `pod-template-hash`. kapr does not read the
-//!   policies of other namespaces;
-//! - its PDB allows no eviction, as with `maxUnavailable: 0` or `minAvailable: 100%`. Detaching would get around that
-//!   budget;
-//! - one more pod would not satisfy its PDB, or it has several PDBs;
-//! - a `DoNotSchedule` spread constraint would count it beside other pods while it is detached. Add
-//!   `matchLabelKeys: [pod-template-hash]` to the constraint. With `--node`, a spread by hostname is no obstacle;
-//! - a required anti-affinity by another key than the hostname keeps it apart from other pods;
-//! - admission rejects the write that detaches it, which `--dry-run=server` shows;
-//! - its ReplicaSet cannot create the replacement, as under a full quota. That shows only after it is detached.
-//!   Even with `preferred`, the pod then stays unless its eviction frees the missing quota;
-//! - a run is in progress on its workload.
-//!
-//! kapr checks again just before it detaches a pod. If that check fails for a workload's last ready pod, the pod stays
-//! even with `preferred`. The result has the command for the pods that stay.
+//! For example, the strategy `Recreate` says that two copies of a pod must not run together. Such a pod stays where it
+//! is, or is evicted without a surge under `--surge=preferred`.
 
 use serde_json::Value;
 
@@ -170,6 +158,7 @@ impl SurgeFacts {
         if !others.is_empty() {
             Some("it has several PodDisruptionBudgets, so it cannot be evicted".to_owned())
         } else if budget.blocks_at_any_size {
+            // Detaching the pod would get around a budget that is meant to forbid every eviction.
             Some(format!("PodDisruptionBudget {name} allows no eviction at any size"))
         } else if needed > expected && *expected > 0 {
             Some(format!("PodDisruptionBudget {name} needs {needed} pods of {expected}, so one more is not enough"))
