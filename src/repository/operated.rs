@@ -1,18 +1,13 @@
-//! Which resources block of a custom resource a container of its workload has.
+//! Finds the block of a custom resource from which an operator takes a container's resources.
 //!
-//! 1. kapr follows the owner references to the last custom resource. If git lacks that or its block, kapr looks for the
-//!    workload itself.
-//! 2. It takes the known field if that is set and agrees with the live container.
-//! 3. Otherwise it takes the one `resources` block that equals the live container's. The block of another named
-//!    container does not count.
+//! kapr cannot render what an operator makes of its custom resource, so it compares the custom resource with the live
+//! container. It takes the field that `core::model::operator_fields` names for the operator, if that field is set and
+//! agrees with the container. If no such field is set, it looks for a `resources` block that equals the container's. If
+//! there is none, the known field is created.
 //!
-//! | if | `commit -f` |
-//! |---|---|
-//! | the custom resource has the container's block | edits that block |
-//! | several blocks match | refuses, and lists their paths |
-//! | no block is set | creates the field that `core::model::operator_fields` names. It writes all CPU and memory values that the container has, because some operators drop their defaults once the block has a value |
-//! | a container has no block, such as a sidecar of the operator | names it, commits the others, and exits with 8 |
-//! | you may not `get` the custom resource | finds the block in git alone, so the edit is not verified |
+//! For example, a container requests one CPU, and so does `spec.server.resources` of an unknown operator. `commit -f`
+//! edits that block. If `spec.proxy.resources` has the same amounts, kapr does not guess: it refuses, and lists both
+//! paths.
 
 use std::collections::BTreeSet;
 

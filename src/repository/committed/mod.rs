@@ -1,24 +1,13 @@
-//! Reads the requests and limits that a commit gives a workload, with the discovery of `commit`.
+//! Reads the requests and limits that a commit gives a workload.
 //!
-//! # Sources that cannot be rendered
+//! A diff does not show which values take effect, because another layer may override the changed line. This module
+//! finds the workload's source in the same way as `commit`, and renders it from the files of one commit. If a complete
+//! render is impossible, the result is marked as not verified. If the values would be a guess, the source is
+//! unreadable, so that an unknown change is not taken for no change.
 //!
-//! For a remote chart with `--offline`, kapr reads the chart's values instead, and says "not verified". The source
-//! counts as unreadable if the branch changes the chart's version, removes a value, or changes resources whose
-//! container is not certain.
-//!
-//! These sources are unreadable too:
-//!
-//! - one that refers to a path outside the repository;
-//! - with `--offline`, one with a remote patch, component or transformer; a remote base only makes the local workloads
-//!   "not verified";
-//! - one in a submodule that the branch changes, unless it is only a base or chart, and the checked-out submodule has
-//!   both commits;
-//! - one whose resources come from a variable that only the cluster defines, such as Flux's `substituteFrom`;
-//! - one without an owner, if the branch adds another overlay that renders the workload with other values;
-//! - one that the branch removes together with its owner, or moves to another owner.
-//!
-//! If the merge base does not render either, a change of only images or environment variables passes, and is listed as
-//! not checked.
+//! For example, a remote chart cannot be rendered with `--offline`, so kapr reads the Helm values instead. They show
+//! that a branch lowers a request from 100m to 50m. If the branch removes the request, the source is unreadable,
+//! because the chart's default is unknown.
 
 mod chart_values;
 pub(crate) mod environments;

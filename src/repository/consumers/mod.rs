@@ -1,45 +1,14 @@
 //! The tracked files that refer to an edited file, and that kapr does not render: scripts, Makefiles, CI workflows and
-//! the configuration of other deploy tools. They are only read as text, so each verdict is what the file appears to do.
+//! the configuration of other deploy tools.
 //!
-//! kapr searches the tracked files for the edited file, its directory, its chart and the kustomizations that read it.
-//! It follows globs, braces, `ls`, `find`, `$(…)`, absolute paths, URLs, and the variables, defaults and loops that a
-//! file defines.
+//! A render cannot show that a script overwrites the edited file, or deploys it to another environment too. kapr
+//! therefore searches the tracked files for the edited file, its directory, its chart and the kustomizations that read
+//! it. Each file is read on its own and only as text, so a verdict says what that file appears to do. The verdicts are
+//! more lenient if Argo CD or Flux names the workload's source, because kapr then knows what deploys the workload.
 //!
-//! - A write is a redirection, an output flag, a copy, a make target, `sed -i` of the resources, or a program's write
-//!   call.
-//! - A path is literal if it stands for the same files in every run. It may have a glob, or a variable for the root, as
-//!   in `$ROOT/k8s/web.yaml`.
-//! - A write to a temporary directory does not count.
-//! - An `ApplicationSet` that kapr cannot expand makes the edit not verified if it names the file or its directory
-//!   literally.
-//!
-//! # What the search leaves out
-//!
-//! - Documentation, comments, and the settings of linters and bots are ignored.
-//! - In a line of more than 8 KiB, such as minified code, only literal paths are found.
-//! - kapr does not follow a path from one file into another, such as a directory that a workflow passes to a script. It
-//!   names only the first file.
-//! - A wholly variable path, as in `-f "$1"`, refers to no file. A verb that directly follows a script, as in
-//!   `ci.sh deploy`, is taken for a subcommand.
-//!
-//! # Verdicts
-//!
-//! The verdict depends on whether Argo CD or Flux names the workload's source. If so, the owner is known to deploy it,
-//! and rendering verifies the edit.
-//!
-//! | a script, Makefile, CI workflow or configuration that | with such an owner | without |
-//! |---|---|---|
-//! | writes the file by a literal path | a patch in the overlay, or else refused | refused |
-//! | writes a path with a variable that can match the file | not verified | refused; noted if it only copies the file or creates it with `cat` |
-//! | deploys it to another environment by a literal path | refused | refused |
-//! | deploys it to another environment by a path with a variable | noted | refused |
-//! | may deploy it in any other way, including to this environment or a test cluster | noted | not verified |
-//! | only reads it, appends to it, restores its backup, or edits another field | noted | noted |
-//! | deploys another overlay, or other values, whose render does not change | ignored | ignored |
-//! | lints, lists or prints it, or is triggered by it | ignored | ignored |
-//!
-//! A noted script leaves the edit verified, so it does not fail `--strict`. With `--allow-shared`, kapr makes the
-//! refused edits, and marks them as not verified.
+//! For example, kapr is about to edit `k8s/web.yaml` for the namespace `shop`. A script with
+//! `kubectl apply -n staging -f k8s` makes kapr refuse the edit, while `yamllint k8s` is ignored.
+//! `docs/reference/commit.md` lists all verdicts.
 
 mod action;
 mod destination;

@@ -1,24 +1,13 @@
 //! The search for an edit that gives one workload its values and changes nothing else.
 //!
-//! # Other environments
+//! Several layers may set the same value, and other environments may read the same files. kapr therefore tries the
+//! possible places in order, and renders each edit on a scratch copy. It accepts an edit if the workload gets the
+//! values and every other environment renders as before. The other environments are the Applications, Flux
+//! Kustomizations, Helmfile releases, overlays and values files that the repository has. An environment that cannot be
+//! rendered blocks an edit of its inputs, unless kapr can show that the edit does not reach it.
 //!
-//! The Applications, Flux Kustomizations, Helmfile releases and other overlays in the repository count as other
-//! environments. So do the other values files in a chart's directory. Symbolic links are followed.
-//!
-//! kapr makes these assumptions:
-//!
-//! - If there is no GitOps owner, and a file has `values` in its path, it is another values file of the chart.
-//! - If there is no owner, and a file is beside a `values.yaml` or `common.yaml`, it is layered on top of that file.
-//! - If there is an owner, and an overlay that nothing deploys includes this environment's kustomization, the overlay
-//!   is meant to inherit the changes.
-//! - If an `ApplicationSet` has a cluster generator, it has more than one cluster, unless all get the source and
-//!   destination of the live Application.
-//!
-//! An environment that cannot be rendered blocks an edit of its inputs, except in these cases:
-//!
-//! - A later values file overrides the edit.
-//! - The edit is in a branch that the environment does not take.
-//! - Its render without `generators`, `secretGenerator` and `helmCharts` is unchanged.
+//! For example, the overlays `prod` and `staging` both take a CPU request from their base. An edit of the base would
+//! change `staging` too, so the new value for `prod` goes into a patch in that overlay.
 
 pub(crate) mod changes;
 mod copies;

@@ -186,6 +186,9 @@ fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] m
 #[case::comment("up.sh", "# kubectl apply -n other -f k8s/web.yaml\necho kubectl apply -f k8s\n")]
 #[case::linter("lint.sh", "yamllint k8s/\nkubeconform k8s/web.yaml\n")]
 #[case::piped_linter("lint.sh", "if [ -f k8s/web.yaml ]; then cat k8s/web.yaml | kubeconform | tail -1; fi\n")]
+#[case::settings_of_a_bot("renovate.json", "{\"ignorePaths\": [\"k8s/web.yaml\"]}\n")]
+#[case::settings_of_a_linter(".yamllint.yaml", "ignore: [k8s/web.yaml]\n")]
+#[case::wholly_variable_path("up.sh", "kubectl apply -n other -f \"$1\"\n")]
 #[case::trigger(".github/workflows/ci.yml", "on:\n  push:\n    paths:\n    - k8s/web.yaml\n")]
 #[case::other_file("up.sh", "kubectl apply -n other -f k8s/db.yaml -f old/k8s/web.yaml\n")]
 #[case::find_other_files("up.sh", "find k8s -name 'db*' | xargs kubectl apply -n other -f\n")]
@@ -293,4 +296,13 @@ proptest::proptest! {
 fn a_computed_path_generates_only_the_files_that_it_can_match(#[case] path: &str, #[case] is_generated: bool) {
     let result = tree("new.sh", &format!("kustomize build x > {path}\n")).place();
     assert_eq!(matches!(result, Err(PlacementError::Generated { .. })), is_generated, "{result:?}");
+}
+
+#[rstest]
+#[case::subcommand("./ci.sh deploy\n", &[])]
+#[case::path_that_is_passed_on("./ci.sh eu deploy\n", &["up.sh"])]
+fn an_argument_is_not_followed_into_another_script(#[case] call: &str, #[case] want: &[&str]) {
+    let files = [("deploy/web.yaml", WEB), ("up.sh", call), ("ci.sh", "kubectl apply -n other -f \"$2\"\n")];
+    let placement = WorkTree::new(&files).without_tools().edit(&["deploy/web.yaml"]);
+    assert_eq!(placement.unknown_consumers.iter().map(|consumer| &*consumer.file).collect::<Vec<_>>(), want);
 }

@@ -96,3 +96,17 @@ fn an_item_without_a_name_is_found_after_git_has_moved_it() {
     let nodes = &new_spec(&tree).unwrap()["nodes"];
     assert_eq!([0, 1].map(|index| nodes[index]["resources"]["requests"]["cpu"].clone()), [json!(8), json!("250m")]);
 }
+
+#[rstest]
+#[case::readable(true)]
+#[case::only_in_git(false)]
+fn an_edit_is_verified_only_against_the_live_custom_resource(#[case] is_readable: bool) {
+    let mut tree = operated(CACHE, &format!("{{resources: {ONE_CORE}}}"), &[stateful_set("db", "app", ONE_CORE)]);
+    if !is_readable {
+        tree.live.workload["spec"] = Value::Null;
+    }
+    let (repository, _, desired) = tree.request();
+    let owner = &tree.live.operated.as_ref().unwrap().owner;
+    let placement = repository.place(owner, &tree.live, &desired, &tree.options).unwrap();
+    assert_eq!(placement.unverified.is_none(), is_readable);
+}

@@ -98,6 +98,8 @@ fn with_variable(post_build: &str) -> WorkTree {
 #[rstest]
 #[case("root.yaml", "1Gi", "64Mi", "unreadable")]
 #[case("root.yaml", "2Gi", "64Mi", "nothing")]
+#[case::preset("root.yaml", "interval: 1h", "postBuild: {substitute: {PRESET: small}}", "unreadable")]
+#[case::other_files("root.yaml", "./apps", "./others", "unreadable")]
 #[case("root.yaml", "1h", "10m", "nothing")]
 #[case("settings.yaml", "1Gi", "64Mi", "unreadable")]
 #[case("settings.yaml", "2Gi", "64Mi", "nothing")]
@@ -128,4 +130,20 @@ fn a_default_counts_if_nothing_can_override_it(#[case] post_build: &str, #[case]
 fn a_file_may_feed_a_workload_whose_owner_is_unknown(#[case] from: &str, #[case] to: &str, #[case] want: &str) {
     let tree = WorkTree::new(&[("values/prod.yaml", "{tag: old, limits: {memory: 128Mi}}")]).flux("helm", "web");
     assert_eq!(finding(tree, "values/prod.yaml", from, to), want);
+}
+
+#[test]
+fn a_default_does_not_count_if_a_parent_patches_the_variables() {
+    let root = flux_kustomization("root", "./apps") + "  patches: [{patch: 'spec: {postBuild: {}}'}]";
+    let tree = with_variable("{substitute: {STAGE: prod}}").with(&[("root.yaml", &root)]);
+    assert!(committed(&tree).read(&query(&tree), None).is_err());
+}
+
+#[rstest]
+#[case::own_application("web-1", "render revision")]
+#[case::other_application("api-1", "nothing")]
+fn the_applications_of_one_file_are_compared_separately(#[case] revision: &str, #[case] want: &str) {
+    let owners = ["web", "api"].map(|name| application(name, &format!("{{path: {name}, targetRevision: {name}-1}}")));
+    let tree = WorkTree::new(&[("web/web.yaml", WEB), ("argo.yaml", &owners.join("---\n"))]);
+    assert_eq!(finding(tree.without_tools().argo("web"), "argo.yaml", revision, "next"), want);
 }

@@ -2,6 +2,7 @@
 //! `cargo test --lib repository:: -- --ignored`.
 
 mod ahead;
+mod committed;
 mod confinement;
 mod consumers;
 mod custom_resources;

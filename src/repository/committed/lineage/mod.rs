@@ -1,18 +1,13 @@
-//! What a branch changes of the things that kapr takes from the cluster, or leaves out, when it renders a workload: its
-//! owner, the parents of that, their values and their revisions.
+//! Finds the changes of a branch that can reach a workload without showing in the render of its source.
 //!
-//! - kapr compares objects, so another Application in the same file touches nothing.
-//! - A field of an `ApplicationSet` that kapr cannot expand is taken from the live Application.
-//! - `${LIMIT:=1Gi}` has its default if the Flux Kustomization has `substitute`, and neither `substituteFrom` nor a
-//!   parent's patch can override it.
+//! When kapr renders a workload, it takes some inputs from the cluster and leaves others out: the workload's owner, the
+//! parents of that owner, their values and their revisions. A branch can change all of these. This module compares
+//! those objects at the merge base and at HEAD. Where possible, it applies the change to the live owner, so that the
+//! source can be rendered with the change. Otherwise the source counts as unreadable if the change may set resources.
 //!
-//! kapr cannot render the patches and variables of an owner's parent, the parameters of a generator that it cannot
-//! expand, or values in a Secret or in a ConfigMap of another source. A change of these makes the source unreadable if
-//! it may set resources. kapr assumes so if the change names CPU, memory, `resources` or a preset, has a quantity, or
-//! selects other files. An image tag, a sync policy or an RBAC rule passes.
-//!
-//! The revision of a parent, or one of several revisions of an Application, is not rendered. The source is unreadable
-//! if CPU, memory or a quantity differs in the workload's files.
+//! For example, a parent Flux Kustomization patches the workload's owner, and kapr cannot render that patch. A branch
+//! that changes `LIMIT: 1Gi` to `LIMIT: 64Mi` in the patch makes the source unreadable. A branch that changes only the
+//! parent's sync interval passes.
 
 mod sets;
 

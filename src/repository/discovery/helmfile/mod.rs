@@ -1,32 +1,13 @@
-//! Helmfile: the releases of each environment, and their layers of values. `helmfile` itself is never run.
+//! Helmfile: the releases of each environment, and their layers of values.
 //!
-//! The workload's environment is the one whose merged values are the installed ones.
+//! A helmfile is a template that can run any program, so kapr never runs `helmfile` or its hooks. It reads the helmfile
+//! itself, once for each environment, and follows the references to `.Environment`, `.Release` and `.Values`. The
+//! result of a function such as `env`, `exec` or `readFile` stays unknown. The workload's environment is the one whose
+//! merged values equal those of the installed Helm release.
 //!
-//! - A release of the same name in another namespace is another environment. One with other values than the installed
-//!   ones makes the edit not verified.
-//! - An unknown part of a path, as in `sites/{{ env "SITE" }}.yaml`, makes an environment of each file that matches.
-//! - A helmfile that declares `{{ .Environment.Name }}` as its environment has one for each file that it selects by
-//!   that name. The edit is not verified if there is no such file, or if the environments may come from `readFile`,
-//!   another function or an untracked base.
-//! - The `default` environment exists even if only others are declared. It counts like them if it has a values file of
-//!   its own, or if a script runs `helmfile` without `--environment`. Otherwise an edit that changes it is not
-//!   verified. It is ignored where it lacks a file or state value that it needs.
-//! - One environment may go to several targets. The edit is refused if scripts run it with different contexts or
-//!   namespaces, as flags or as variables such as `NAMESPACE`, or in a job for several environments. It is not verified
-//!   if a script names one target or sets state values, or if a template function gives the release's name, namespace
-//!   or `kubeContext`.
-//! - Hooks, and the files that `readFile`, `printf` and `exec` name, are judged like scripts.
-//!
-//! # What is evaluated
-//!
-//! kapr reads a helmfile once for each environment, with its bases, nested helmfiles, release templates (`inherit`, its
-//! `except`, and `defaultInherit`) and `installed` conditions. It runs neither `helmfile`, hooks nor template
-//! functions. It follows references to `.Environment`, `.Release` and `.Values`, also in conditions and loops and
-//! through `get`, `default`, `quote`, `toYaml` and `nindent`. Any other result, such as that of `env`, `exec` or
-//! `readFile`, is unknown.
-//!
-//! The edit goes into a layer that only this environment reads, or into its branch of a conditional. A shared layer or
-//! the chart's defaults are edited only if no other release changes. kapr creates no values file.
+//! For example, a release reads `web.yaml` and then `web-{{ .Environment.Name }}.yaml`, in the environments `test` and
+//! `prod`. If the installed values are those of `prod`, the edit goes into `web-prod.yaml`, because an edit of
+//! `web.yaml` would change `test` too.
 
 mod release;
 mod select;
