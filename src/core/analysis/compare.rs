@@ -1,14 +1,19 @@
-//! Judges each canary pod against its cutoff: the highest of the threshold, the control group mean and its baseline.
+//! Decides whether the metrics of a canary pod are worse than they would be without the resize.
 //!
-//! The threshold alone fails workloads that were already throttled. A pod must therefore also exceed the control group
-//! by the margin, and its own baseline by the margin after correcting for the control group's drift.
+//! A fixed threshold alone fails workloads that were already throttled. A pod must therefore also exceed the mean of
+//! the control group by a margin. It must exceed its own baseline by that margin too, after a correction for how far
+//! the control group has drifted since then. The highest of these three bounds is the pod's cutoff.
+//!
+//! For example, take a threshold of 0.25 and a margin of 0.10. If all pods have always been throttled in 30 % of their
+//! periods, the cutoff is 0.40, and a canary pod at 0.35 passes.
 //!
 //! A second comparison with much higher cutoffs finds severe harm, which needs no control group.
 //!
 //! # Margins
 //!
-//! The default margins rest on these false failure rates of unchanged pods, by window (W) and margin (+). The workload
-//! was always throttled in 20 % of its periods, on a real kubelet (containerd, cgroup v1) scraped by Prometheus 3.16.
+//! The default margins were chosen from the table below, which says how often unchanged pods failed, for each window
+//! (W) and margin (+). The workload was always throttled in 20 % of its periods. It ran on a real kubelet (containerd,
+//! cgroup v1), which Prometheus 3.16 scraped.
 //!
 //! | W | threshold 0.25 alone | any pod +0.10 | any pod +0.15 | mean of a pair +0.10 | baseline alone +0.10 |
 //! |---|---|---|---|---|---|
@@ -17,9 +22,9 @@
 //! | 60 s | 37 % | 1.4 % | 0 | 0.3 % | 22 % |
 //! | 120 s | 34 % | 1.1 % | 0 | 0 | 25 % |
 //!
-//! Real limit cuts raised the ratio over the control group (limit 60m, base ratio about 0.20) by +0.48 to +0.59 at 30m,
-//! +0.36 to +0.46 at 40m, and +0.08 to +0.24 at 52m. All of these margins detect a cut of a third or more; a cut of
-//! 13 % is borderline for short windows.
+//! The control group had a CPU limit of 60m and a throttling ratio of about 0.20. Lowering the limit to 30m raised the
+//! ratio by 0.48 to 0.59. At 40m the ratio rose by 0.36 to 0.46, and at 52m by 0.08 to 0.24. All of these margins thus
+//! detect a decrease of a third or more, while a decrease of 13 % is borderline for short windows.
 //!
 //! `benches/false-alarms` makes 20 harmless changes on ten busy pods. With four workloads at once (window 30 s, ratio
 //! 0.15 to 0.24), the threshold alone failed 2. kapr failed none, and found 4 inconclusive because other load caused

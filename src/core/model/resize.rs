@@ -1,17 +1,9 @@
-//! Resize state of a pod, classified from its status and never from the patch response.
+//! The resize state of a pod, classified from its status and never from the response to the patch.
 //!
-//! Based on KEP-1287 "Resource States", KEP-5067 (generations) and observed kubelet behavior: an early status can have
-//! the new generation with the old resources. Neither the absence of conditions nor `allocatedResources` proves a
-//! resize; only actual resources that equal the target do.
-//!
-//! # DRA claims
-//!
-//! The kubelet adds the CPU and memory of a pod's DRA claims to its containers' limits (KEP-5517), so status can exceed
-//! the spec. Such a pod has `status.nodeAllocatableResourceClaimStatuses` in 1.37, and
-//! `status.extraNodeAllocatableResources` in 1.38. For it, a reported limit at or above the spec's counts as applied
-//! once no resize condition remains, and the baseline takes its limits from the spec. So if another client's resize of
-//! a Burstable pod is pending, a rollback sets that limit. A withdrawn resize returns to the recorded limits. `status`
-//! and the analysis use the reported limits. This follows the proposal, and was not observed with a real DRA driver.
+//! An accepted patch proves only that the spec has changed, and parts of the status can mislead too. For example, an
+//! early status can have the new generation together with the old resources. Neither the absence of conditions nor
+//! `allocatedResources` proves a resize; only actual resources that equal the target do. The rules follow "Resource
+//! States" in KEP-1287, the generations of KEP-5067, and the observed behavior of kubelets.
 //!
 //! # Classifying a pod
 //!
@@ -34,8 +26,17 @@
 //! The kubelet reports tiny CPU values as the kernel's minimum, so all requests up to 2m count as equal, as do all
 //! limits up to 10m.
 //!
-//! Only the reason `OOMKilled` counts as an OOM kill, not exit code 137. Each resize of a resource with
-//! `RestartContainer` explains one restart. Events from before the patch do not count.
+//! # DRA claims
+//!
+//! The kubelet adds the CPU and memory of a pod's DRA claims to its containers' limits (KEP-5517), so the status can
+//! exceed the spec. Such a pod has `status.nodeAllocatableResourceClaimStatuses` in 1.37, and
+//! `status.extraNodeAllocatableResources` in 1.38. A limit of such a pod counts as applied once the reported limit is
+//! at least the spec's, and no resize condition remains.
+//!
+//! The baseline of such a pod takes its limits from the spec. So if another client's resize of a Burstable pod is
+//! pending, a rollback sets the limit which that client asked for. A withdrawn resize returns to the recorded limits.
+//! `status` and the analysis use the reported limits. All of this follows the proposal, and was not observed with a
+//! real DRA driver.
 
 use std::time::Duration;
 

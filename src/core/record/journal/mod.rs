@@ -1,11 +1,14 @@
-//! The record of a workload: an append-only journal, and the state replayed from it. Resuming a run is a replay.
+//! The record of a workload: an append-only journal, and the state replayed from it.
 //!
-//! Entries are written ahead of the actions they describe, so after a crash the record covers every pod that may have
-//! been touched. `store/` does the I/O.
+//! kapr can be killed at any point of a run, and another process must then be able to finish or undo that run. Entries
+//! are therefore written ahead of the actions that they describe, and resuming a run is a replay. For example, `taken`
+//! stores the old values of a step's pods before any of them is patched, so after a crash the record covers every pod
+//! that may have been touched. `store/` does the I/O.
 //!
 //! # Stages
 //!
-//! The stage is derived by replaying the record's entries:
+//! The stage of a run is not stored. It is derived by replaying the entries, which this table lists by their stored
+//! names:
 //!
 //! | entry | written when | stage afterwards |
 //! |---|---|---|

@@ -1,7 +1,11 @@
-//! Serialization of a run's policy. Older versions reject unknown fields inside `policy` but ignore its unknown
-//! siblings, so new settings that are safe to ignore are stored as siblings.
+//! Serialization of a run's policy.
+//!
+//! Different versions of kapr may read the same record. Older versions reject unknown fields inside `policy`, but
+//! ignore unknown fields beside it. A new setting that is safe to ignore is therefore stored beside `policy`.
 //!
 //! # Optional fields of a record
+//!
+//! A record that an older version has written may lack these fields:
 //!
 //! | field | since version | without it |
 //! |---|---|---|
@@ -14,17 +18,18 @@
 //! | `templateRevisions`, `timelines`, `allowedAmounts` | 0.6.0 | a value's past ends with the ten retained runs |
 //! | `restarting` | | no container counts as restarting before the run |
 //! | `notAdmitted` | | the values of a run count as admitted |
-//! | `symptoms` of an acceptance | 0.7.0 | every kind is accepted |
-//! | `isDatedRelease`, `hasOnlyReleases`, `firstReleased`, `allowedReleases` | 0.7.0 | a release makes no cut |
-//! | `rescue` | | an OOM kill rolls a raise back |
+//! | `symptoms` of an acceptance | 0.7.0 | every kind of symptom is accepted |
+//! | `isDatedRelease`, `hasOnlyReleases`, `firstReleased`, `allowedReleases` | 0.7.0 | a deploy that lowers a value does not count as a decrease |
+//! | `rescue` | | an OOM kill rolls an increase back |
 //! | `task` | | the run counts as a rollout, and not as a mere adoption or the undo of another change |
 //! | `limitsFitUsage`, `fitsUsage` | | a refused memory limit is not called possibly safe |
-//! | `unwellPods`, `wasUnwell`, `hasUnwellPods` | | an unready pod is skipped, or fails the raise |
+//! | `unwellPods`, `wasUnwell`, `hasUnwellPods` | | an unready pod is skipped, or fails the increase |
 //! | `metricSet` | | the metrics have cAdvisor's names |
 //! | `needsSignature` | | `resume` does not ask for `--prometheus-sigv4` |
 //! | `overruled` | | a reviewer's value may be lowered again |
 //!
-//! A hold after the cut of a release has the run number 0. The origin of a run from a branch starts with `git HEAD `.
+//! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
+//! An origin that starts with `git HEAD ` means that the run took its values from a branch.
 
 use std::collections::BTreeMap;
 

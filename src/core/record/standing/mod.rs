@@ -1,40 +1,44 @@
-//! Which values of a workload stand, and what is left to do. Every command that keeps values or reports on them asks here.
+//! A workload's validated values, and what is left to do about them.
 //!
-//! One request starts at 100m, and a GitOps tool deploys the template:
+//! The last run alone does not say which values a workload should have, because a rollback or a deploy may have
+//! replaced them since. This module compares the record with the template and the pods. Every command that keeps values
+//! or reports on them asks here, so that all commands agree.
 //!
-//! | after | template | pods | stands | [`Todo`] |
+//! In this example, a request starts at 100m, and a GitOps tool deploys the template:
+//!
+//! | after | template | pods | validated value | [`Todo`] |
 //! |---|---|---|---|---|
 //! | run 1 validates 50m | 100m | 50m | 50m | `Keep` |
 //! | 50m is deployed | 50m | 50m | 50m | `Nothing` |
 //! | run 1 is rolled back | 50m | 100m | 100m, as restored | `Restore` |
 //! | 100m is deployed, and run 2 validates 70m | 100m | 70m | 70m | `Keep` |
-//! | a release sets 300m | 300m | 300m | nothing: 70m is overtaken | `Accept` 300m |
+//! | a deploy sets 300m | 300m | 300m | none: 70m is overwritten | `Accept` 300m |
 //!
-//! [`timeline`] has the past of each value. `ledger` picks the values to write, and `live` compares each validated one with
-//! the template and the pods.
+//! [`timeline`] has the past of each value. `ledger` picks the values to write, and `live` compares each validated
+//! value with the template and the pods.
 //!
 //! # Who answers what
 //!
 //! | question | answered by |
 //! |---|---|
-//! | Is it a cut? | `Direction::of`, and `lowered` for several values |
-//! | Which cuts have led to this amount? | `Standing::cuts` |
-//! | Has a release cut it, without any run? | `has_recent_cut`, from the revisions alone |
-//! | Was it deployed before its canary? | `EarlyDeploy::find` |
-//! | Was it denied, rolled back or reverted? | `ValueTimelines::rejections` |
-//! | May `recommend` lower it? | `ValueTimelines::holds` |
+//! | Is a change a decrease? | `Direction::of`, and `lowered` for several values |
+//! | Which decreases have led to this amount? | `Standing::cuts` |
+//! | Has a deploy lowered a value, without any run? | `has_recent_cut`, from the revisions alone |
+//! | Was a value deployed before its canary? | `EarlyDeploy::find` |
+//! | Was a value denied, rolled back or reverted? | `ValueTimelines::rejections` |
+//! | May `recommend` lower a value? | `ValueTimelines::holds` |
 //! | What does a rollback undo, and which steps remain? | `Undo::of` in `core/rollout/undo/`, from `timeline/changes.rs` |
-//! | Has git replaced it, before any deploy? | `SourceHistory`, which only `commit` can read |
+//! | Has git replaced a value, before any deploy? | `SourceHistory`, which only `commit` can read |
 //! | Since when has a container had its values? | `RetainedRuns::time_in_force` |
 //! | Which values and metrics is a canary compared with? | `RetainedRuns::trace` |
-//! | Has a run tried it, seen it or brought it? | `RetainedRuns` |
+//! | Has a run tried a value, seen it or brought it? | `RetainedRuns` |
 //! | Which amount must a manifest get? | `Ledger` |
 //!
 //! `RetainedRuns` sees only the runs that the record still has, because its answers depend on single pods, and on runs
 //! that repeat an amount.
 //!
-//! `Ledger` is apart from the timelines because they follow the cluster, and a manifest may be ahead of that or behind
-//! it.
+//! `Ledger` is separate from the timelines because the timelines follow the cluster, and a manifest may be ahead of the
+//! cluster or behind it.
 
 mod direction;
 pub mod lapse;
