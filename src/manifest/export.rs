@@ -1,18 +1,12 @@
 //! The output formats of `export`: a recommendation as a patch (for kustomize, `kubectl patch` or server-side apply),
 //! as Helm values, or as a recommendation file.
 //!
-//! - A kustomize patch names the namespace only if the recommendations or `--manifest` have the same workload name in
-//!   several. The manifests must then have their namespace before the component applies.
-//! - The container order and the sidecars are read from `--manifest FILE` or from the live workload. `json6902`
-//!   requires them. Kustomize moves patched containers to the front, so the patch also names the containers before them
-//!   if the order is known.
-//! - A JSON patch tests each container's name first. If the order has changed, it fails without changing anything.
-//! - With `ssa`, the field manager `kapr-export-HASH` owns the values afterwards. An apply removes what its manager set
-//!   before and now omits, so the hash differs for each set of values. The previous manager gets a conflict on its next
-//!   apply, or takes the values back with `--force-conflicts`.
-//! - `ssa` prints `kubectl patch` if client-side `kubectl apply` manages a workload, or if it cannot tell. A
-//!   server-side apply would take over those fields, and remove the ones that the file omits. Export again after a
-//!   client-side apply.
+//! A patch must change the resources and nothing else, but each tool merges the list of containers in its own way. The
+//! patches are therefore built from a [`TemplateLayout`], which is read from `--manifest` or from the live workload if
+//! either is available.
+//!
+//! For example, kustomize moves patched containers to the front. If the template has `log` and then `app`, a patch for
+//! `app` also names `log`, so that the order stays the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,14 +1,12 @@
 //! Checks every selected workload before any is changed.
 //!
-//! | situation | does the command after `--` run? |
-//! |---|---|
-//! | a cluster is unreachable | no |
-//! | a workload has resized pods and cannot be held | no, because the deploy would replace them. `--from git` makes an exception for one that can never be held |
-//! | the template already has values at which pods crash | yes, because it may carry the fix |
-//! | a workload's template already matches its pods | yes, but that workload is not held. If the command deploys other values for it, its pods are replaced (exit code 8) |
-//! | with `-f` or `-l`, a workload's run has not finished, and it has no validated values | yes. That workload is left out with a warning, so a changed template replaces its pods |
-//! | a killed `adopt` still holds a workload whose template has got the values | yes, but that workload stays held until you run `resume` (exit code 8) |
-//! | with `--from git`, a workload that the unmerged branch does not change is still held | yes, with a warning |
+//! The deploy command after `--` runs once for all workloads, so a refusal of one workload also blocks the deploy of
+//! the others. A workload therefore stops the command if the deploy would harm it, or if it cannot be checked. A
+//! workload that needs no hold is normally left out with a warning instead.
+//!
+//! For example, if `web` has resized pods and cannot be held, the command does not run, because the deploy would
+//! replace those pods. If the template of `web` already has values at which its pods crash, the command does run,
+//! because the deploy may carry the fix.
 
 use std::collections::BTreeMap;
 

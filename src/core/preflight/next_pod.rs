@@ -1,31 +1,14 @@
 //! What admission does to the next pod once the template has the new values.
 //!
-//! A resize passes other admission rules than a new pod does. So the future template, and a pod made from it, are
-//! dry-run. Each is also dry-run at today's values, which shows what admission does anyway:
+//! A resize passes other admission rules than a new pod does. Values that work on the running pods could therefore keep
+//! the workload from creating another pod. To find that out in advance, kapr sends dry runs of the future template
+//! and of a pod made from it. It sends both with today's values too, which shows what admission does anyway.
 //!
-//! | future values | today's values | result |
-//! |---|---|---|
-//! | rejected | admitted, or only over a quota | [`AdmissionObjection::Rejected`] |
-//! | rejected | rejected | not checked |
-//! | a new value is changed | any | [`AdmissionObjection::Changed`] |
-//! | another value is changed | it comes back different | [`AdmissionObjection::Changed`] |
-//! | over a quota, or not permitted | any | not checked |
+//! For example, a webhook rejects a pod with the new CPU request of 10m. If it admits a pod with today's 500m, the new
+//! value is to blame, and the result is [`AdmissionObjection::Rejected`]. If it rejects both pods, the dry runs say
+//! nothing about the value, and the result is "not checked".
 //!
-//! - The template gets the values of earlier runs that stand too, as it does when they are kept.
-//! - The CPU values of a container with a startup boost are ignored. kapr recognizes the annotations of the VPA and of
-//!   kube-startup-cpu-boost.
-//! - An undo is never stopped: values that a rollback has restored count as today's. `adopt` warns if admission objects
-//!   to them; `rollback` does not ask.
-//!
-//! A run that only warns records the objection:
-//!
-//! - Its result and `status` suggest `rollback` in place of `adopt` or `commit`, and `report` points to `status`. None
-//!   of them asks admission again; `adopt` does, so it works once the policy has changed.
-//! - Rolling the run back neither withdraws its values nor keeps `recommend` from lowering them.
-//!
-//! `commit` sends the dry runs too, also with `-f`. It warns about an objection, and refuses the workload under
-//! `--strict`. If the result is "not checked", as with read-only access, it uses the answer that the run has recorded,
-//! if any.
+//! A run that only warns about an objection records it, so that `status` and `report` need not ask admission again.
 
 use std::collections::BTreeSet;
 use std::fmt;

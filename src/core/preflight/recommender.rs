@@ -1,23 +1,12 @@
-//! Adaptation of a recommender's output to a workload's containers, pods, LimitRange and HPAs. Recommenders may
-//! name containers that no longer exist, and often give only requests.
+//! Adaptation of a recommender's output to a workload's containers, pods, LimitRange and HPAs.
 //!
-//! - A workload with `kapr.dev/ignore` or an invalid annotation is skipped.
-//! - A value below its `kapr.dev/min` is raised to it.
-//! - No value is raised above its `kapr.dev/max`.
-//! - Containers that the workload does not have are skipped.
-//! - Injected containers, such as a service mesh sidecar, are resized, but new pods still get their values from the
-//!   injector.
-//! - A request that a HorizontalPodAutoscaler scales on is skipped.
-//! - A cut to the amount of a denied cut, or below it, is skipped for 90 days.
-//! - A request or limit that the pods lack is skipped, unless you pass `--allow-one-way`.
-//! - A request and its limit are skipped if they would change the QoS class, put the request above the limit, or exceed
-//!   the pod-level resources. From a KRR report, a Guaranteed pod thus gets the memory values and keeps its CPU.
+//! A recommender such as KRR or a VPA does not know what a resize can apply, or what the team has ruled out. It may
+//! name containers that no longer exist, and often gives only requests. Refusing all such output would leave little to
+//! roll out. [`FitInputs::fit`] instead adjusts or skips the values that do not fit, and reports each adjustment.
 //!
-//! The last two rules compare the values with the workload's pods. `export` and `inject` ignore them, because a
-//! manifest can take any values. With `--strict`, a value that these rules skip is an error.
-//!
-//! Without a cluster, `inject` and `export --manifest` read the annotations from the manifest, and miss those of the
-//! namespace. `export -f` alone reads none, and says so.
+//! For example, KRR recommends a lower CPU request, and equal amounts for the memory request and limit. A Guaranteed
+//! pod gets the memory values and keeps its CPU, because a CPU request below the limit would change the pod's QoS
+//! class.
 
 use std::collections::BTreeSet;
 

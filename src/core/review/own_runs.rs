@@ -1,17 +1,11 @@
-//! Which runs are those of a branch, and what `rollback --from git` does with them.
+//! Which runs belong to a branch, and what `rollback --from git` does with them.
 //!
-//! A run is the branch's if it has read one of its commits, or has tested the change that HEAD makes.
+//! If a pull request is closed after its canary, the pods keep values that git will never have. Undoing that must spare
+//! the runs of other branches. A run belongs to the branch if it has read one of the branch's commits, or has tested
+//! the change that HEAD makes. Such a run is undone only if it has a decrease that is not merged.
 //!
-//! | the run | result |
-//! |---|---|
-//! | has a cut | It is undone, except for the raises of earlier runs. |
-//! | has only raised values | It stays, and is named. |
-//! | has values that the template or the deployed branch has | It stays. Fetch first, so that kapr sees a recent merge. |
-//! | has a cut below a later run, or its branch was rewritten in another clone | The cut stays. The command says how to undo it, and exits with 8. |
-//!
-//! If the branch has had no run in the namespace, but pods of another one have its cut, it prints the command for that
-//! namespace and exits with 8. Without permission to list all records, it looks only in the namespaces that the changed
-//! manifests name.
+//! For example, a run of the branch that lowered a request from 100m to 50m is rolled back. A run that raised the
+//! request to 200m stays, because the workload may need that amount.
 
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting};

@@ -125,3 +125,21 @@ fn a_component_targets_the_api_version_of_the_kind() {
     let export = Export { recommendation: &recommendation, template: None, header_lines: &[] };
     assert_eq!(component(&[export], &BTreeSet::new())["patches"][0]["target"]["version"], "v1alpha1");
 }
+
+#[rstest::rstest]
+#[case::server_side("{}", true)]
+#[case::client_side(r#"{"kubectl.kubernetes.io/last-applied-configuration": "{}"}"#, false)]
+#[case::unreadable("{", false)]
+fn a_partial_apply_needs_a_workload_without_a_client_side_apply(#[case] annotations: &str, #[case] want: bool) {
+    assert_eq!(accepts_partial_apply(&format!(r#"{{"metadata": {{"annotations": {annotations}}}}}"#)), want);
+}
+
+#[rstest::rstest]
+#[case::same_values("app=requests.cpu=2", true)]
+#[case::other_values("app=limits.memory=96Mi", false)]
+fn each_set_of_values_has_its_own_field_manager(#[case] values: &str, #[case] is_same: bool) {
+    let manager = |values| {
+        field_manager(&[Export { recommendation: &recommendation(&[values]), template: None, header_lines: &[] }])
+    };
+    assert_eq!(manager(values) == manager("app=requests.cpu=2"), is_same);
+}

@@ -1,16 +1,9 @@
 //! The text of a pull request, for `recommend -o markdown` and `plan -o markdown`.
 //!
-//! - A message that holds for several workloads appears once.
-//! - A word that a forge could read as markup, a mention, a link or a quick action is shown as code.
-//! - Several namespaces get a table of their totals, and a folded section for the values of each.
-//!
-//! - The total is for the live replicas, unless the branch changes them. It leaves out refused workloads.
-//! - It includes the pods of custom resources. CronJobs have a sum of their own, for one pod each and without a cost.
-//! - It includes the pods that an HPA will add, at the load in the HPA's status or else at the p95 usage. If both are
-//!   unknown, it says so.
-//! - The reason comes from the commit of `commit -f`. A value that someone has written or edited is "set on the
-//!   branch".
-//! - If `plan` refuses the whole branch, it still prints the text, without usage, cost and planned checks.
+//! A pull request may change hundreds of workloads, while a forge limits the length of its text and acts on some of the
+//! words in it. The text is therefore built from sections that can each be shortened, and a message that applies to
+//! several workloads appears only once. A word that a forge could read as markup, a mention, a link or a quick action
+//! is shown as code. For example, `@all` in a message from the cluster notifies nobody.
 
 mod namespaces;
 pub(crate) mod plan;

@@ -405,6 +405,11 @@ async fn adopt_takes_the_same_files_and_contexts() {
             assert_eq!(spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], "50m");
         }
     }
+
+    let [_one, two] = clusters;
+    drop(two);
+    let unreachable = adopt(&["--", "touch", "deployed"]);
+    assert!(unreachable.code != Some(0) && !workdir.dir.path().join("deployed").exists(), "{unreachable:?}");
 }
 
 fn resume(workdir: &TestDir) -> (Option<i32>, Vec<(String, usize)>) {

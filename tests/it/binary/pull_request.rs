@@ -211,3 +211,53 @@ async fn a_merge_that_reaches_no_pod_is_not_said_to_restart_any() {
     assert_has(&text, &["the merge reaches no running pod"]);
     assert!(!text.contains("restarts its pods") && !text.contains("and replaces the pods"), "{text}");
 }
+
+/// The branch lowers the request of three pods from 100m to 50m.
+#[rstest]
+#[case::same_replicas(3, "300m → 150m")]
+#[case::more_replicas(4, "300m → 200m")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_total_counts_the_replicas_of_the_branch(#[case] replicas: u32, #[case] total: &str) {
+    let team = with_branch().await;
+    edit(&team, "replicas: 3", &format!("replicas: {replicas} # reviewed"));
+    assert_has(&team.kapr(PLAN, 0), &[total, "set on the branch"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cron_job_has_a_sum_of_its_own() {
+    let team = Team::start().await;
+    let job = "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: mail, namespace: shop}\n\
+        spec: {schedule: '0 0 1 1 *', jobTemplate: {spec: {template: {spec: {restartPolicy: Never, \
+        containers: [{name: app, image: mail, resources: {requests: {cpu: 700m}}}]}}}}}\n";
+    team.cluster.sandbox.apply_yaml(job).await.unwrap();
+    team.tree.put("mail.yaml", job);
+    push_all(&team);
+
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.tree.put("mail.yaml", &job.replace("700m", "400m"));
+    edit(&team, "cpu: 100m", "cpu: 50m");
+    assert_has(&team.kapr(PLAN, 0), &["300m → 150m", "3.00 less", "While each CronJob runs a pod", "700m → 400m"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decrease_stays_after_a_later_run_that_is_not_of_the_branch() {
+    let team = with_branch().await;
+    team.kapr(&rollout(), 0);
+    team.kapr(&format!("rollout deployment/web -n shop --requests=memory=200Mi --yes {PACE}"), 0);
+    assert_has(&words(&team.kapr(ROLLBACK, 8)), &["of run 1 stays", "requests.cpu=100m"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_that_the_branch_has_added_returns_to_the_edit_before() {
+    let team = with_branch().await;
+    for (from, to) in [("128Mi}", "128Mi}, limits: {cpu: 900m}"), ("900m", "800m")] {
+        edit(&team, from, to);
+        team.kapr(&format!("{} --allow-one-way", rollout()), 0);
+    }
+    let output = team.home.run(&["rollback", "deployment/web", "-n", "shop", "--yes"]);
+
+    let view = team.cluster.sandbox.view();
+    let pod = view.list("pods", "shop").into_iter().find(|pod| pod["metadata"]["labels"]["app"] == "web").unwrap();
+    let resources = &pod["spec"]["containers"][0]["resources"];
+    assert_eq!([&resources["requests"]["cpu"], &resources["limits"]["cpu"]], ["100m", "900m"], "{output:?}");
+}

@@ -226,3 +226,40 @@ async fn a_reviewer_may_lower_a_raise_after_its_canary() {
         team.kapr(&format!("rollout -n shop --from git --yes {PACE}"), 0);
     }
 }
+
+/// The template has 100m. Each proposal is a commit of its own, and then the file no longer lists `web`.
+#[rstest::rstest]
+#[case::validated_value(Some("80m"), &["50m"], "80m")]
+#[case::replaced_value_was_only_proposed(None, &["70m", "50m"], "100m")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_proposal_returns_to_a_proven_value(
+    #[case] validated: Option<&str>,
+    #[case] proposals: &[&str],
+    #[case] want: &str,
+) {
+    let team = Team::start().await;
+    if let Some(cpu) = validated {
+        team.kapr(&format!("rollout deployment/web -n shop --requests=cpu={cpu} --yes {PACE}"), 0);
+    }
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    for cpu in proposals {
+        team.recommend(&[("web", cpu)]);
+        team.kapr("commit -f ../shop.yaml --yes", 0);
+    }
+
+    team.recommend(&[("api", "60m")]);
+    let output = team.kapr("commit -f ../shop.yaml --yes", 0);
+    assert!(team.has("web", want), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_proposal_that_added_a_key_needs_a_revert() {
+    let team = Team::start().await;
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.recommend(&[("web", "500m")]);
+    team.home.put("shop.yaml", team.tree.text("../shop.yaml").replace("requests", "limits"));
+    team.kapr("commit -f ../shop.yaml --yes", 0);
+
+    team.recommend(&[("api", "60m")]);
+    assert!(words(&team.kapr("commit -f ../shop.yaml --yes", 8)).contains("git revert"));
+}

@@ -154,3 +154,26 @@ async fn follow_supersedes_a_run_when_the_source_changes() {
     assert_eq!(started.len(), 2, "{}", output.stdout);
     assert!(started[1].contains("\"supersedes\":1"), "{}", started[1]);
 }
+
+#[rstest::rstest]
+#[case::ignored("kapr.dev/ignore", "true")]
+#[case::invalid("kapr.dev/min", "plenty")]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_annotation_keeps_a_recommender_from_a_workload(#[case] key: &str, #[case] value: &str) {
+    let workdir = TestDir::new();
+    let annotated = format!("{{name: web, annotations: {{{key}: '{value}'}}, ");
+    let cluster = Cluster::with_manifest(&workdir, |web| web.replace("{name: web, ", &annotated)).await;
+    workdir.put("vpa.yaml", VPA);
+
+    let output = workdir.run(&["rollout", "-f", "vpa.yaml", "--yes"]);
+    assert!(output.stderr.contains(key), "{output:?}");
+    cluster.assert_untouched();
+}
+
+#[test]
+fn an_export_without_a_cluster_or_a_manifest_says_that_it_reads_no_annotations() {
+    let workdir = TestDir::new();
+    workdir.put("vpa.yaml", VPA);
+    let output = workdir.run(&["export", "-f", "vpa.yaml"]);
+    assert!(output.stderr.contains("annotations are not checked"), "{output:?}");
+}

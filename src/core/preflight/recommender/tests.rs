@@ -153,3 +153,22 @@ fn limits_keep_their_proportion(#[case] template: &str, #[case] want: &str) {
     let requests_only = RecommenderOptions::default().adapt(&recommended, &template);
     assert_eq!(requests_only["app"], parse_resources("requests.cpu=250m"));
 }
+
+/// The pods have no memory limit, and a resize that adds one cannot be undone.
+#[rstest]
+#[case::skipped(Delivery::Resize, false, Some("requests.cpu=50m"))]
+#[case::strict(Delivery::Resize, true, None)]
+#[case::one_way(Delivery::OneWayResize, true, Some("requests.cpu=50m,limits.memory=1Gi"))]
+#[case::manifest(Delivery::Manifest, true, Some("requests.cpu=50m,limits.memory=1Gi"))]
+fn the_delivery_decides_about_a_value_that_the_pods_lack(
+    #[case] delivery: Delivery,
+    #[case] strict: bool,
+    #[case] want: Option<&str>,
+) {
+    let current = "requests.cpu=100m,requests.memory=64Mi";
+    let (workload, pods) = (workload(current), [pod(&[("app", current)])]);
+    let inputs = FitInputs { pods: &pods, delivery, strict, ..inputs(&workload) };
+    let recommended = containers(&[("app", "requests.cpu=50m,limits.memory=1Gi")]);
+    let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut Vec::new());
+    assert_eq!(fitted.ok().map(|fitted| fitted.containers()["app"]), want.map(parse_resources));
+}

@@ -1,6 +1,10 @@
-//! Values that were committed for review before any run: what the runs have said about them since.
+//! What the runs have said about values that were committed for review before any run.
 //!
-//! A commit proposes a request of 50m and a limit of 96Mi:
+//! `commit -f` puts values into git without a canary. Later, `adopt` must know whether those values may be deployed,
+//! and another `commit -f` must know whether to take them out again. Both ask for a verdict on the proposal as a whole,
+//! because a run that has failed with several values does not show which of them was at fault.
+//!
+//! For example, a commit proposes a request of 50m and a limit of 96Mi:
 //!
 //! | the runs have | verdict |
 //! |---|---|
@@ -8,24 +12,6 @@
 //! | validated only 50m | `Open`, with 96Mi unproven |
 //! | rolled back 50m, alone or with 96Mi | `Failed` |
 //! | rolled back 50m together with 64Mi | `Open`: 50m may pass without 64Mi |
-//!
-//! # A rerun of `commit -f`
-//!
-//! The values of `-f` count as proposed too, for a workload that has a commit of `commit -f`, and in a shallow clone.
-//! The values that stand from earlier runs are written together with the proposed ones.
-//!
-//! Proposed values have **failed** if a run of them was denied or rolled back. `allow` lifts a denial or a rollback by
-//! hand. After any other rollback, validate the values again.
-//!
-//! A rerun takes out failed values, and unvalidated ones that the file of the same name no longer has. Say that a
-//! proposal changed 100m to 50m:
-//!
-//! | if | the rerun |
-//! |---|---|
-//! | a validated value stands, such as 80m | writes 80m |
-//! | no validated value stands | writes 100m, or the template's value if 100m was itself only proposed |
-//! | the proposal added a patch, and the merge base has an amount for the value | removes the patch |
-//! | the proposal added a key that the template lacks | cannot remove the key, and advises `git revert` |
 
 use super::timeline::RejectionKind;
 use super::{Standing, lowered};

@@ -1,6 +1,11 @@
-//! How the last change of a workload's values is taken back. Every command that undoes or suggests an undo asks here.
+//! How the last change of a workload's values is taken back.
 //!
-//! A request was cut from 300m to 150m, and Argo CD deploys the template:
+//! The last change is not always the last run: a deploy may have made it, or several runs of one pull request together.
+//! By now the change may also have reached the template and git, which a resize does not restore. This module finds the
+//! change in the timelines of the values, and derives the remaining steps from what the template and the pods have now.
+//! Every command that undoes a change or suggests an undo asks here.
+//!
+//! In this example, a request was lowered from 300m to 150m, and Argo CD deploys the template:
 //!
 //! | after | template | pods | `Rollback` | remaining steps |
 //! |---|---|---|---|---|
@@ -8,16 +13,6 @@
 //! | `rollback`, with one pod on a full node | 150m | 300m, 150m | `LastRun` | `commit`, `adopt`, `evict` |
 //! | `commit` and `adopt` | 300m | 300m, 150m | `NewRun` | `evict` |
 //! | `evict` | 300m | 300m | `Nothing` | |
-//!
-//! - Consecutive runs of a value with `--from git` are one change, until the template gets one of them. After 40m, 20m
-//!   and 30m, `rollback` returns to 40m. The names of their branches do not matter.
-//! - A request or limit that the branch has added cannot be removed in place, so it returns to the edit before.
-//! - A failed canary, and the rollback of a run from `--set` or `-f`, return to what the pods had before that run.
-//! - A rollback that lowers a value warns before it starts.
-//! - If a release brings only some of a run's values after its rollback, those count as intended.
-//! - A value of an earlier run that the pods have lost stays lost.
-//! - `rollback -f FILE` leaves a workload alone if its last run is in the template and has other values than the file.
-//!   That is last month's run, not this file's.
 
 mod decreases;
 mod obstacle;

@@ -1,22 +1,12 @@
-//! The change in resource requests that a run made, and how much of it is still in effect. An unknown change is a
-//! variant, never zero.
+//! The change in resource requests that a run made, and how much of it is still in effect.
 //!
-//! The report counts the last run of each workload. It adds the validated runs before that one, for as long as each
-//! started from the values that the previous one left. Runs that were rolled back are skipped.
+//! The record alone would overstate a saving, because pods may have lost the values since the run. This module
+//! therefore counts the live pods that have the values, and compares what the scheduler reserves for them with their
+//! baselines. If earlier validated runs have led to those baselines, the change counts from before those runs. A change
+//! that is unknown has a variant of its own, and never counts as zero.
 //!
-//! | case | how it counts |
-//! |---|---|
-//! | a pod has completed, or no longer has the values, or was replaced with other values | it does not count |
-//! | a replacement has the new values | it counts, up to the number of pods that the run resized |
-//! | an HPA with a utilization target on a changed request runs more pods than the run found | the added pods reduce the saving |
-//! | replicas were added for another reason | they do not count |
-//! | the change is unknown, as with an unfinished run, or pods that could not be read or restored | it is left out of the totals, and the table gives the reason |
-//! | with `--verify`, a workload needs attention | it is listed apart, and left out of the totals |
-//! | with `--verify`, a cut has no run | it is listed without a saving |
-//!
-//! With `--verify`, the requests of a pod are multiplied by the mean number of pods, both for the week before the
-//! change and for the time since. This needs a day of data on both sides. A change in the number of pods counts as a
-//! cost or a saving only if an HPA has a utilization target on a changed request.
+//! For example, one run lowers the CPU request of two pods from 400m to 100m, and the next run corrects it to 120m. The
+//! report shows a saving of 560m, and not a cost of 40m.
 
 use std::cell::Cell;
 
