@@ -1,7 +1,7 @@
 //! The control plane's controllers. Each reconciles one work item from storage and keeps no state of its own.
 
 mod argo;
-mod daemonset;
+pub(super) mod daemonset;
 mod deployment;
 pub(super) mod disruption;
 mod eviction_request;

@@ -53,7 +53,7 @@ contract! {
             metadata_only, aggregated_discovery, access_review, not_found_errors, stateful_set_reuses_pod_names;
         persistence: a_template_update_gets_the_values, a_template_does_not_default_requests;
         templates: a_deployment_matches_replica_sets_by_template, a_stateful_set_matches_pods_by_revision_label,
-            a_daemon_set_matches_pods_by_revision_label;
+            a_daemon_set_matches_pods_by_revision_label, a_daemon_set_keeps_the_pods_of_a_prepared_revision;
         eviction: budget_allows_none, uid_precondition, dry_run_of_an_eviction, budget_counts_down, budget_selectors,
             budgets_block_an_unready_pod;
         lifecycle: lifecycle_discovery;

@@ -284,3 +284,36 @@ pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
     assert_eq!((&newest["revision"], cpu.as_str()), (&json!(4), "10m"), "the first revision is reused and renumbered");
     assert_eq!(labels[HASH_LABEL], newest["metadata"]["labels"][HASH_LABEL]);
 }
+
+pub async fn a_daemon_set_keeps_the_pods_of_a_prepared_revision(cluster: &Cluster) {
+    const GENERATION: &str = "deprecated.daemonset.template.generation";
+    let web = Web::create(cluster, "DaemonSet", 0).await;
+    let pods = web.resize().await;
+    let name = pods.keys().next().expect("one pod");
+    assert_eq!(cluster.wait(name, ready).await["metadata"]["labels"]["pod-template-generation"], "1");
+
+    web.set_revision_label(name, &json!("next")).await;
+    let mut revision = web.revisions("controllerrevisions").await.remove(0);
+    revision["data"]["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "20m".into();
+    let metadata = json!({"name": "web-next", "labels": {"app": "web", HASH_LABEL: "next"},
+        "ownerReferences": revision["metadata"]["ownerReferences"]});
+    let prepared = json!({"metadata": metadata, "revision": 0, "data": revision["data"]});
+    let path = format!("/apis/apps/v1/namespaces/{}/controllerrevisions", cluster.namespace);
+    cluster.send("POST", &path, "application/json", &prepared).await.expect("a revision");
+
+    // The generation keeps the pod, and the pod's hash keeps the revision from being pruned.
+    let waiting = web.patch(json!({"spec": {"revisionHistoryLimit": 0}})).await;
+    assert_eq!(waiting["metadata"]["annotations"][GENERATION], "1");
+    assert_eq!(waiting["status"]["updatedNumberScheduled"], 1);
+
+    let deployed = web.patch(json!({"spec": {"template": template("20m", IMAGE_1)}})).await;
+    assert_eq!(deployed["metadata"]["annotations"][GENERATION], "2");
+    web.rolled_out().await;
+    assert_eq!(web.pods().await, pods);
+    let newest = web.revisions("controllerrevisions").await.pop().expect("revisions");
+    assert_eq!((&newest["metadata"]["name"], &newest["revision"]), (&json!("web-next"), &json!(2)));
+
+    web.patch(json!({"spec": {"template": template("10m", IMAGE_1)}})).await;
+    web.rolled_out().await;
+    assert_eq!(web.distinct_specs().await, [["10m", IMAGE_1]]);
+}

@@ -15,6 +15,7 @@ use crate::sandbox::apiserver::error::{Cause, StatusError};
 use crate::sandbox::apiserver::registry::{EVICTIONS, Kind, NAMESPACES, PODS, SERVICE_ACCOUNTS};
 use crate::sandbox::apiserver::request::ApiRequest;
 use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::controllers::daemonset::count_template_generation;
 use crate::sandbox::object::{
     copy_field, generation_of, has_finalizers, is_deleting, items_of, name_of, namespace_of, remove_field, str_of,
     uid_of,
@@ -65,6 +66,7 @@ fn create_object(
     workloads::check(kind, &object)?;
     lifecycle::check(kind, None, None, &object, state.clock.wall())?;
     init_metadata_and_status(state, kind, &mut object);
+    count_template_generation(None, &mut object);
     if kind.plural == "pods" {
         defaults::prepare_new_pod(&mut object);
         admission::check_new_pod(state, &object)?;
@@ -233,6 +235,7 @@ fn commit_update(
     if sub.is_none() && kind.group == "apps" {
         policies::on_update(&state.policies, kind, old, &mut new);
         workloads::check(kind, &new)?;
+        count_template_generation(Some(old), &mut new);
     }
     if sub == Some("resize") && new["spec"] != old["spec"] {
         admission::check_resize(state, old, &new)?;
