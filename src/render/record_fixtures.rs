@@ -46,6 +46,7 @@ pub(crate) fn workload() -> WorkloadView {
         template: testing::containers(&[("app", "requests.cpu=20m,requests.memory=64Mi,limits.memory=64Mi")]),
         pod_level: Resources::default(),
         template_hash: Some("abc".into()),
+        template_generation: None,
         pod_owners: BTreeSet::from(["rs-uid".to_owned()]),
         selector: String::new(),
         revision_annotation: None,

@@ -20,6 +20,7 @@ use crate::cluster::wire::partial_workload::{PartialWorkload, api, resource, sco
 use crate::core::model::add_on::AddOn;
 use crate::core::model::managed_by::Deployer;
 use crate::core::model::operator_owner::OperatorOwner;
+use crate::core::model::pod::{GENERATION_ANNOTATION, REVISION_HASH};
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
 use crate::core::model::workload::{
     ConflictingController, RelatedWorkload, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView,
@@ -29,9 +30,6 @@ use crate::core::rollout::adopt::argo::HASH as ROLLOUT_HASH;
 
 /// Workloads per list request. Decoded, each takes about 17 kB, mostly for its managed fields.
 pub(crate) const PAGE_SIZE: u32 = 100;
-
-/// The template revision label of StatefulSet and DaemonSet pods.
-const REVISION_HASH_LABEL: &str = "controller-revision-hash";
 
 /// Reads a workload. `None` if it does not exist.
 pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
@@ -333,11 +331,15 @@ pub(super) struct RevisionInfo {
 }
 
 impl RevisionInfo {
+    /// `None` for a revision that `adopt` has prepared and that was never deployed.
     pub(super) fn of(revision: &ControllerRevision) -> Option<Self> {
+        if revision.revision.unwrap_or(0) == 0 {
+            return None;
+        }
         Some(Self {
             owner_uid: controller(&revision.metadata)?.uid.clone(),
             number: revision.revision,
-            hash: revision.metadata.labels.as_ref().and_then(|labels| labels.get(REVISION_HASH_LABEL).cloned()),
+            hash: revision.metadata.labels.as_ref().and_then(|labels| labels.get(REVISION_HASH).cloned()),
             template: StoredTemplate::of_controller_revision(revision),
         })
     }
@@ -391,6 +393,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         template: pod_spec.map(template_resources).unwrap_or_default(),
         pod_level: pod_level.map(PartialResources::resources).unwrap_or_default(),
         template_hash: meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash").cloned()),
+        template_generation: meta.annotations.as_ref().and_then(|all| all.get(GENERATION_ANNOTATION)?.parse().ok()),
         selector: spec.selector.as_ref().map(selector_text).unwrap_or_default(),
         revision_annotation: template_meta.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
         pod_labels: template_meta.and_then(|meta| meta.labels.clone()).unwrap_or_default(),

@@ -13,7 +13,7 @@ use super::partial_pod::{
 use crate::core::model::containers::Containers;
 use crate::core::model::pod::{
     ContainerRole, ContainerState, ContainerTermination, ContainerView, KubeletEviction, PodPhase, PodUid, PodView,
-    QosClass, ResizeCondition, RestartsOn, UnresizablePod,
+    QosClass, ResizeCondition, RestartsOn, TEMPLATE_GENERATION, UnresizablePod,
 };
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
@@ -47,6 +47,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         owner_uid: owner.map(|owner| interner.intern(&owner.uid)),
         created_at: meta.creation_timestamp,
         template_hash: hash.map(|hash| interner.intern(hash)),
+        template_generation: meta.labels.as_ref().and_then(|labels| labels.get(TEMPLATE_GENERATION)?.parse().ok()),
         phase: phase(status.and_then(|status| status.phase.as_deref())),
         terminating: meta.deletion_timestamp.is_some(),
         qos: qos(status.and_then(|status| status.qos_class.as_deref())),

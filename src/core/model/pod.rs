@@ -63,6 +63,8 @@ pub struct PodView {
     pub created_at: Option<Timestamp>,
     /// `pod-template-hash` or `controller-revision-hash`.
     pub template_hash: Option<Arc<str>>,
+    /// The label [`TEMPLATE_GENERATION`] of a DaemonSet's pod.
+    pub template_generation: Option<u32>,
     pub phase: PodPhase,
     pub terminating: bool,
     pub qos: QosClass,
@@ -335,7 +337,30 @@ pub struct Target {
     pub uid: PodUid,
 }
 
+/// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
+pub const REVISION_HASH: &str = "controller-revision-hash";
+
+/// The label with which a DaemonSet counts a pod as up to date, whatever its revision.
+pub const TEMPLATE_GENERATION: &str = "pod-template-generation";
+
+/// The annotation in which the API server counts the changes of a DaemonSet's template.
+pub(crate) const GENERATION_ANNOTATION: &str = "deprecated.daemonset.template.generation";
+
+/// The labels of which a pod needs one to be up to date.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CurrentTemplate<'a> {
+    pub hash: Option<&'a str>,
+    pub generation: Option<u32>,
+}
+
+impl CurrentTemplate<'_> {
+    pub(crate) fn matches(self, pod: &PodView) -> bool {
+        pod.template_hash.as_deref() == self.hash
+            || (self.generation.is_some() && pod.template_generation == self.generation)
+    }
+}
+
 /// Whether the pod is known to come from a template other than the current one.
-pub(crate) fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
-    matches!((current, pod.template_hash.as_deref()), (Some(current), Some(own)) if current != own)
+pub(crate) fn has_older_template(pod: &PodView, current: CurrentTemplate<'_>) -> bool {
+    current.hash.is_some() && pod.template_hash.is_some() && !current.matches(pod)
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::add_on::AddOn;
-use super::pod::PodView;
+use super::pod::{CurrentTemplate, PodView};
 use super::progress::Progress;
 use super::resources::{ContainerResources, Resources};
 use super::template_revision::TemplateRevision;
@@ -64,6 +64,8 @@ pub struct WorkloadView {
     /// The hash label value of pods of the current template (`pod-template-hash`, `controller-revision-hash`).
     /// `None` if unknown.
     pub template_hash: Option<String>,
+    /// Only a DaemonSet has one.
+    pub template_generation: Option<u32>,
     /// UIDs of the objects that own the pods directly: the ReplicaSets of a Deployment, otherwise its own UID.
     pub pod_owners: BTreeSet<String>,
     /// The label selector as a query string, for the pod watch.
@@ -94,6 +96,10 @@ pub struct WorkloadView {
 }
 
 impl WorkloadView {
+    pub(crate) fn current_template(&self) -> CurrentTemplate<'_> {
+        CurrentTemplate { hash: self.template_hash.as_deref(), generation: self.template_generation }
+    }
+
     /// The custom resource that controls it, as `Kind name`.
     pub(crate) fn owner(&self) -> Option<String> {
         super::operator_owner::controlling_operator(self).map(ToString::to_string)

@@ -15,7 +15,8 @@ use super::reversibility::forbids_memory_limit_decrease;
 use crate::core::base::did_you_mean::nearest;
 use crate::core::model::ineligible::{IneligibleReason, PodWarning, qos_class_name};
 use crate::core::model::pod::{
-    ContainerRole, ContainerState, ContainerView, PodPhase, PodView, UnresizablePod, has_older_template,
+    ContainerRole, ContainerState, ContainerView, CurrentTemplate, PodPhase, PodView, UnresizablePod,
+    has_older_template,
 };
 use crate::core::model::qos::qos_class;
 use crate::core::model::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
@@ -34,7 +35,7 @@ pub(crate) struct EligibilityContext<'a> {
     /// `--only-current`: refuse pods of older templates.
     pub only_current: bool,
     /// The hash of the workload's current template, if known.
-    pub template_hash: Option<&'a str>,
+    pub current_template: CurrentTemplate<'a>,
     /// The pod-level resources in the workload's template.
     pub pod_level: Resources,
     pub conflicting_controllers: &'a [ConflictingController],
@@ -48,7 +49,7 @@ impl<'a> EligibilityContext<'a> {
             unwell_pods,
             server_minor,
             only_current: policy.only_current,
-            template_hash: workload.template_hash.as_deref(),
+            current_template: workload.current_template(),
             pod_level: workload.pod_level,
             conflicting_controllers: &workload.conflicting_controllers,
         }
@@ -183,11 +184,11 @@ fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), Inel
     if let Some(phase) = not_running_phase {
         return Err(IneligibleReason::NotRunning { phase });
     }
-    if context.only_current && has_older_template(pod, context.template_hash) {
+    if context.only_current && has_older_template(pod, context.current_template) {
         return Err(IneligibleReason::OlderTemplate);
     }
     // The current hash is unknown if the user may not read it. Any pod with a hash may then be from an older template.
-    if context.only_current && context.template_hash.is_none() && pod.template_hash.is_some() {
+    if context.only_current && context.current_template.hash.is_none() && pod.template_hash.is_some() {
         return Err(IneligibleReason::TemplateUnknown);
     }
     context.conflicting_controllers.iter().try_for_each(|controller| match controller {
@@ -336,7 +337,7 @@ fn pod_warnings(
             ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => {}
         }
     }
-    if has_older_template(pod, context.template_hash) {
+    if has_older_template(pod, context.current_template) {
         warnings.push(PodWarning::OlderTemplate);
     }
     for change in changes {

@@ -335,12 +335,12 @@ fn displayed_keys(
     let mut keys = recommended.collect::<BTreeSet<_>>();
     let template_only = NewPodSources { template, policy: &ContainerResources::new() };
     let runs = record.all_runs();
-    let hash = observation.workload.view().and_then(|view| view.template_hash.as_deref());
+    let current = observation.workload.view().map(WorkloadView::current_template).unwrap_or_default();
 
     for pod in observation.pods.values() {
         let is_resized_by_another =
             !pod.is_resized_by_kapr() && (pod.resized_by.is_some() || (runs.is_empty() && pod.generation > 1));
-        let may_differ = is_resized_by_another || has_older_template(pod, hash);
+        let may_differ = is_resized_by_another || has_older_template(pod, current);
         for (name, container) in &pod.containers {
             for key in ResourceKey::ALL {
                 // Any other difference comes from admission, and a new pod would have it too.

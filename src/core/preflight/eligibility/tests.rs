@@ -12,7 +12,11 @@ const WEB: [(&str, &str); 2] =
     [("app", "requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi"), ("log", "requests.cpu=10m,limits.cpu=20m")];
 
 fn context() -> EligibilityContext<'static> {
-    EligibilityContext { server_minor: 37, template_hash: Some("abc"), ..EligibilityContext::default() }
+    EligibilityContext {
+        server_minor: 37,
+        current_template: CurrentTemplate { hash: Some("abc"), generation: None },
+        ..EligibilityContext::default()
+    }
 }
 
 fn target(text: &str) -> ContainerResources {
@@ -190,7 +194,7 @@ fn an_active_vpa_makes_a_pod_ineligible_and_an_hpa_warns() {
 fn older_templates() {
     let older_template = |only_current| {
         check_in_context("requests.cpu=200m", |context| {
-            context.template_hash = Some("newer");
+            context.current_template.hash = Some("newer");
             context.only_current = only_current;
         })
     };
@@ -198,7 +202,7 @@ fn older_templates() {
         let mut pod = pod(&WEB);
         pod.template_hash = pod_hash.map(Into::into);
         let mut context = context();
-        (context.only_current, context.template_hash) = (true, None);
+        (context.only_current, context.current_template.hash) = (true, None);
         show(check_eligibility(&pod, &target("requests.cpu=200m"), &context))
     };
     assert!(current_hash_unknown(Some("abc")).starts_with("template-unknown: may belong to an older template"));

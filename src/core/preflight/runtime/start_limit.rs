@@ -58,7 +58,7 @@ pub(super) fn limit_at_start(
     let template_limit = limit(&workload.template);
     let has_all_later_runs = runs.first().is_none_or(|run| run.started.run == 1 || run.at.as_second() < started);
     let template_is_unchanged = workload.revision_annotation.is_none()
-        && pod.template_hash.as_deref() == workload.template_hash.as_deref()
+        && workload.current_template().matches(pod)
         && has_all_later_runs
         && later_runs.all(|run| limit(&run.started.target) != template_limit);
     template_limit.filter(|_| is_first_start && template_is_unchanged)

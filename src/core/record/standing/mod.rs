@@ -387,8 +387,7 @@ impl Standing {
     /// Whether deploying the values would replace pods that have them, and that no release is replacing anyway.
     pub(crate) fn needs_hold(&self, workload: &WorkloadView, pods: &[PodView]) -> bool {
         let missing = self.missing_from(&workload.template);
-        let stays =
-            |pod: &&PodView| workload.has_replica(pod) && !has_older_template(pod, workload.template_hash.as_deref());
+        let stays = |pod: &&PodView| workload.has_replica(pod) && !has_older_template(pod, workload.current_template());
         pods.iter().filter(stays).any(|pod| missing.settings().any(|setting| is_on_pod(pod, &setting)))
     }
 

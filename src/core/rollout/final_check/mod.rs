@@ -247,7 +247,7 @@ impl<'a> Live<'a> {
             return None;
         }
         let is_excluded =
-            |pod: &PodView| policy.only_current && has_older_template(pod, self.workload.template_hash.as_deref());
+            |pod: &PodView| policy.only_current && has_older_template(pod, self.workload.current_template());
         let pods = self.named(|pod| !resize::reports_values(pod, &started.target) && !is_excluded(pod))?;
         Some(Problem::LacksValues { pods })
     }
@@ -307,8 +307,7 @@ impl<'a> Live<'a> {
     }
 
     fn is_due(&self, pod: &PodView) -> bool {
-        self.workload.update_scope.includes(&pod.name)
-            && has_older_template(pod, self.workload.template_hash.as_deref())
+        self.workload.update_scope.includes(&pod.name) && has_older_template(pod, self.workload.current_template())
     }
 
     /// What is wrong with the values that stand, apart from those that the last run has just validated.

@@ -63,6 +63,7 @@ impl FakeCluster {
             template: containers(BASELINE),
             pod_level: Resources::default(),
             template_hash: None,
+            template_generation: None,
             pod_owners: ["rs-uid".to_owned()].into(),
             selector: String::new(),
             revision_annotation: None,

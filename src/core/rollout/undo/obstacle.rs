@@ -89,7 +89,7 @@ impl Situation<'_> {
         if workload.is_paused && workload.reference.kind.has_replica_sets() {
             return Some(TemplateFate::Paused);
         }
-        let is_updating = self.pods.iter().any(|pod| has_older_template(pod, workload.template_hash.as_deref()));
+        let is_updating = self.pods.iter().any(|pod| has_older_template(pod, workload.current_template()));
         is_updating.then_some(TemplateFate::Updating)
     }
 }

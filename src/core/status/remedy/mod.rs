@@ -195,7 +195,7 @@ impl<'a> Diagnosis<'a> {
     }
 
     fn is_outdated(&self, pod: &PodView) -> bool {
-        pod.is_live() && has_older_template(pod, self.workload.template_hash.as_deref())
+        pod.is_live() && has_older_template(pod, self.workload.current_template())
     }
 
     fn deletion(&self, pod: &PodView) -> Option<Remedy> {

@@ -32,7 +32,7 @@ impl Subject<'_> {
         if let Some(eviction) = &pod.eviction {
             let is_recent = eviction.at.is_none() || self.is_within(RECENT, eviction.at);
             // A new template may have cured it, and the kubelet keeps the evicted pod.
-            let is_outdated = has_older_template(pod, self.workload.and_then(|one| one.template_hash.as_deref()));
+            let is_outdated = self.workload.is_some_and(|one| has_older_template(pod, one.current_template()));
             return Vec::from_iter((is_recent && !is_outdated).then_some(TroubleKind::Evicted));
         }
         if pod.terminating {

@@ -165,7 +165,7 @@ impl PodReconciler<'_> {
             SpecMatches::Other
         };
         let old_template = match self.workload {
-            ObservedWorkload::Present(workload) => has_older_template(view, workload.template_hash.as_deref()),
+            ObservedWorkload::Present(workload) => has_older_template(view, workload.current_template()),
             ObservedWorkload::Gone(_) => true,
         };
         // An earlier resize may still be in progress beside an Infeasible one.
