@@ -74,6 +74,7 @@ pub(super) fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Bu
     };
     let namespace = helm["namespace"].as_str().or(owner["spec"]["destination"]["namespace"].as_str());
     Build::Helm(HelmBuild {
+        unknown_chart: None,
         release_name: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
         namespace: namespace.unwrap_or("default").to_owned(),
         uses_release_values: false,

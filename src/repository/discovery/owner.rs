@@ -237,6 +237,10 @@ impl SourceResolver {
             skips_schema: spec["upgrade"]["disableSchemaValidation"] == true,
             ..HelmBuild::default()
         };
+        if helm.chart == ChartSource::Unknown {
+            let chart = &spec["chart"]["spec"];
+            helm.unknown_chart = Some(json!([chart["chart"], chart["version"], spec["chartRef"]["name"]]).to_string());
+        }
         let paths = items(&spec["chart"]["spec"]["valuesFiles"]).iter().filter_map(|file| join("", string(file)));
         if matches!(helm.chart, ChartSource::Local(_)) {
             helm.files = paths.collect();

@@ -43,6 +43,8 @@ pub struct Manifests {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct HelmBuild {
     pub chart: ChartSource,
+    /// What the owner calls a chart whose source is unknown: its name and version, or a reference.
+    pub unknown_chart: Option<String>,
     pub release_name: String,
     pub namespace: String,
     /// Some values come from outside the repository. The values of the installed release stand in for them.
@@ -98,7 +100,7 @@ pub(crate) fn plugin_reason(path: &str) -> String {
 impl HelmBuild {
     /// Whether both have the same chart, and take the same values files from it.
     pub(crate) fn has_chart_of(&self, other: &Self) -> bool {
-        self.chart == other.chart && self.chart_files == other.chart_files
+        self.chart == other.chart && self.unknown_chart == other.unknown_chart && self.chart_files == other.chart_files
     }
 
     /// The inline values with the parameters set.

@@ -25,6 +25,7 @@ fn the_values_of_a_remote_chart_count_only_where_they_are_certain(
     #[case] from: &str,
     #[case] to: &str,
     #[case] want: &str,
+    #[values(true, false)] has_repository: bool,
 ) {
     let release = helm_release(
         "  chart: {spec: {chart: web, version: 1.0.0, sourceRef: {kind: HelmRepository, name: charts}}}
@@ -35,6 +36,7 @@ fn the_values_of_a_remote_chart_count_only_where_they_are_certain(
     );
     let charts = "apiVersion: source.toolkit.fluxcd.io/v1\nkind: HelmRepository\nmetadata: {name: charts}\n\
         spec: {url: 'https://example.invalid'}\n";
+    let charts = if has_repository { charts } else { "" };
     let tree = WorkTree::new(&[("web.yaml", &release), ("charts.yaml", charts)]).without_tools().flux("helm", "web");
     let result = values_after(tree, &[("web.yaml", &release.replace(from, to))]);
     assert!(result.contains(want), "{result}");

@@ -43,6 +43,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
     };
     // Every field is listed, so that a new one is a compile error here and gets a case below.
     let helm = HelmBuild {
+        unknown_chart: None,
         chart: ChartSource::Local("chart".to_owned()),
         release_name: "web".to_owned(),
         namespace: "shop".to_owned(),
