@@ -263,7 +263,7 @@ fn adoption_message(error: &AdoptionError) -> String {
             let effect = format!("{next} would revert the template to the one in {source} and replace all pods");
             format!("{workload} is managed by {managed_by}: {effect}")
         }
-        E::ManifestSetsHoldField { workload, field } => {
+        E::ManifestSetsHoldField { workload, field, .. } => {
             format!("the manifest of {workload} sets {field}, so applying it would end the hold")
         }
     }
@@ -303,8 +303,9 @@ fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
                 hint!["then apply them without replacing pods: ", adopt.deploying_with(Some(deployer))],
             ]
         }
-        E::ManifestSetsHoldField { .. } => {
-            vec!["remove that field from the manifest first, and deploy that without the new values, which replaces no pod".into()]
+        E::ManifestSetsHoldField { obstacle, .. } => {
+            let removal = "remove that field from the manifest first, and deploy that without the new values, which replaces no pod";
+            [removal.into()].into_iter().chain(obstacle.clone().map(Hint::from)).collect()
         }
         E::AdoptionRefused { .. } => Vec::new(),
     }

@@ -227,6 +227,8 @@ const ADOPT: &[PermissionRule] = &[
     optional("rollouts.argoproj.io", &["patch"], "write the values to the template of a Rollout of Argo Rollouts"),
     optional("rollouts.argoproj.io/status", &["patch"], "clear the outdated pod template hash of a Rollout"),
     required("controllerrevisions.apps", LIST, "find the new template of a DaemonSet"),
+    optional("controllerrevisions.apps", &["create"], "keep the pods of a DaemonSet whose manifest sets its strategy"),
+    optional("controllerrevisions.apps", &["delete"], "remove a prepared revision whose manifest did not come"),
     required("pods", &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
     optional("pods", &["create"], "check with a dry run that admission accepts the next pod"),
 ];
@@ -259,6 +261,17 @@ pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
         RbacFeature::ReadOwners => READ_OWNERS,
     };
     rules.iter().flat_map(PermissionRule::permissions).collect()
+}
+
+/// What `adopt` needs for a DaemonSet with a prepared revision. A revision that cannot be deleted does no harm.
+pub(crate) fn preparation_permissions() -> Vec<Permission> {
+    let mut permissions = permissions_for(RbacFeature::Adopt);
+    permissions.retain(|permission| match permission.resource {
+        "controllerrevisions" => permission.verb != "delete",
+        "daemonsets" | "pods" => permission.required,
+        _ => false,
+    });
+    permissions
 }
 
 /// Concurrent access reviews: enough to hide latency, few enough to avoid throttling.

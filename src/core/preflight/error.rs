@@ -130,7 +130,7 @@ pub enum AdoptionError {
         chart_keys: BTreeMap<Slot, String>,
     },
     /// Applying the manifest would overwrite `field`, which keeps pods from being replaced.
-    ManifestSetsHoldField { workload: WorkloadRef, field: &'static str },
+    ManifestSetsHoldField { workload: WorkloadRef, field: &'static str, obstacle: Option<String> },
     /// `reason` continues a sentence that starts with the workload. It is also the warning of a run whose adoption is
     /// refused.
     AdoptionRefused { workload: WorkloadRef, reason: String },

@@ -20,6 +20,7 @@ use crate::core::record::journal::adoption::Adoption;
 use crate::core::rollout::adopt::{
     AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionResponse, AdoptionStep, AdoptionTask, AdoptionWait,
     AdoptionWrite, WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
+    unused_revision,
 };
 
 /// How long to wait for a controller. It normally reacts within a second.
@@ -49,6 +50,14 @@ const MAX_IN_FLIGHT: usize = 16;
 const MAX_ROUNDS: usize = 20;
 
 const HOLD_LOST: &str = "a user or an applied manifest ended the hold";
+
+const NOT_AS_PREPARED: &str =
+    "its manifest came too early, or writes the values in another form than the prepared revision";
+
+const FIRST_POD_LOST: &str = "the first pod that was prepared for the manifest has been replaced or resized";
+
+/// The time that a controller gets to see the writes of a preparation.
+const REACTION_TIME: Duration = Duration::from_secs(2);
 
 /// Tells the deploy command when the workload is held and applying its manifest is safe.
 #[derive(Clone, Debug, Default)]
@@ -116,12 +125,18 @@ impl AdoptionExecutor<'_> {
 
     async fn perform_and_release(&self, request: &AdoptionRequest, adoption: &Adoption) -> AdoptionOutcome {
         let outcome = match self.perform(request, adoption).await {
-            AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(request, adoption, why).await,
+            // A preparation has nothing to release, and no pod may be resized while it has the prepared hash.
+            AdoptionOutcome::Stuck(why) if adoption.is_undo && adoption.preparation.is_none() => {
+                self.force_release(request, adoption, why).await
+            }
             outcome => outcome,
         };
         let changes_strategy = !adoption.strategy.is_null();
         let may_still_be_held = matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied);
-        if changes_strategy && !may_still_be_held {
+        if adoption.preparation.is_some() && !may_still_be_held {
+            // Best effort: a revision that no pod refers to has no effect, and the controller prunes it in time.
+            let _ = self.write_until_done(request, |snapshot| unused_revision(adoption, snapshot)).await;
+        } else if changes_strategy && !may_still_be_held {
             // Best effort: if this write fails, a later apply reports a field conflict whose message says how to
             // resolve it.
             let manager = &self.cluster.workload_manager;
@@ -227,22 +242,20 @@ impl AdoptionExecutor<'_> {
                 Ok(snapshot) => snapshot,
                 Err(outcome) => return outcome,
             };
-            if adoption.manifest_deadline.is_some() && snapshot.is_held() {
+            let step = next_step(adoption, &snapshot);
+            if adoption.is_ready_for_manifest(&snapshot, &step) {
                 self.gate.resolve(true);
             }
-            let normal_rollout = |why, is_hold_lost| AdoptionOutcome::NormalRollout {
-                why,
-                has_desired_values: adoption.is_in_template(&snapshot),
-                is_hold_lost,
-            };
-            match next_step(adoption, &snapshot) {
+            let needs_reaction = matches!(step, AdoptionStep::Prepare(_));
+            match step {
                 AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,
                 AdoptionStep::Done => {
                     let why = format!("{workload} was updated from its manifest with different values");
                     return AdoptionOutcome::Refused(why);
                 }
-                AdoptionStep::NormalRollout(why) => return normal_rollout(why, false),
-                AdoptionStep::HoldLost => return normal_rollout(HOLD_LOST.to_owned(), true),
+                AdoptionStep::NormalRollout(why) => return normal_rollout(adoption, &snapshot, Some(why)),
+                AdoptionStep::HoldLost => return normal_rollout(adoption, &snapshot, None),
+                AdoptionStep::FirstPodLost => return AdoptionOutcome::Stuck(FIRST_POD_LOST.to_owned()),
                 AdoptionStep::Wait(AdoptionWait::Manifest) => {
                     if has_given_up() {
                         return AdoptionOutcome::ManifestNotApplied;
@@ -257,16 +270,22 @@ impl AdoptionExecutor<'_> {
                 AdoptionStep::Wait(AdoptionWait::Controller) => {
                     tokio::time::sleep((progress_at.elapsed() / 2).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
                 }
-                AdoptionStep::Write(_) if rounds == MAX_ROUNDS => {
+                AdoptionStep::Write(_) | AdoptionStep::Prepare(_) if rounds == MAX_ROUNDS => {
                     let why = format!("a controller or webhook keeps reverting the changes to {workload}");
                     return AdoptionOutcome::Stuck(why);
                 }
-                AdoptionStep::Write(writes) => match self.try_write(request, writes).await {
+                AdoptionStep::Write(writes) | AdoptionStep::Prepare(writes) => match self
+                    .try_write(request, writes)
+                    .await
+                {
                     Ok(true) => (progress_at, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress_at.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,
                     Ok(false) => return AdoptionOutcome::Stuck(format!("updates of {workload} keep failing")),
                     Err(why) => return AdoptionOutcome::Stuck(why),
                 },
+            }
+            if needs_reaction {
+                tokio::time::sleep(REACTION_TIME).await;
             }
         }
     }
@@ -348,7 +367,12 @@ impl AdoptionExecutor<'_> {
         let started = Instant::now();
         let timeout = || if self.gate.is_cancelled() { CANCELLED_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
         loop {
-            match self.cluster.snapshot(&request.workload).await {
+            let read = if matches!(request.task, AdoptionTask::Plan { manifest_deadline: Some(_) }) {
+                self.cluster.snapshot_for_manifest(&request.workload).await
+            } else {
+                self.cluster.snapshot(&request.workload).await
+            };
+            match read {
                 Ok(Some(snapshot)) if snapshot.uid() == request.uid => {
                     *timer += started.elapsed();
                     return Ok(snapshot);
@@ -360,5 +384,15 @@ impl AdoptionExecutor<'_> {
                 Err(error) => return Err(AdoptionOutcome::Stuck(error.to_string())),
             }
         }
+    }
+}
+
+/// Without a `reason`, the manifest is the expected one, and should have kept the pods.
+fn normal_rollout(adoption: &Adoption, snapshot: &WorkloadSnapshot, reason: Option<String>) -> AdoptionOutcome {
+    let loss = if adoption.preparation.is_some() { NOT_AS_PREPARED } else { HOLD_LOST };
+    AdoptionOutcome::NormalRollout {
+        is_hold_lost: reason.is_none(),
+        why: reason.unwrap_or_else(|| loss.to_owned()),
+        has_desired_values: adoption.is_in_template(snapshot),
     }
 }

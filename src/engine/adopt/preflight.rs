@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 
 use crate::cluster::ClusterError;
+use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::gitops::installed_release;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::model::managed_by::ManagedBy;
@@ -15,10 +16,10 @@ use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::record::journal::Run;
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
-use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::adopt::helm;
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::adopt::preflight as adoption;
+use crate::core::rollout::adopt::{Adoptable, AdoptionPlan, WorkloadSnapshot, dry_run_writes, plan_adoption};
 use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
 /// How a workload of `adopt` was selected.
@@ -142,16 +143,33 @@ impl PreflightRunner<'_> {
 
     /// Refuses a Helm chart that would end the hold. Returns a warning if that cannot be checked.
     async fn check_chart(&self, reference: &WorkloadRef) -> Result<Option<String>, PreflightFailure> {
-        let Some(snapshot) = self.cluster.snapshot(reference).await?.filter(helm::may_end_hold) else {
+        let snapshot = self.cluster.snapshot_for_manifest(reference).await?;
+        let Some(snapshot) = snapshot.filter(|snapshot| helm::may_end_hold(snapshot) && !snapshot.can_be_prepared())
+        else {
             return Ok(None);
         };
-        let release = match helm::release(&snapshot) {
-            Some((namespace, name)) => installed_release(&self.connection.read, namespace, name).await,
-            None => None,
-        };
-        let rendered = release.as_ref().and_then(|release| release.find(reference));
-        helm::check_chart(&snapshot, reference, rendered.map(|object| &object.manifest))
-            .map_err(PreflightFailure::Refused)
+        let manifest = self.cluster.manifest_in_release(reference, &snapshot).await;
+        helm::check_chart(&snapshot, reference, manifest.as_ref()).map_err(PreflightFailure::Refused)
+    }
+
+    /// What admission says against the writes that prepare a revision. Other failures are left to the adoption.
+    pub(crate) async fn objection_to_preparation(
+        &self,
+        adoptable: &Adoptable,
+        snapshot: &WorkloadSnapshot,
+    ) -> Option<String> {
+        let plan = plan_adoption(snapshot, &adoptable.validated.values, Some(self.clock.now()));
+        let AdoptionPlan::Adoption(adoption) = plan else { return None };
+
+        let is_dry_run = true;
+        for write in dry_run_writes(&adoption, snapshot) {
+            if let Ok(WriteOutcome::Refused(why)) =
+                self.cluster.write(&adoptable.workload.reference, &write, is_dry_run).await
+            {
+                return Some(why);
+            }
+        }
+        None
     }
 
     /// Why the template cannot get these values without replacing pods. `hold_until` is set if another tool applies
@@ -162,7 +180,11 @@ impl PreflightRunner<'_> {
         target: &ContainerResources,
         hold_until: Option<Timestamp>,
     ) -> Result<Option<PreflightError>, ClusterError> {
-        let Some(snapshot) = self.cluster.snapshot(reference).await? else { return Ok(None) };
+        let snapshot = match hold_until {
+            Some(_) => self.cluster.snapshot_for_manifest(reference).await?,
+            None => self.cluster.snapshot(reference).await?,
+        };
+        let Some(snapshot) = snapshot else { return Ok(None) };
         let mut refusal = adoption::check_workload(&snapshot, reference, target, hold_until);
 
         // Only the hint of this refusal needs the release's Secret.
@@ -185,7 +207,7 @@ impl PreflightRunner<'_> {
             // Without it, admission of new pods is not checked.
             "pods" if permission.verb == "create" => false,
             "pods" => !workload.kind.has_replica_sets(),
-            "controllerrevisions" => workload.kind.needs_controller_revisions(),
+            "controllerrevisions" => permission.required && workload.kind.needs_controller_revisions(),
             resource => resource == workload.kind.plural(),
         });
         self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), PermissionPurpose::Adopt).await

@@ -148,7 +148,11 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         }
     }
     if is_paused_for_adoption(status, run) {
-        page.field("held", "pod replacement is paused until this run ends");
+        let effect = match run.preparation() {
+            Some(_) => "a manifest with the validated values keeps the pods that are prepared for it",
+            None => "pod replacement is paused until this run ends",
+        };
+        page.field("held", effect);
     }
     if let Stage::RollingBack { cause, .. } = &run.stage {
         page.messages("cause", [cause]);

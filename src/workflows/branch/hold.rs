@@ -25,13 +25,16 @@ pub(super) async fn obstacle(
     if !review.depends_on_hold() || gate == Gate::Commit {
         return Ok(None);
     }
-    let snapshot = session.cluster.snapshot(&workload.reference).await?;
+    let snapshot = session.cluster.snapshot_for_manifest(&workload.reference).await?;
     if let Some(reason) = snapshot.as_ref().and_then(never_held) {
         return Ok(Some(HoldObstacle::Lasting(format!("it {reason}"))));
     }
 
+    // A DaemonSet that cannot be prepared is merged like any workload that can never be held. For other workloads,
     // `adopt` goes on to this check itself, and its refusal has the next step.
-    if matches!(gate, Gate::Merge { .. }) || review.decision != Decision::Validated {
+    let to_prepare = snapshot.filter(|snapshot| snapshot.hold_field_in_manifest().is_some());
+    let is_merge = matches!(gate, Gate::Merge { .. });
+    if (is_merge && to_prepare.is_none()) || review.decision != Decision::Validated {
         return Ok(None);
     }
     let options = AdoptOptions { hold_timeout: Some(Duration::ZERO), allow_unhealthy, verify_startup: None };
@@ -42,8 +45,11 @@ pub(super) async fn obstacle(
         Err(refusal) => Err(PreflightFailure::Refused(refusal)),
     };
     match checked {
-        Ok(_) => Ok(None),
-        Err(PreflightFailure::Refused(refusal)) if standing.needs_hold(workload, pods) => {
+        Ok(adoptable) => {
+            let Some(snapshot) = to_prepare.filter(|_| is_merge) else { return Ok(None) };
+            Ok(session.preflight().objection_to_preparation(&adoptable, &snapshot).await.map(HoldObstacle::Lasting))
+        }
+        Err(PreflightFailure::Refused(refusal)) if to_prepare.is_none() && standing.needs_hold(workload, pods) => {
             Ok(Some(HoldObstacle::Passing(refusal.to_string())))
         }
         Err(PreflightFailure::Refused(refusal)) => Ok(Some(HoldObstacle::Lasting(refusal.to_string()))),

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::core::model::pod::PodUid;
 use crate::core::record::persist::{PolicyType, ResourceBlocks};
 
 /// The planned template change. Recorded before the first write.
@@ -39,6 +40,24 @@ pub struct Adoption {
     /// again if it fails, and removed if it succeeds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<PolicyType>,
+    /// Set if a prepared revision keeps the pods of a DaemonSet, in place of a hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preparation: Option<Box<Preparation>>,
+}
+
+/// The labels that the pods of a DaemonSet get before its manifest is applied. The template is not recorded, because it
+/// may contain secrets.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Preparation {
+    /// The hash of the coming revision.
+    pub hash: String,
+    /// The hash of the revision that was current.
+    pub previous_hash: String,
+    /// The template generation that was current.
+    pub generation: u32,
+    /// The pod that is labeled before all others; `None` if no pod had the values.
+    pub first_pod: Option<PodUid>,
 }
 
 /// The state of a run's adoption.
@@ -60,6 +79,14 @@ pub enum AdoptionState {
 }
 
 impl AdoptionState {
+    /// The preparation that pods may still carry.
+    pub(crate) fn preparation(&self) -> Option<&Preparation> {
+        match self {
+            Self::InProgress(adoption) => adoption.preparation.as_deref(),
+            Self::Requested { .. } | Self::Finished(_) => None,
+        }
+    }
+
     /// The state to keep when the run ends. An undone adoption leaves none.
     pub(crate) fn at_run_end(self) -> Option<Self> {
         match self {

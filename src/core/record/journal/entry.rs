@@ -365,6 +365,9 @@ const OOM_KILL_SCHEMA: u32 = 10;
 /// The first format whose timelines have the hold of a reviewer's value.
 const REVIEWER_HOLD_SCHEMA: u32 = 11;
 
+/// The first format with a prepared revision. An older reader would leave its labels on the pods.
+const PREPARATION_SCHEMA: u32 = 12;
+
 /// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
 fn policy_schema(policy: &Policy) -> Option<u32> {
     let analysis = &policy.analysis;
@@ -387,6 +390,9 @@ impl Append {
         if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
             self.schema = self.schema.max(ADOPTION_SCHEMA);
         }
+        if record.run.as_ref().is_some_and(|run| run.preparation().is_some()) {
+            self.schema = self.schema.max(PREPARATION_SCHEMA);
+        }
         if record.has_overruled_proposals() {
             self.schema = self.schema.max(REVIEWER_HOLD_SCHEMA);
         }
@@ -405,6 +411,9 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
+        if matches!(self, Self::Adopting(adoption) if adoption.preparation.is_some()) {
+            return PREPARATION_SCHEMA;
+        }
         if matches!(self, Self::OomKilled { .. }) {
             return OOM_KILL_SCHEMA;
         }

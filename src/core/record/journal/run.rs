@@ -20,7 +20,7 @@ use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::state::AnalysisState;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
-use crate::core::record::journal::adoption::AdoptionState;
+use crate::core::record::journal::adoption::{AdoptionState, Preparation};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
 use crate::core::record::startup::StartupCheck;
@@ -131,6 +131,10 @@ impl Run {
 
     pub(crate) const fn may_hold_workload(&self) -> bool {
         !self.is_ended() && matches!(self.adoption, Some(AdoptionState::InProgress(_)))
+    }
+
+    pub(crate) fn preparation(&self) -> Option<&Preparation> {
+        self.adoption.as_ref()?.preparation()
     }
 
     /// Whether it holds its workload, or is about to.

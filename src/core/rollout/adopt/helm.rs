@@ -26,6 +26,10 @@ pub(crate) fn release(snapshot: &WorkloadSnapshot) -> Option<(&str, &str)> {
     annotation("meta.helm.sh/release-namespace").zip(annotation("meta.helm.sh/release-name"))
 }
 
+pub(crate) fn sets_hold_field(workload: &WorkloadRef, manifest: &Value) -> bool {
+    workload.kind.hold_method().is_some_and(|method| has_field(manifest, method.field(), ""))
+}
+
 /// Refuses a chart that sets the field of the hold. `manifest` is the workload in the release; if that cannot be read,
 /// the result is a warning for the workloads whose charts often set the field.
 pub(crate) fn check_chart(
@@ -36,10 +40,11 @@ pub(crate) fn check_chart(
     let Some(method) = workload.kind.hold_method() else { return Ok(None) };
     let field = method.field();
     match manifest {
-        Some(manifest) if has_field(manifest, field, "") => {
+        Some(manifest) if sets_hold_field(workload, manifest) => {
             Err(PreflightError::Adoption(Box::new(AdoptionError::ManifestSetsHoldField {
                 workload: workload.clone(),
                 field,
+                obstacle: snapshot.preparation_obstacle(),
             })))
         }
         None if method != HoldMethod::Pause && has_field(&snapshot.workload, field, "") => Ok(Some(format!(
@@ -57,10 +62,18 @@ mod tests {
 
     use super::*;
     use crate::core::model::workload::WorkloadKind::{self, DaemonSet, Deployment, StatefulSet};
+    use crate::core::rollout::adopt::preparation::DaemonSetFacts;
     use crate::core::testing::workload;
 
     fn snapshot(kind: WorkloadKind, workload: Value) -> WorkloadSnapshot {
-        WorkloadSnapshot { kind, workload, replica_sets: Vec::new(), update_revision: None, pods: Vec::new() }
+        WorkloadSnapshot {
+            kind,
+            workload,
+            replica_sets: Vec::new(),
+            update_revision: None,
+            pods: Vec::new(),
+            daemon_set: DaemonSetFacts::default(),
+        }
     }
 
     fn partitioned() -> Value {

@@ -22,6 +22,7 @@ pub mod options;
 mod ownership;
 mod plan;
 pub mod preflight;
+mod preparation;
 mod snapshot;
 mod step;
 pub(crate) mod summary;
@@ -30,6 +31,8 @@ mod values;
 
 pub use self::adoptable::Adoptable;
 pub(crate) use self::plan::{AdoptionPlan, never_held, plan_adoption, plan_undo};
+pub use self::preparation::ControllerRevision;
+pub(crate) use self::preparation::unused_revision;
 pub use self::snapshot::ReplicaSet;
 pub(crate) use self::snapshot::WorkloadSnapshot;
 pub(crate) use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
@@ -48,6 +51,14 @@ impl Adoption {
     /// Whether the template has the `desired` resources.
     pub fn is_in_template(&self, snapshot: &WorkloadSnapshot) -> bool {
         snapshot.template().is_some_and(|template| self.has_reached(&template))
+    }
+
+    /// Whether the deploy command may run, given the `step` that is next.
+    pub(crate) fn is_ready_for_manifest(&self, snapshot: &WorkloadSnapshot, step: &AdoptionStep) -> bool {
+        if self.preparation.is_some() {
+            return *step == AdoptionStep::Wait(AdoptionWait::Manifest);
+        }
+        self.manifest_deadline.is_some() && snapshot.is_held()
     }
 
     /// A manifest may omit or spell out a request that equals its limit. If that is the whole change, the old template
@@ -86,7 +97,11 @@ impl Adoption {
                 let mut patched = snapshot.replica_sets.iter().filter(|set| set.name() == name);
                 !has_values || patched.any(|set| other_fields(&set.0) != other_fields(response))
             }
-            AdoptionWrite::Status(_) | AdoptionWrite::DeleteReplicaSet { .. } | AdoptionWrite::Pod { .. } => false,
+            AdoptionWrite::Status(_)
+            | AdoptionWrite::DeleteReplicaSet { .. }
+            | AdoptionWrite::Pod { .. }
+            | AdoptionWrite::CreateRevision { .. }
+            | AdoptionWrite::DeleteRevision { .. } => false,
         }
     }
 }

@@ -36,6 +36,7 @@ mod tests {
 
     use super::*;
     use crate::core::model::workload::WorkloadKind;
+    use crate::core::rollout::adopt::preparation::DaemonSetFacts;
 
     #[rstest]
     #[case::values_stay_owned(
@@ -54,6 +55,7 @@ mod tests {
             replica_sets: Vec::new(),
             update_revision: None,
             pods: Vec::new(),
+            daemon_set: DaemonSetFacts::default(),
         };
         let want = want.map(|operation| AdoptionWrite::Workload(with_resource_version(&json!("7"), vec![operation])));
         assert_eq!(disown_strategy(&snapshot, "kapr"), want);

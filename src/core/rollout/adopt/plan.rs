@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 
-use super::argo;
 use super::snapshot::{WorkloadSnapshot, exact_template_digest};
+use super::{argo, preparation};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
@@ -90,19 +90,36 @@ fn plan_change(
         manifest_deadline,
         is_undo: false,
         policies: Vec::new(),
+        preparation: None,
     };
+    if manifest_deadline.is_some() && snapshot.needs_preparation() {
+        return plan_preparation(adoption, snapshot);
+    }
     match argo::template_mismatch(snapshot, &adoption) {
         Some(reason) => AdoptionPlan::Refused(reason),
         None => AdoptionPlan::Adoption(Box::new(adoption)),
     }
 }
 
-/// Why no hold keeps the workload's pods while its manifest is applied, however long one waits. Worded to follow its name.
+fn plan_preparation(adoption: Adoption, snapshot: &WorkloadSnapshot) -> AdoptionPlan {
+    if let Some(obstacle) = snapshot.preparation_obstacle() {
+        return AdoptionPlan::Refused(format!("cannot be held, and {obstacle}"));
+    }
+    match preparation::plan(&adoption, snapshot) {
+        Some(plan) => AdoptionPlan::Adoption(Box::new(Adoption { preparation: Some(Box::new(plan)), ..adoption })),
+        None => AdoptionPlan::NotObserved,
+    }
+}
+
+/// Why nothing keeps the workload's pods while its manifest is applied, however long one waits. Worded to follow its name.
 pub(crate) fn never_held(snapshot: &WorkloadSnapshot) -> Option<String> {
-    let ends_hold = |field| format!("has {field} in its manifest, which would end a hold: remove that field first");
-    foreign_template(snapshot)
-        .or_else(|| unsupported_strategy(snapshot))
-        .or_else(|| snapshot.hold_field_in_manifest().map(ends_hold))
+    foreign_template(snapshot).or_else(|| unsupported_strategy(snapshot)).or_else(|| ends_hold(snapshot))
+}
+
+fn ends_hold(snapshot: &WorkloadSnapshot) -> Option<String> {
+    let field = snapshot.hold_field_in_manifest().filter(|_| !snapshot.can_be_prepared())?;
+    let alternative = snapshot.preparation_obstacle().map(|obstacle| format!("; {obstacle}")).unwrap_or_default();
+    Some(format!("has {field} in its manifest, which would end a hold: remove that field first{alternative}"))
 }
 
 fn foreign_template(snapshot: &WorkloadSnapshot) -> Option<String> {

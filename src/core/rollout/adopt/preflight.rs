@@ -53,8 +53,10 @@ pub(crate) fn check_workload(
             values: target.clone(),
             chart_keys: BTreeMap::new(),
         }
-    } else if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
-        AdoptionError::ManifestSetsHoldField { workload, field }
+    } else if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest())
+        && !snapshot.can_be_prepared()
+    {
+        AdoptionError::ManifestSetsHoldField { workload, field, obstacle: snapshot.preparation_obstacle() }
     } else if let AdoptionPlan::Refused(reason) = plan_adoption(snapshot, target, until) {
         AdoptionError::AdoptionRefused { workload, reason }
     } else {

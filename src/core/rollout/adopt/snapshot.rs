@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 
 use super::argo;
 use super::canonical::canonical;
+use super::preparation::DaemonSetFacts;
 use crate::core::base::digest::hex_digest;
-use crate::core::model::pod::{POD_TEMPLATE_HASH, PodView};
+use crate::core::model::pod::{CurrentTemplate, GENERATION_ANNOTATION, POD_TEMPLATE_HASH, PodView};
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::record::persist::{ResourceBlocks, TemplateResources};
@@ -32,6 +33,7 @@ pub struct WorkloadSnapshot {
     pub update_revision: Option<String>,
     /// The pods of a StatefulSet or DaemonSet that are not terminating.
     pub pods: Vec<PodView>,
+    pub daemon_set: DaemonSetFacts,
 }
 
 /// A ReplicaSet of a Deployment or a Rollout.
@@ -39,12 +41,32 @@ pub struct WorkloadSnapshot {
 pub struct ReplicaSet(pub Value);
 
 impl WorkloadSnapshot {
+    /// Without the objects that the workload owns.
+    pub(crate) fn new(kind: WorkloadKind, workload: Value) -> Self {
+        Self {
+            kind,
+            workload,
+            replica_sets: Vec::new(),
+            update_revision: None,
+            pods: Vec::new(),
+            daemon_set: DaemonSetFacts::default(),
+        }
+    }
+
     pub fn uid(&self) -> &str {
         self.workload["metadata"]["uid"].as_str().unwrap_or_default()
     }
 
     pub fn generation(&self) -> Option<i64> {
         self.workload["metadata"]["generation"].as_i64()
+    }
+
+    pub(super) fn template_generation(&self) -> Option<u32> {
+        self.workload["metadata"]["annotations"][GENERATION_ANNOTATION].as_str()?.parse().ok()
+    }
+
+    pub(super) fn current_template(&self) -> CurrentTemplate<'_> {
+        CurrentTemplate { hash: self.update_revision.as_deref(), generation: self.template_generation() }
     }
 
     pub(super) fn resource_version(&self) -> &Value {
@@ -102,7 +124,9 @@ impl WorkloadSnapshot {
         match self.kind.hold_method() {
             Some(HoldMethod::Pause) => self.is_held(),
             Some(HoldMethod::Partition) => self.partition() == Some(HOLD_PARTITION),
-            Some(HoldMethod::OnDelete) => self.is_held() && adoption.strategy["type"] != "OnDelete",
+            Some(HoldMethod::OnDelete) => {
+                self.is_held() && adoption.strategy["type"] != "OnDelete" && adoption.preparation.is_none()
+            }
             None => false,
         }
     }
@@ -156,7 +180,7 @@ impl WorkloadSnapshot {
 
     /// Pods that are labeled with an older revision.
     pub(super) fn outdated_pods(&self) -> impl Iterator<Item = &PodView> {
-        self.pods.iter().filter(|pod| pod.template_hash.as_deref() != self.update_revision.as_deref())
+        self.pods.iter().filter(|pod| !self.current_template().matches(pod))
     }
 }
 

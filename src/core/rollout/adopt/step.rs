@@ -12,21 +12,22 @@
 
 use serde_json::{Value, json};
 
-use super::argo;
 use super::snapshot::{HOLD_PARTITION, ReplicaSet, WorkloadSnapshot};
-use crate::core::model::pod::PodView;
+use super::{argo, preparation};
+use crate::core::model::pod::{PodView, REVISION_HASH};
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::record::persist::{ResourceBlocks, TemplateResources};
-
-/// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
-const REVISION_HASH: &str = "controller-revision-hash";
 
 /// The next step of an adoption.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum AdoptionStep {
     /// Independent writes; read the state again afterwards.
     Write(Vec<AdoptionWrite>),
+    /// Like `Write`, for writes that the controller must see before the next step. It acknowledges none of them.
+    Prepare(Vec<AdoptionWrite>),
+    /// The pod that a preparation labels first was replaced or resized.
+    FirstPodLost,
     Wait(AdoptionWait),
     /// The template has the values, the pods are up to date, and the workload is released.
     Done,
@@ -44,7 +45,7 @@ pub(crate) enum AdoptionWait {
     Manifest,
 }
 
-/// One JSON patch, or a deletion.
+/// One JSON patch, a creation or a deletion.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum AdoptionWrite {
     Workload(Value),
@@ -61,6 +62,15 @@ pub(crate) enum AdoptionWrite {
         /// The `resourceVersion` precondition.
         version: String,
     },
+    /// Creates a `ControllerRevision` from exactly this JSON text.
+    CreateRevision {
+        body: String,
+    },
+    DeleteRevision {
+        name: String,
+        uid: String,
+        version: String,
+    },
     Pod {
         name: String,
         patch: Value,
@@ -68,17 +78,17 @@ pub(crate) enum AdoptionWrite {
 }
 
 pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
+    if let Some(plan) = &adoption.preparation {
+        return preparation::next_step(adoption, plan, snapshot);
+    }
     let Some(template) = snapshot.template() else {
         return release_for_rollout(adoption, snapshot, "its template cannot be read".to_owned());
     };
-    let is_otherwise_unchanged = adoption.is_otherwise_unchanged(snapshot.kind, &snapshot.workload);
-    if is_otherwise_unchanged && adoption.has_reached(&template) {
-        return settle(adoption, snapshot, &template);
+    if let Some(reason) = unexpected_change(adoption, snapshot) {
+        return release_for_rollout(adoption, snapshot, reason);
     }
-    if !is_otherwise_unchanged || !template.gives_blocks(&adoption.previous) {
-        let change =
-            if is_otherwise_unchanged { "the resources to other values" } else { "more than the validated values" };
-        return release_for_rollout(adoption, snapshot, format!("its manifest changes {change}"));
+    if adoption.has_reached(&template) {
+        return settle(adoption, snapshot, &template);
     }
     match (adoption.manifest_deadline, snapshot.is_held()) {
         // An undo leaves the template as it is, because the tool that applied it would apply it again.
@@ -97,9 +107,22 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
     }
 }
 
+/// Why the template is neither the previous one nor the desired one.
+pub(super) fn unexpected_change(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<String> {
+    if !adoption.is_otherwise_unchanged(snapshot.kind, &snapshot.workload) {
+        return Some("its manifest changes more than the validated values".to_owned());
+    }
+    let template = snapshot.template()?;
+    let is_expected = adoption.has_reached(&template) || template.gives_blocks(&adoption.previous);
+    (!is_expected).then(|| "its manifest changes the resources to other values".to_owned())
+}
+
 /// The writes to try as a dry run before anything changes: the first one, and the edit of the ReplicaSet that follows
 /// it.
 pub(crate) fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
+    if let Some(plan) = &adoption.preparation {
+        return preparation::dry_run_writes(adoption, plan, snapshot);
+    }
     let AdoptionStep::Write(mut writes) = next_step(adoption, snapshot) else { return Vec::new() };
     writes.retain(|write| matches!(write, AdoptionWrite::Workload(_)));
     let set = if snapshot.kind.is_argo_rollout() {
@@ -225,7 +248,9 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
         if !snapshot.is_held() {
             return AdoptionStep::HoldLost;
         }
-        return AdoptionStep::Write(snapshot.outdated_pods().map(|pod| relabel(pod, revision)).collect());
+        return AdoptionStep::Write(
+            snapshot.outdated_pods().map(|pod| relabel(pod, &[(REVISION_HASH, revision)])).collect(),
+        );
     }
     if let Some(write) = reset_current_revision(adoption, snapshot) {
         return AdoptionStep::Write(vec![write]);
@@ -254,12 +279,12 @@ fn reset_current_revision(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> O
     })
 }
 
-fn relabel(pod: &PodView, hash: &str) -> AdoptionWrite {
-    let operations = json!([
-        {"op": "test", "path": "/metadata/uid", "value": *pod.uid.0},
-        {"op": "add", "path": format!("/metadata/labels/{REVISION_HASH}"), "value": hash},
-    ]);
-    AdoptionWrite::Pod { name: pod.name.to_string(), patch: operations }
+pub(super) fn relabel(pod: &PodView, labels: &[(&str, &str)]) -> AdoptionWrite {
+    let mut operations = vec![json!({"op": "test", "path": "/metadata/uid", "value": *pod.uid.0})];
+    for (label, value) in labels {
+        operations.push(json!({"op": "add", "path": format!("/metadata/labels/{label}"), "value": value}));
+    }
+    AdoptionWrite::Pod { name: pod.name.to_string(), patch: operations.into() }
 }
 
 fn hold_operation(snapshot: &WorkloadSnapshot) -> Value {

@@ -38,7 +38,7 @@ pub(super) struct AdoptionProgress {
     pub has_outdated_pods: bool,
     /// The pods are replaced, or may be, because the hold ended early.
     pub has_lost_pods: bool,
-    /// The startup check has replaced a pod.
+    /// The startup check has replaced a pod, or the controller replaces one that was not prepared.
     pub has_replaced_pod: bool,
     /// The run has a pending admission policy, which applies again if the adoption fails.
     pub has_pending_policy: bool,

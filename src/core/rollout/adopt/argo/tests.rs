@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::model::workload::WorkloadKind;
+use crate::core::rollout::adopt::preparation::DaemonSetFacts;
 use crate::core::rollout::adopt::{AdoptionPlan, next_step, plan_adoption};
 use crate::core::testing::containers;
 
@@ -27,7 +28,14 @@ fn rollout() -> WorkloadSnapshot {
         "status": {"observedGeneration": "2", "stableRS": "one", "currentPodHash": "one", "replicas": 3, "updatedReplicas": 3},
     });
     let replica_sets = vec![replica_set("one", "20m", 3)];
-    WorkloadSnapshot { kind: WorkloadKind::Rollout, workload, replica_sets, update_revision: None, pods: Vec::new() }
+    WorkloadSnapshot {
+        kind: WorkloadKind::Rollout,
+        workload,
+        replica_sets,
+        update_revision: None,
+        pods: Vec::new(),
+        daemon_set: DaemonSetFacts::default(),
+    }
 }
 
 fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::core::record::persist::ResourceBlock;
+use crate::core::rollout::adopt::preparation::DaemonSetFacts;
 use crate::core::rollout::adopt::{AdoptionStep, ReplicaSet, next_step};
 use crate::core::testing::{containers, pod};
 
@@ -25,6 +26,7 @@ fn deployment(cpu: &str, replica_set_cpu: &str) -> WorkloadSnapshot {
         replica_sets: vec![ReplicaSet(set)],
         update_revision: None,
         pods: Vec::new(),
+        daemon_set: DaemonSetFacts::default(),
     }
 }
 
@@ -65,6 +67,7 @@ fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] reason: 
         kind: WorkloadKind::StatefulSet,
         update_revision: Some("new".into()),
         pods: vec![old],
+        daemon_set: DaemonSetFacts::default(),
         ..snapshot
     };
     assert_eq!(planned_adoption(&snapshot).unwrap_err(), format!("has pods of an older template (db-0): {reason}"));

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::*;
 use crate::core::rollout::adopt::plan::{AdoptionPlan, plan_adoption};
+use crate::core::rollout::adopt::preparation::DaemonSetFacts;
 use crate::core::testing::{containers, pod};
 
 const OLD: &str = "20m";
@@ -39,6 +40,7 @@ fn deployment(cpu: &str) -> WorkloadSnapshot {
         replica_sets: vec![replica_set("web-1", OLD, 3)],
         update_revision: Some("1".into()),
         pods: Vec::new(),
+        daemon_set: DaemonSetFacts::default(),
     }
 }
 
@@ -139,6 +141,7 @@ fn snapshot_with_strategy(kind: WorkloadKind, strategy: Value) -> WorkloadSnapsh
         replica_sets: Vec::new(),
         update_revision: Some("old".into()),
         pods: vec![resized_pod],
+        daemon_set: DaemonSetFacts::default(),
         ..snapshot
     }
 }

@@ -266,6 +266,18 @@ impl Rollout {
                 "every pod was replaced during the adoption; an applied manifest may have ended the hold".to_owned(),
             );
             self.adopting.has_lost_pods = true;
+        } else if let Some(preparation) = &adoption.preparation {
+            let live = observation.pods.values().filter(|pod| pod.is_live());
+            let kept =
+                live.filter(|pod| pod.template_hash.as_deref() == Some(&preparation.hash) && !is_replacement(pod));
+            let wanted = observation.workload.view().map_or(0, |workload| workload.replicas);
+            let others = wanted.saturating_sub(kept.count() as u64);
+            if others > 0 {
+                out.warn(format!(
+                    "a normal rollout updates {others} of its {wanted} pods, which were not prepared for the manifest"
+                ));
+                self.adopting.has_replaced_pod = true;
+            }
         }
     }
 
