@@ -11,6 +11,8 @@ mod checker;
 #[cfg(test)]
 mod command_line;
 #[cfg(test)]
+mod daemon_sets;
+#[cfg(test)]
 mod detection;
 #[cfg(test)]
 #[path = "../it/support/effort.rs"]
