@@ -11,7 +11,7 @@ use super::catalog::Catalog;
 use super::helmfile;
 use super::owner::refers_to;
 use crate::repository::files::{Files, Snapshot, is_kustomization};
-use crate::repository::json::items;
+use crate::repository::json::{self, items};
 use crate::repository::live::GitOpsOwner;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, HelmBuild};
@@ -110,7 +110,9 @@ pub(crate) fn generated_owners(files: &Files, objects: &[Value]) -> impl Iterato
 
 impl ParentStage {
     /// The rendered objects, except the owner and the ConfigMaps that only the owner takes values from.
-    pub(crate) fn siblings(&self, files: &Files) -> Vec<Value> {
+    /// A kustomization may list an Application beside the directories that it deploys, so the objects of the last build,
+    /// which are `deployed`, are left out too.
+    pub(crate) fn siblings(&self, files: &Files, deployed: &[Value]) -> Vec<Value> {
         let (objects, identity) = (&self.output.objects, GitOpsOwner::from_object(&self.owner));
         let is_owner = |object: &Value| identity.as_ref().is_some_and(|identity| identity.is(object));
         let reads = |reader: &Value, object| {
@@ -118,9 +120,15 @@ impl ParentStage {
         };
         let is_only_for_owner =
             |object| reads(&self.owner, object) && objects.iter().filter(|reader| reads(reader, object)).count() == 1;
-        let rendered = objects.iter().filter(|object| !is_owner(object) && !is_only_for_owner(object)).cloned();
+        let rendered = objects.iter().filter(|object| !is_owner(object) && !is_only_for_owner(object));
+        let deployed = deployed.iter().map(object_key).collect::<BTreeSet<_>>();
+        let rendered = rendered.filter(|object| !deployed.contains(&object_key(object))).cloned();
         rendered.chain(generated_owners(files, objects).filter(|object| !is_owner(object))).collect()
     }
+}
+
+fn object_key(object: &Value) -> [&str; 3] {
+    [json::string(&object["kind"]), json::namespace(object).unwrap_or_default(), json::name(object)]
 }
 
 impl ResolvedPipeline {

@@ -97,6 +97,10 @@ impl Verifier<'_> {
         let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
         let (new_tree, old_pipeline) = (Snapshot { edits, ..old_tree }, &self.selected.resolved);
         let Ok(new_pipeline) = self.selected.pipeline.resolve(catalog, new_tree) else { return EditVerdict::Broken };
+        let focus = self.lookup.definitions().union(edited).copied().collect();
+        let [old_leaf, new_leaf] = [&old_pipeline.leaf, &new_pipeline.leaf].map(|build| narrow(catalog, build, &focus));
+        let (old_output, _) = self.render_leaf(old_tree, &old_leaf);
+
         let stages = old_pipeline.parents.iter().zip(&new_pipeline.parents);
         // A stage whose inputs are unchanged gets the same cached output.
         for (old, new) in stages.filter(|(old, new)| !Arc::ptr_eq(&old.output, &new.output)) {
@@ -105,33 +109,36 @@ impl Verifier<'_> {
             }
             let rerender = || {
                 let output = Arc::new(catalog.renderer.render_again(old_tree, &old.build, None, &old.output));
-                ParentStage { output, ..old.clone() }.siblings(old_tree.files)
+                ParentStage { output, ..old.clone() }.siblings(old_tree.files, &old_output.objects)
             };
-            let [old_siblings, new_siblings] = [old, new].map(|stage| stage.siblings(old_tree.files));
+            let [old_siblings, new_siblings] =
+                [old, new].map(|stage| stage.siblings(old_tree.files, &old_output.objects));
             if let Some(field) = Changes::between(&old_siblings, &new_siblings, |_, _| false, rerender).first() {
                 return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeMap::new() };
             }
         }
-        let focus = self.lookup.definitions().union(edited).copied().collect();
-        let [old_leaf, new_leaf] = [&old_pipeline.leaf, &new_pipeline.leaf].map(|build| narrow(catalog, build, &focus));
-        let (old, _) = self.render_leaf(old_tree, &old_leaf);
+
         let (new, position) = self.render_leaf(new_tree, &new_leaf);
         if new.is_schema_mismatch {
             return EditVerdict::Invalid;
         }
-        let Some(position) = position.filter(|_| old.incomplete_reason == new.incomplete_reason) else {
+        let Some(position) = position.filter(|_| old_output.incomplete_reason == new.incomplete_reason) else {
             return EditVerdict::Broken;
         };
         let is_expected = |index, path: &[Segment]| index == position && self.is_at_goal(&new.objects[position], path);
         let rerender = || match self.selected.rendered {
             Some(_) => {
-                catalog.renderer.render_again(old_tree, &old_leaf, self.lookup.live.release.as_ref(), &old).objects
+                catalog
+                    .renderer
+                    .render_again(old_tree, &old_leaf, self.lookup.live.release.as_ref(), &old_output)
+                    .objects
             }
-            None => old.objects.clone(),
+            None => old_output.objects.clone(),
         };
         let source = self.selected.pipeline.label();
-        let changes = catalog.random_fields.changes(&source, [&old.objects, &new.objects], is_expected, rerender);
-        self.judge(changes, old.objects.get(position).unwrap_or(&Value::Null), &new.objects[position], position)
+        let changes =
+            catalog.random_fields.changes(&source, [&old_output.objects, &new.objects], is_expected, rerender);
+        self.judge(changes, old_output.objects.get(position).unwrap_or(&Value::Null), &new.objects[position], position)
     }
 
     /// Sorts the unexpected changes of the last build, which has the workload at `position`.

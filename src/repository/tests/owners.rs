@@ -105,3 +105,14 @@ fn a_cluster_generator_has_other_environments_only_with_other_destinations(
     tree.live.owners = json_documents(&live);
     assert_eq!(tree.place().is_ok(), is_edited, "{:?}", tree.place());
 }
+
+#[test]
+fn a_workload_is_no_side_effect_of_its_own_edit_where_its_application_is_listed() {
+    let owner = application("web", "{repoURL: x/shop, path: apps/web}");
+    let files = [
+        ("apps/kustomization.yaml", "resources: [application.yaml, web/web.yaml]\n"),
+        ("apps/application.yaml", &owner),
+        ("apps/web/web.yaml", WEB),
+    ];
+    WorkTree::new(&files).without_tools().argo("web").edit(&["apps/web/web.yaml"]);
+}
