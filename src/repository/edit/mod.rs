@@ -13,6 +13,7 @@ pub(crate) mod changes;
 mod copies;
 mod custom;
 pub(super) mod documents;
+mod environments;
 mod flat_keys;
 pub(crate) mod forecast;
 pub(crate) mod generated;

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::environments::{Affected, InUse};
 use super::generated::{ScriptOutputs, has_generated_header, marked_generator};
 use super::locations::EditLocation;
-use super::verify::{Affected, InUse, Verifier};
+use super::verify::Verifier;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::Shape;
 use crate::repository::consumers::{Consumer, Consumers, Reach, Usage};
