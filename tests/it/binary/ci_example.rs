@@ -14,6 +14,7 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/ci/right-siz
 const SCRIPT_0_4_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.4.0.sh");
 const SCRIPT_0_5_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.5.0.sh");
 const SCRIPT_0_7_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.7.0.sh");
+const SCRIPT_0_8_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.8.0.sh");
 /// Has the stand-in, whose header lists its switches.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci");
 const BRANCH: &str = "right-size/shop";
@@ -146,6 +147,12 @@ async fn the_script_of_0_5_0_completes_a_cycle() {
 #[ignore = "needs jq"]
 async fn the_script_of_0_7_0_completes_a_cycle() {
     Workflow::start(SCRIPT_0_7_0, "propose").await.complete_the_cycle().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs jq"]
+async fn the_script_of_0_8_0_completes_a_cycle() {
+    Workflow::start(SCRIPT_0_8_0, "propose").await.complete_the_cycle().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
