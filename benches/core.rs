@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use jiff::Timestamp;
+use kapr::core::model::pod::resize_errors::ResizePatchResult;
 use kapr::core::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
-use kapr::core::model::resize_errors::ResizePatchResult;
+use kapr::core::model::recommendation::revision::Revision;
 use kapr::core::model::resources::{ContainerResources, Resources};
-use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::plan::plan;
 use kapr::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, RunTask, SCHEMA, UnwellPods};

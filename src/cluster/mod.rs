@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use crate::core::model::pod::PodView;
-use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::model::pod::resize_errors::ResizePatchResult;
 
 pub(crate) mod adopt;
 mod advice;

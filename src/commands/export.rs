@@ -15,7 +15,7 @@ use crate::cli::ui::progress;
 use crate::cli::ui::streams::{print, write_stderr};
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::revision::Revision;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::{Delivery, RecommenderOptions};

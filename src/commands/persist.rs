@@ -13,8 +13,8 @@ use crate::cli::ui::streams::{print, write_stderr};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::suggestion::command;
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::{Entry, Record};
 use crate::core::record::persist::{

@@ -6,7 +6,7 @@ use crate::cli::args::recommendation::RecommendationArgs;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
-use crate::core::model::revision::{Revision, canonical};
+use crate::core::model::recommendation::revision::{Revision, canonical};
 use crate::error::CommandResult;
 use crate::render::term::mode::Mode;
 use crate::source::SourceScope;

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::model::hpa::{Hpa, UtilizationTarget};
 use super::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
-use super::model::quantity::{Bytes, Millicores};
+use super::model::recommendation::revision::Revision;
+use super::model::resources::quantity::{Bytes, Millicores};
 use super::model::resources::{ContainerResources, ResourceKey, Resources};
-use super::model::revision::Revision;
+use super::model::workload::hpa::{Hpa, UtilizationTarget};
 use super::model::workload::{ConflictingController, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
-use crate::core::model::current_usage::CurrentUsage;
+use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::Amounts;
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
 use crate::core::record::journal::{Record, RunStarted, RunSummary, RunTask, UnwellPods};
@@ -187,7 +187,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
         eviction: None,
         containers,
     };
-    pod.qos = super::model::qos::qos_class(pod.containers.values().map(|container| &container.desired));
+    pod.qos = super::model::pod::qos::qos_class(pod.containers.values().map(|container| &container.desired));
     pod
 }
 

@@ -10,11 +10,11 @@ use crate::cluster::ClusterError;
 use crate::cluster::resources::nodes::NodeCapacityCache;
 use crate::cluster::resources::{keda, operators, other_pods, pod_config};
 use crate::core::analysis::usage::WorkloadUsage;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::resources::Amounts;
 use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::operator_owner::OperatorOwner;
 use crate::core::preflight::capacity::NodeDetail;
 use crate::core::preflight::runtime::{
     Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes, postgres_cluster_heap,

@@ -19,7 +19,7 @@ use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{Figure, Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
-use crate::core::model::percentiles::Percentiles;
+use crate::core::model::team_settings::percentiles::Percentiles;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::layout::Layout;
 use super::tree::{Document, Entry, Node, Quotes, Value};
 use super::workloads::field;
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::source::diagnostic::InputError;
 

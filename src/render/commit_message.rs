@@ -12,7 +12,7 @@ use super::rollout::caveats::Detail;
 use super::rollout::checks;
 use super::term::text;
 use crate::core::base::name_list::name_list;
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::recheck::UnhealthyPod;

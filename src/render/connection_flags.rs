@@ -179,9 +179,9 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::model::managed_by::{Deployer, ManagedBy};
     use crate::core::model::suggestion::deploy_command;
     use crate::core::model::suggestion::{Suggestion, hint};
+    use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 
     fn flags(context: Option<&str>, others: &[(&'static str, &str)]) -> ConnectionFlags {
         let others = others.iter().map(|(flag, value)| (*flag, (*value).to_owned()));

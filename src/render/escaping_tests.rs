@@ -15,7 +15,7 @@ use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::text;
 use super::{Streams, plan, reporter};
 use crate::core::model::pod::PodView;
-use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::preflight::DryRunResult;
 use crate::core::record::journal::{Append, CompactedHistory, Record};
 use crate::core::record::lease::LeaseHolder;

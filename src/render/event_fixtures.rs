@@ -8,11 +8,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::Reporter;
 use crate::core::base::level::Level;
-use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::recommendation::revision::Revision;
+use crate::core::model::recommendation::steps::{Share, Steps};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
-use crate::core::model::revision::Revision;
-use crate::core::model::steps::{Share, Steps};
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::record::run::cause::Cause;

@@ -6,13 +6,13 @@ mod values;
 
 use std::fmt;
 
-use crate::core::model::ineligible::IneligibleReason;
-use crate::core::model::managed_by::ManagedBy;
-use crate::core::model::operator_owner::ResourceSource;
+use crate::core::model::pod::ineligible::IneligibleReason;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
-use crate::core::model::revision::Revision;
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
+use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::model::workload::operator_owner::ResourceSource;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::argo;
 use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, PreflightError, StartupCheckError};

@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use super::event_fixtures::EventScript;
 use crate::core::base::time::after;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, Resources};
-use crate::core::model::revision::Revision;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::journal::{
     Append, CompactedHistory, Entry, Generations, Record, RunStarted, RunTask, SCHEMA, SelectedPod, UnwellPods,

@@ -9,7 +9,7 @@ use super::commit_message::SHARES_RESOURCES;
 use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
 use super::term::text;
 use crate::core::base::name_list::name_list;
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::RunSummary;

@@ -1,10 +1,10 @@
 //! The cells and rows of `-o csv`.
 
 use super::term::text::sanitize;
-use crate::core::model::resources::{Amounts, ResourceKey, Resources};
-use crate::core::model::sheet_columns::{
+use crate::core::model::recommendation::sheet_columns::{
     current_amount_title, least_plain_amount, new_amount_title, unit, used_amount_title,
 };
+use crate::core::model::resources::{Amounts, ResourceKey, Resources};
 
 /// The amounts of one container.
 pub(crate) struct ContainerCells {

@@ -4,8 +4,8 @@ use super::rollout::state_style;
 use super::term::page::Page;
 use super::term::text;
 use crate::core::analysis::usage::{CPU_RATE_WINDOW, PeakSeries, UsageHistory, UsageRisk, short_duration};
-use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::percentiles::DEFAULT_PERCENTILE;
 
 /// The chart height. Row 0 is the top row.
 const ROWS: usize = 4;

@@ -6,7 +6,7 @@ use super::discovery::select::{CandidateSource, Lookup};
 use super::files::{folder, is_gotmpl, is_kustomization};
 use super::json;
 use super::render::build::{Build, ChartSource, HelmBuild};
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::workload::managed_by::ManagedBy;
 
 /// The revision that stands for the default branch of a repository.
 pub(crate) const HEAD: &str = "HEAD";

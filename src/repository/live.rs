@@ -9,7 +9,7 @@ use super::discovery::owner::application_sources;
 use super::files::join;
 use super::json::{self, string};
 use super::operated::Operated;
-use crate::core::model::managed_by::Deployer;
+use crate::core::model::workload::managed_by::Deployer;
 use crate::manifest::path::json_documents;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

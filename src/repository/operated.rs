@@ -1,7 +1,7 @@
 //! Finds the block of a custom resource from which an operator takes a container's resources.
 //!
 //! kapr cannot render what an operator makes of its custom resource, so it compares the custom resource with the live
-//! container. It takes the field that `core::model::operator_fields` names for the operator, if that field is set and
+//! container. It takes the field that `core::model::workload::operator_fields` names for the operator, if that field is set and
 //! agrees with the container. If no such field is set, it looks for a `resources` block that equals the container's. If
 //! there is none, the known field is created.
 //!
@@ -15,9 +15,9 @@ use serde_json::Value;
 
 use super::error::{PlacementError, Sharer};
 use super::json::{self, JsonPath, items, key, last_key, string};
-use crate::core::model::operator_fields::{OperatedContainer, Step};
 use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::operator_fields::{OperatedContainer, Step};
 use crate::core::review::requests_change;
 use crate::core::status::report::RequestsChange;
 use crate::manifest::path::{Segment, dotted};

@@ -1,8 +1,8 @@
 //! Parsing of a CPU or memory quantity from a file or `--set`, with hints for common unit mistakes.
 
 use crate::core::base::quote::quote;
-use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 
 /// Maximum length of a quantity. Echoing a longer value would bury the error message.
 const MAX_QUANTITY_LEN: usize = 48;

@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 use super::encoding::pack;
 use crate::core::base::digest::hex_digest;
 use crate::core::model::pod::PodUid;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::revision::Revision;
 use crate::core::record::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, RunTask, SCHEMA, SelectedPod,
     UnwellPods,

@@ -421,7 +421,8 @@ fn the_groups_of_core_import_only_downward() {
 
 #[test]
 fn an_upward_import_is_found_in_every_form() {
-    let count = |text: &str| core_violations(&Source { path: "src/core/model/pod.rs".into(), text: text.into() }).len();
+    let count =
+        |text: &str| core_violations(&Source { path: "src/core/model/pod/mod.rs".into(), text: text.into() }).len();
     assert_eq!(count("use crate::core::base::time;\nuse super::status;"), 0);
     assert_eq!(count("use crate::core::status::Status;"), 1);
     assert_eq!(count("use super::super::status::Status;"), 1);

@@ -6,7 +6,7 @@
 use kapr::cluster::wire::convert::pod_view;
 use kapr::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use kapr::core::model::pod::PodView;
-use kapr::core::model::resize::{ResizeState, classify};
+use kapr::core::model::pod::resize::{ResizeState, classify};
 use kapr::core::model::resources::ContainerResources;
 use kapr::source::set;
 use rstest::rstest;

@@ -1,7 +1,7 @@
 //! Fuzz tests of the input parsers. They must not panic, and accepted values must round-trip.
 
-use kapr::core::model::quantity::{Bytes, Millicores};
-use kapr::core::model::steps::Steps;
+use kapr::core::model::recommendation::steps::Steps;
+use kapr::core::model::resources::quantity::{Bytes, Millicores};
 use kapr::source::{document, set};
 use proptest::prelude::*;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use kapr::core::model::steps::Share;
+use kapr::core::model::recommendation::steps::Share;
 use kapr::core::record::run::policy::OnDeferred;
 use kapr::sandbox::{LoggedRequest, Phase};
 use serde_json::Value;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use kapr::core::model::steps::Share;
+use kapr::core::model::recommendation::steps::Share;
 use serde_json::Value;
 use tokio::time::Instant;
 

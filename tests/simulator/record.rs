@@ -9,7 +9,7 @@ use std::io::Read as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
-use kapr::core::model::steps::Share;
+use kapr::core::model::recommendation::steps::Share;
 use serde_json::Value;
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, TypedValueParser};
 
 use super::analysis::AnalysisFlags;
 use super::global::{DEFAULT_HEADING, choice};
-use crate::core::model::steps::Steps;
+use crate::core::model::recommendation::steps::Steps;
 use crate::core::record::persist::Persist;
 use crate::core::record::run::policy::{OnDeferred, OnInfeasible, Pause, PolicyPatch, parse_duration, parse_timeout};
 use crate::core::record::startup::StartupMode;

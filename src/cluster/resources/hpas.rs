@@ -5,10 +5,10 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 
 use crate::cluster::ClusterError;
-use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
-use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
 
 pub(super) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);

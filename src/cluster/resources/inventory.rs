@@ -21,8 +21,8 @@ use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use crate::cluster::wire::partial_workload::{PartialWorkload, scoped_api};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::{ClusterError, KubeCluster};
-use crate::core::model::current_usage::NoUsage;
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::current_usage::NoUsage;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 
 /// Objects for each request. A page is reduced before the next one is read.

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::hpas::{list_hpas, parse_amount};
 use crate::cluster::ClusterError;
-use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
-use crate::core::model::quantity::Millicores;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::quantity::Millicores;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
 
 const DEFAULT_MAX_REPLICAS: u64 = 100;
 

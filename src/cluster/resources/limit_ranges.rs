@@ -6,7 +6,7 @@ use kube::{Api, Client};
 
 use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::amounts;
-use crate::core::model::quantity::Millicores;
+use crate::core::model::resources::quantity::Millicores;
 use crate::core::preflight::limit_range::{LimitRange, LimitRanges};
 
 pub(crate) async fn read(client: &Client, namespace: &str) -> Result<LimitRanges, ClusterError> {

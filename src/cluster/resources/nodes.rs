@@ -18,7 +18,7 @@ use crate::cluster::cache::node_informer::NodeInformer;
 use crate::cluster::cache::ttl_cache::{DEFAULT_TTL, TtlCache};
 use crate::cluster::wire::partial_pod::{Container, ContainerStatus, Meta, PartialPod, PartialResources, Quantities};
 use crate::cluster::wire::pods_api::PodsApi;
-use crate::core::model::effective_resources::effective_resources;
+use crate::core::model::pod::effective_resources::effective_resources;
 use crate::core::model::pod::{ContainerRole, PodUid};
 use crate::core::model::resources::{Amounts, Resources};
 use crate::core::preflight::capacity::{NodeCapacity, NodeDetail, NodePod};

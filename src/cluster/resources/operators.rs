@@ -12,8 +12,8 @@ use super::workloads::{PAGE_SIZE, read_error};
 use crate::cluster::ClusterError;
 use crate::cluster::cache::list_watch::each_item;
 use crate::core::analysis::pod_names::PodNames;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::operator_owner::OperatorOwner;
 
 /// The longest chain of owners that is followed. Knative has three.
 const MAX_OWNERS: usize = 4;

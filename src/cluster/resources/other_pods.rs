@@ -14,12 +14,12 @@ use crate::cluster::wire::partial_pod::{PartialPod, Spec, StringInterner};
 use crate::cluster::wire::partial_workload::scoped_api;
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::{ClusterError, KubeCluster};
-use crate::core::model::managed_by::ManagedBy;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
 use crate::core::model::workload::WorkloadKind;
+use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::model::workload::operator_owner::OperatorOwner;
 
 pub(crate) struct CronJob {
     pub namespace: String,

@@ -12,8 +12,8 @@ use serde::Deserialize;
 use crate::cluster::errors::{format_error, one_line};
 use crate::cluster::wire::partial_pod::Quantities;
 use crate::cluster::wire::pods_api::Page;
-use crate::core::model::current_usage::{ContainerMetrics, NoUsage, PodMetrics};
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::current_usage::{ContainerMetrics, NoUsage, PodMetrics};
 
 /// No command waits longer for something that only adds to its answer.
 const TIMEOUT: Duration = Duration::from_secs(2);

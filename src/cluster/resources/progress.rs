@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::owners::controller;
 use crate::cluster::wire::partial_pod::Condition;
 use crate::cluster::wire::partial_workload::PartialWorkload;
-use crate::core::model::progress::{JobState, Progress};
+use crate::core::model::workload::progress::{JobState, Progress};
 use crate::core::model::workload::{RelatedWorkload, WorkloadKind, WorkloadRef};
 
 pub(super) fn of_metadata(reference: &WorkloadRef, meta: &ObjectMeta) -> Progress {

@@ -8,7 +8,7 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 
 use crate::cluster::KubeCluster;
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::preflight::capacity::QuotaUsage;
 use crate::core::status::remedy::quota::QuotaAmounts;

@@ -13,7 +13,7 @@ use super::revisions::{StoredTemplate, in_order};
 use crate::cluster::ClusterError;
 use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::wire::partial_workload::{api, resource};
-use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 pub(crate) struct Releases {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::inventory::paged;
 use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::{ClusterError, KubeCluster};
-use crate::core::model::quantity::Millicores;
+use crate::core::model::resources::quantity::Millicores;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::status::reports::{Probe, Reports, SaturatedHpa, Warning, Warnings};
 

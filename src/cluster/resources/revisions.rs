@@ -11,8 +11,8 @@ use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::Spec;
 use crate::cluster::wire::partial_workload::PartialWorkload;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::template_revision::TemplateRevision;
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::template_revision::TemplateRevision;
 
 /// Argo Rollouts numbers its ReplicaSets with this annotation.
 const ROLLOUT_REVISION: &str = "rollout.argoproj.io/revision";

@@ -17,11 +17,11 @@ use crate::cluster::ClusterError;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
 use crate::cluster::wire::partial_workload::{PartialWorkload, api, resource, scoped_api};
-use crate::core::model::add_on::AddOn;
-use crate::core::model::managed_by::Deployer;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::{GENERATION_ANNOTATION, REVISION_HASH};
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
+use crate::core::model::workload::add_on::AddOn;
+use crate::core::model::workload::managed_by::Deployer;
+use crate::core::model::workload::operator_owner::OperatorOwner;
 use crate::core::model::workload::{
     ConflictingController, RelatedWorkload, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView,
 };

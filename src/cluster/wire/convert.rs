@@ -10,12 +10,12 @@ use super::partial_pod::{
     Condition, Container, ContainerStatus, PartialPod, PartialResources, Quantities, Spec, State, Status,
     StringInterner,
 };
-use crate::core::model::containers::Containers;
+use crate::core::model::pod::containers::Containers;
 use crate::core::model::pod::{
     ContainerRole, ContainerState, ContainerTermination, ContainerView, KubeletEviction, PodPhase, PodUid, PodView,
     QosClass, ResizeCondition, RestartsOn, TEMPLATE_GENERATION, UnresizablePod,
 };
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
 use crate::core::rollout::effect::Resize;
 

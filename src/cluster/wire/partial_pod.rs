@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 use super::annotations::Annotations;
 use crate::cluster::FIELD_MANAGER;
 use crate::core::model::pod::{ContainerRole, FractionalBytes};
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, Resources};
 
 /// A partially decoded pod.

@@ -8,7 +8,7 @@ use super::choice::{Choice, Chooser, evidence};
 use super::shared::Fitted;
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::Delivery;

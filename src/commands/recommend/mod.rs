@@ -21,9 +21,9 @@ use crate::clock::Clock as _;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{UsageTarget, WorkloadUsage};
 use crate::core::base::exit::Exit;
-use crate::core::model::percentiles::{DEFAULT_PERCENTILE, Percentiles, parse_percentile};
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::team_settings::parse_percent;
+use crate::core::model::team_settings::percentiles::{DEFAULT_PERCENTILE, Percentiles, parse_percentile};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::recommend::{

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodUid, PodView};
-use crate::core::model::pod_health::Restarts;
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
 use crate::core::model::workload::WorkloadRef;
 

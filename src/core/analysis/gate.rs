@@ -22,13 +22,17 @@ use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 #[serde(rename_all = "camelCase")]
 pub struct ServerTiming {
     /// The observed scrape interval.
-    #[serde(with = "crate::core::model::duration_text")]
+    #[serde(with = "crate::core::model::recommendation::duration_text")]
     pub interval: Duration,
     /// Absolute clock skew between the server and this machine.
-    #[serde(with = "crate::core::model::duration_text")]
+    #[serde(with = "crate::core::model::recommendation::duration_text")]
     pub skew: Duration,
     /// How long after its scrape a sample can be queried.
-    #[serde(default, with = "crate::core::model::duration_text", skip_serializing_if = "Duration::is_zero")]
+    #[serde(
+        default,
+        with = "crate::core::model::recommendation::duration_text",
+        skip_serializing_if = "Duration::is_zero"
+    )]
     pub delay: Duration,
 }
 

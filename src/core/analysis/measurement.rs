@@ -22,7 +22,7 @@ use super::unit::Unit;
 use super::verdict::{AggregationRule, InconclusiveReason, Verdict, judge};
 use super::window::{SeriesIndex, Window};
 use crate::core::analysis::caveat::Remark;
-use crate::core::model::duration_text;
+use crate::core::model::recommendation::duration_text;
 
 /// Maximum pod samples stored per measurement, so that a measurement of 5,000 pods fits the record.
 const MAX_RECORDED_PODS: usize = 40;

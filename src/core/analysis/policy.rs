@@ -16,7 +16,7 @@ use super::evaluators::{
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::base::quote::quote;
-use crate::core::model::duration_text;
+use crate::core::model::recommendation::duration_text;
 
 const DEFAULT_THRESHOLD: Decimal = Decimal::percent(25);
 

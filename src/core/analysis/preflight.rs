@@ -17,8 +17,8 @@ use super::series::{QueryResult, Series};
 use super::window::{SeriesIndex, Window, refresh_interval};
 use crate::core::analysis::caveat::GapReason;
 use crate::core::base::time::elapsed;
-use crate::core::model::current_usage::CurrentUsage;
-use crate::core::model::duration_text;
+use crate::core::model::pod::current_usage::CurrentUsage;
+use crate::core::model::recommendation::duration_text;
 
 /// The largest clock skew that is tolerated.
 const MAX_SKEW: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::error::PreflightError;
 use super::plan::Plan;
-use crate::core::model::ineligible::PodWarning;
+use crate::core::model::pod::ineligible::PodWarning;
 use crate::core::model::suggestion::{Program, Suggestion};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;

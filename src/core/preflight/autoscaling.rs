@@ -1,9 +1,9 @@
 //! The pods that an HPA will add because a run lowers the request that it measures.
 
 use super::PreflightReport;
-use crate::core::model::hpa::{Hpa, TargetShift, UtilizationTarget};
-use crate::core::model::ineligible::PodWarning;
+use crate::core::model::pod::ineligible::PodWarning;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::hpa::{Hpa, TargetShift, UtilizationTarget};
 
 impl PreflightReport {
     /// `None` if neither the HPA's status nor the usage history has the load.

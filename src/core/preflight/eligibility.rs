@@ -13,16 +13,17 @@ use std::sync::Arc;
 
 use super::reversibility::forbids_memory_limit_decrease;
 use crate::core::base::did_you_mean::nearest;
-use crate::core::model::ineligible::{IneligibleReason, PodWarning, qos_class_name};
+use crate::core::model::pod::ineligible::{IneligibleReason, PodWarning, qos_class_name};
+use crate::core::model::pod::pod_health;
+use crate::core::model::pod::pod_level;
+use crate::core::model::pod::qos::qos_class;
+use crate::core::model::pod::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
 use crate::core::model::pod::{
     ContainerRole, ContainerState, ContainerView, CurrentTemplate, PodPhase, PodView, UnresizablePod,
     has_older_template,
 };
-use crate::core::model::qos::qos_class;
-use crate::core::model::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
-use crate::core::model::{pod_health, pod_level};
 use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::{lowered, raised};

@@ -6,9 +6,9 @@ use std::fmt;
 
 use super::eligibility::check_qos;
 use super::reversibility::irreversible_in_container;
-use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::pod::ineligible::IneligibleReason;
+use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerView, PodView, QosClass};
-use crate::core::model::pod_level;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting};
 
 /// Why a resize cannot apply a value.
@@ -158,7 +158,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::model::qos::qos_class;
+    use crate::core::model::pod::qos::qos_class;
     use crate::core::preflight::eligibility::{EligibilityContext, check_eligibility};
     use crate::core::preflight::plan::irreversible_changes;
     use crate::core::testing::{containers, parse_resources, pod};

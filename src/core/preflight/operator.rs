@@ -1,7 +1,7 @@
 //! Preflight errors for workloads whose resources an operator manages.
 
 use super::error::PreflightError;
-use crate::core::model::operator_owner::{OperatorOwner, operator_managed_type, operator_owner};
+use crate::core::model::workload::operator_owner::{OperatorOwner, operator_managed_type, operator_owner};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 
 /// The error for a workload whose resources an operator manages, or whose kind cannot be resized.

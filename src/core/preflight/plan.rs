@@ -20,12 +20,13 @@ use std::time::Duration;
 use super::capacity::PodResize;
 use super::eligibility::{self, Eligible};
 use super::reversibility::{IrreversibleChange, can_lower_memory_limit, irreversible_in_container};
-use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::pod::ineligible::IneligibleReason;
+use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
+use crate::core::model::recommendation::stable_hash;
+use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, Resources};
-use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadView;
-use crate::core::model::{pod_level, stable_hash};
 use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::policy::Policy;
 

@@ -14,7 +14,6 @@ use jiff::Timestamp;
 
 use super::in_place::{InPlace, Obstacle, exclude_above_limits};
 use super::limit_range::LimitRange;
-use crate::core::model::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{
@@ -23,6 +22,7 @@ use crate::core::model::resources::{
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Maximums, Minimums};
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use crate::core::record::journal::Run;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::Hold;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::model::disruption_budget::DisruptionBudget;
+use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::error::{EvictionFallbackError, PreflightError};
 use crate::core::preflight::next_pod::NextPod;

@@ -9,7 +9,7 @@ use super::{PreflightReport, RunSpec};
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodPhase;
 use crate::core::model::pod::PodView;
-use crate::core::model::resize::raises_memory_limit;
+use crate::core::model::pod::resize::raises_memory_limit;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::record::evidence::oom::LastKill;
 use crate::core::record::journal::{Pace, Record, Rescue, Run, UnwellPods};

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use crate::core::analysis::caveat::OptionalCheck;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::{PreflightError, StartupCheckError};

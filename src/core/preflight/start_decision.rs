@@ -1,8 +1,8 @@
 //! Decisions made from the record alone: whether to start, resume or supersede a run, and whether it can roll back.
 
 use super::error::PreflightError;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Denial, Entry, Record, Run, RunStarted, Stage};
 use crate::core::record::run::outcome::RunOutcome;

@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use crate::core::analysis::caveat::{Gap, GapReason, GapSubject, OptionalCheck};
-use crate::core::model::disruption_budget::DisruptionBudget;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::error::{PreflightError, StartupCheckError};
 use crate::core::record::persist::TemplateResources;

@@ -10,11 +10,11 @@ use super::autoscaler::can_get_below;
 use super::candidate::Controller;
 use super::draft::Summaries;
 use super::{Candidate, Capacity, Constraints, Options, WorkloadRecommendation};
-use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
+use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerView, PodView};
-use crate::core::model::pod_level;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::ConflictingController;
+use crate::core::model::workload::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
 use crate::core::rollout::fleet::RequestsDelta;
 
 /// Each is a further change in requests, beyond that of the recommendation.

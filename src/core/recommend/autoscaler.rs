@@ -23,8 +23,8 @@ use super::demand::Demand;
 use super::proposal::Proposal;
 use super::sizing::Sizing;
 use crate::core::analysis::usage::UsageSummary;
-use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget, limit_of};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::hpa::{AverageValueTarget, Hpa, UtilizationTarget, limit_of};
 
 /// The lowest request of each container that `hpa` measures. It is `u64::MAX` if the request must not be lowered.
 /// `requests` has every container of a pod, with the values that it gets if none is lowered.

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::{Candidate, Rule, WorkloadRecommendation, requests_of};
 use crate::core::model::pod::{ContainerRole, PodView};
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ResourceKey};
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::rollout::fleet::RequestsDelta;

@@ -6,9 +6,9 @@ use super::proposal::MIB;
 use super::tests::{Fixture, usage};
 use super::{Capacity, Rule, Totals};
 use crate::core::analysis::usage::{LastWeek, UsageSummary};
-use crate::core::model::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
 use crate::core::model::pod::ContainerRole;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::workload::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
 use crate::core::testing::parse_resources;
 
 const EQUAL_MEMORY: &str = "requests.memory=1Gi,limits.memory=1Gi";

@@ -10,13 +10,13 @@ use serde_json::Value;
 use super::{Margins, Options, SkipReason};
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::analysis::usage::{Figure, MemoryThreshold, UsageTarget};
-use crate::core::model::hpa::Hpa;
-use crate::core::model::managed_by::ManagedBy;
-use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
+use crate::core::model::pod::qos::qos_class;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodView, QosClass};
-use crate::core::model::qos::qos_class;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
+use crate::core::model::workload::hpa::Hpa;
+use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::model::workload::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::with_injected;
 

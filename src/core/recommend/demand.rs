@@ -10,9 +10,9 @@ use std::time::Duration;
 use super::Rule;
 use super::proposal::{MIB, Proposal};
 use crate::core::analysis::usage::{ChosenLevel, LastWeek, UsageSummary, is_busier};
-use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::min_gap;
+use crate::core::model::team_settings::percentiles::DEFAULT_PERCENTILE;
 
 /// A smaller share of page cache in the working set, in percent, is ignored.
 const MIN_CACHE_PERCENT: u64 = 10;

@@ -15,13 +15,13 @@ use super::{
 };
 use crate::core::analysis::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
-use crate::core::model::hpa::Hpa;
-use crate::core::model::mesh::Mesh;
+use crate::core::model::pod::mesh::Mesh;
 use crate::core::model::pod::{ContainerTermination, ContainerView};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
 use crate::core::model::suggestion::command;
 use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::model::workload::WorkloadKind;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::oom_raise::limit_after_kill;

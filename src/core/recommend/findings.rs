@@ -14,8 +14,8 @@ use super::{ContainerRecommendation, Note, NoteKind};
 use crate::core::analysis::metric_names::RSS;
 use crate::core::analysis::usage::risks::{Risk, RiskKind, display_usage, is_notably_above};
 use crate::core::analysis::usage::{DailyThrottling, HotPod, Patterns, is_fully_covered, short_duration};
-use crate::core::model::current_usage::is_near_limit;
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::current_usage::is_near_limit;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A start is worth a note if it uses twice the request, and at least this many millicores more.

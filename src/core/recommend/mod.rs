@@ -49,7 +49,7 @@ pub(crate) use self::totals::{FlagAdvice, Holding, Totals, requests_of};
 use super::preflight::limit_range::LimitRanges;
 use super::preflight::runtime::Heap;
 pub(crate) use crate::core::analysis::usage::MIN_HISTORY;
-use crate::core::model::percentiles::Percentiles;
+use crate::core::model::team_settings::percentiles::Percentiles;
 use crate::core::record::journal::Record;
 use crate::core::status::followup::CheckedCut;
 

@@ -6,10 +6,10 @@ use super::proposal::MIB;
 use super::tests::{Fixture, SPAN};
 use super::{Capacity, ContainerRecommendation, Margins, Options, Rule};
 use crate::core::analysis::usage::UsageSummary;
-use crate::core::model::hpa::{AverageValueTarget, Hpa};
-use crate::core::model::ineligible::PodWarning;
 use crate::core::model::pod::ContainerRole;
+use crate::core::model::pod::ineligible::PodWarning;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::workload::hpa::{AverageValueTarget, Hpa};
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::testing::{self, parse_resources};
 
@@ -91,7 +91,7 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
         (0..60u32, 0..60u32).prop_map(|(request, limit)| Margins { request, limit })
     ];
     let options = (margins, any::<[bool; 2]>()).prop_map(|(margins, [lower_limits, overcommit_memory])| Options {
-        percentiles: crate::core::model::percentiles::Percentiles::default(),
+        percentiles: crate::core::model::team_settings::percentiles::Percentiles::default(),
         margins,
         lower_limits,
         overcommit_memory,

@@ -9,10 +9,10 @@ use super::proposal::MIB;
 use super::tests::{Fixture, usage};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::usage::UsageSummary;
-use crate::core::model::add_on::AddOn;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::WorkloadKind;
+use crate::core::model::workload::add_on::AddOn;
 use crate::core::record::standing::timeline::story::Story;
 use crate::core::status::followup::{Attention, CheckedCut, CutVerdict, Finding};
 

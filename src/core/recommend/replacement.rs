@@ -4,11 +4,11 @@ use serde::Serialize;
 
 use super::candidate::{Candidate, Controller};
 use super::{Capacity, Subject, WorkloadRecommendation};
-use crate::core::model::new_pods::NewPods;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::ContainerRole;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::workload::operator_owner::OperatorOwner;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// Recommended values that cannot be applied in place.

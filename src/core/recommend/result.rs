@@ -12,13 +12,13 @@ use super::{
     Alternatives, Balance, Candidate, Note, NoteKind, SidecarRecommendation, SkipReason, Subject, requests_of,
 };
 use crate::core::analysis::usage::{UsageHistory, UsageSummary, WorkloadUsage};
-use crate::core::model::ineligible::PodWarning;
-use crate::core::model::managed_by::ManagedBy;
-use crate::core::model::new_pods::NewPods;
-use crate::core::model::operator_owner::unknown_owner_warning;
+use crate::core::model::pod::ineligible::PodWarning;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting, format_values};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::model::workload::operator_owner::unknown_owner_warning;
 use crate::core::preflight::runtime::heap_warnings;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::run::policy::Policy;

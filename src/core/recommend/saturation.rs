@@ -14,8 +14,8 @@ use super::Rule;
 use super::autoscaler::{most_replicas, usage_at_max_replicas};
 use super::proposal::Proposal;
 use crate::core::analysis::usage::UsageSummary;
-use crate::core::model::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
 
 /// A program with one thread cannot use more than a core. With a target above that, its HPA would never add a pod.
 const SINGLE_THREAD_MILLICORES: u64 = 900;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::draft::Summaries;
 use super::sizing::Sizing;
 use super::{Candidate, Capacity, Constraints, ContainerRecommendation};
-use crate::core::model::mesh::Mesh;
+use crate::core::model::pod::mesh::Mesh;
 use crate::core::model::resources::ResourceKey;
 
 #[derive(Clone, PartialEq, Debug)]

@@ -11,10 +11,10 @@ use super::candidate::Controller;
 use super::proposal::MIB;
 use super::*;
 use crate::core::analysis::usage::{LastWeek, Period, Recurrence, UsageSummary, WorkloadUsage};
-use crate::core::model::hpa::Hpa;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::pod::{ContainerTermination, PodUid, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::hpa::Hpa;
+use crate::core::model::workload::operator_owner::OperatorOwner;
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::preflight::capacity::NodeCapacity;
 use crate::core::preflight::error::PreflightError;
@@ -372,7 +372,7 @@ fn cron_jobs_and_the_pods_of_operators_get_values_but_no_rollout() {
         None,
     );
     let mut synced_job = cron_job.clone();
-    synced_job.managed_by = Some(crate::core::model::managed_by::ManagedBy::Flux);
+    synced_job.managed_by = Some(crate::core::model::workload::managed_by::ManagedBy::Flux);
     let (field, command) = (
         "change spec.resources of Cluster db",
         "kubectl set resources cronjob/backup -n shop -c app --requests=cpu=120m,memory=232Mi",

@@ -11,8 +11,8 @@ use super::tests::{Fixture, usage};
 use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::Holder;
-use crate::core::model::template_revision::TemplateRevision;
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::review::tests::record;
 use crate::core::testing::{annotations, containers};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::Untested;
-use crate::core::model::new_pods::added_requests;
 use crate::core::model::pod::PodView;
+use crate::core::model::resources::new_pods::added_requests;
 use crate::core::model::resources::{Amounts, ContainerResources, Setting, Slot, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::branch::checkout::Checkout;

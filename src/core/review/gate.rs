@@ -2,7 +2,7 @@
 
 use super::{Decision, Review, Untested};
 use crate::core::base::name_list::name_list;
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::Objection;

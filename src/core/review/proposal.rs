@@ -1,7 +1,7 @@
 //! The values that `commit -f` has proposed, and whether git still has some that no run has validated.
 
-use crate::core::model::new_pods::NewPods;
 use crate::core::model::pod::PodView;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::standing::{ProposalVerdict, Standing};

@@ -7,7 +7,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::model::pod::PodUid;
-use crate::core::model::revision::Revision;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::record::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStarted, SCHEMA, SelectedPod};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;

@@ -355,7 +355,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::core::model::pod::PodUid;
-    use crate::core::model::revision::Revision;
+    use crate::core::model::recommendation::revision::Revision;
     use crate::core::record::journal::{Append, CompactedHistory, Generations, RunStarted, SCHEMA, SelectedPod};
     use crate::core::record::journal::{RunTask, UnwellPods};
     use crate::core::record::run::outcome::StopReason;

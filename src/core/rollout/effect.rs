@@ -2,8 +2,8 @@
 //! other effect runs until that write has succeeded.
 
 use crate::core::analysis::evaluator::QuerySet;
+use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodUid, PodView, Target};
-use crate::core::model::pod_level;
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::record::journal::Entry;
 use crate::core::record::persist::PersistRequest;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::revision::Revision;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::evidence::Checks;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::core::model::duration_text;
-use crate::core::model::resize_errors::shorten_capacity_error;
+use crate::core::model::pod::resize_errors::shorten_capacity_error;
+use crate::core::model::recommendation::duration_text;
 
 /// What a run is waiting for, and since when.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

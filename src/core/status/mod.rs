@@ -22,15 +22,15 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
-use crate::core::model::current_usage::NoUsage;
+use crate::core::model::pod::current_usage::NoUsage;
 use crate::core::model::pod::has_older_template;
 use crate::core::model::resources::Slot;
 use crate::core::rollout::undo::Undo;
 
 pub(crate) use self::suggestions::{admission_objection, next_subcommands, recorded_subcommands};
-use super::model::managed_by::Deployer;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
+use super::model::workload::managed_by::Deployer;
 use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::argo;
 use crate::core::base::exit::Exit;

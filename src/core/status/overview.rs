@@ -7,10 +7,10 @@ use jiff::Timestamp;
 
 use super::reports::Reports;
 use super::trouble::{Subject, Trouble, TroubleKind};
+use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
-use crate::core::model::progress::JobState;
-use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::{Amounts, ResourceKey, Resources};
+use crate::core::model::workload::progress::JobState;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 

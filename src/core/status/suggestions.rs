@@ -1,8 +1,8 @@
 //! Which subcommand (verb) to run next on a workload.
 
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::resources::contains_values;
 use crate::core::model::suggestion::keeping::{MERGE_BRANCH, bypasses_operator, persist_subcommand};
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::evidence::recheck::objecting;
 use crate::core::record::journal::{Record, Run, Stage};

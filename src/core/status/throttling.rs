@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::analysis::usage::{Figure, UsageTarget, WorkloadUsage};
 use crate::core::base::time::elapsed;
+use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::pod::{ContainerRole, PodView};
-use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 

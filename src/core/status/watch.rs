@@ -210,7 +210,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::core::model::revision::Revision;
+    use crate::core::model::recommendation::revision::Revision;
     use crate::core::model::workload::WorkloadKind;
     use crate::core::record::journal::RunTask;
     use crate::core::record::journal::UnwellPods;

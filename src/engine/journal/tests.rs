@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use super::*;
-use crate::core::model::revision::Revision;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::record::journal::RunStarted;
 use crate::core::record::lease::LeaseView;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{PreflightDepth, PreflightRunner};
-use crate::core::model::current_usage::{CurrentUsage, NoUsage};
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::current_usage::{CurrentUsage, NoUsage};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::RunSpec;
 use crate::core::record::standing::lowered;

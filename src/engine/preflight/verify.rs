@@ -13,7 +13,7 @@ use crate::core::analysis::auto;
 use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
 use crate::core::analysis::policy::EvaluatorSpec;
 use crate::core::model::pod::PodView;
-use crate::core::model::steps::Steps;
+use crate::core::model::recommendation::steps::Steps;
 use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::startup::{TrialContext, standby_gap};

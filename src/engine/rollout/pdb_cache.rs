@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::periodic_task::PeriodicTask;
-use crate::core::model::disruption_budget::DisruptionBudget;
+use crate::core::model::workload::disruption_budget::DisruptionBudget;
 
 /// How long a cached value is valid.
 const CACHE_TTL: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use super::in_flight::InFlightByNode;
 use crate::clock::Clock;
 use crate::cluster::KubeCluster;
 use crate::core::model::pod::{PodUid, Target};
-use crate::core::model::revision::Revision;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::startup::trial::TrialLog;
 use crate::core::rollout::intent::RunIntent;

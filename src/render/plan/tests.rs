@@ -4,7 +4,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::model::pod::PodPhase;
-use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::DryRunResult;
 use crate::core::testing;

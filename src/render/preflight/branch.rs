@@ -1,6 +1,6 @@
 //! The next steps for a branch whose values are refused.
 
-use crate::core::model::revision::SHORT_LENGTH;
+use crate::core::model::recommendation::revision::SHORT_LENGTH;
 use crate::core::model::suggestion::{Hint, Suggestion, command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::objection::Objection;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::model::managed_by::Deployer;
 use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::managed_by::Deployer;
 use crate::core::rollout::adopt::chart_keys::upgrade;
 
 pub(super) fn hints(
@@ -35,8 +35,8 @@ pub(super) fn hints(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::model::managed_by::ManagedBy;
     use crate::core::model::resources::ResourceKey;
+    use crate::core::model::workload::managed_by::ManagedBy;
     use crate::core::testing::{containers, workload};
 
     fn lines(values: &[(&str, &str)]) -> Vec<String> {

@@ -7,7 +7,7 @@ use super::namespaces::Namespaces;
 use super::{Section, ValueRow, changed_requests, code, document, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::branch::objection::Unvalidated;

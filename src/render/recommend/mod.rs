@@ -30,8 +30,8 @@ use super::term::page::Page;
 use super::term::text::{plural, sanitize};
 use super::usage::charts;
 use crate::core::analysis::usage::{UsageHistory, is_fully_covered, short_duration};
-use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::{Hint, Suggestion, hint, new_branch};
 use crate::core::recommend::{
     Capacity, ContainerRecommendation, Inclusion, NodeFill, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,

@@ -1,8 +1,8 @@
 //! `-o csv`: a row for each container. Its new amounts are those of `-o yaml`.
 
 use super::{RecommendView, findings, sidecars};
+use crate::core::model::recommendation::sheet_columns::{NAME_COLUMNS, kind_cell};
 use crate::core::model::resources::Resources;
-use crate::core::model::sheet_columns::{NAME_COLUMNS, kind_cell};
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::spreadsheet::{ContainerCells, amount_titles, table};
 

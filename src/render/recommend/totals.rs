@@ -1,8 +1,8 @@
 //! The totals below the recommended values.
 
 use super::RecommendView;
-use crate::core::model::new_pods::NewPods;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::recommend::WorkloadRecommendation;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::render::fleet::requests_delta_text;

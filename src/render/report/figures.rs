@@ -6,8 +6,8 @@ use crate::core::analysis::evaluators::{
     cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, restarts,
 };
 use crate::core::analysis::unit::Unit;
-use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::status::report::{Prices, RequestsChange};
 
 const MIB: u64 = 1 << 20;

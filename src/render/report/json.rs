@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::wording::{Format, no_change_reason};
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::status::report::{
     CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunReport,
 };

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::view_model::RunViewModel;
 use super::wording;
 use crate::core::base::level::Level;
-use crate::core::model::steps::Share;
+use crate::core::model::recommendation::steps::Share;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::{Event, PodEvent, Started};
 use crate::core::rollout::run_result::RunResult;

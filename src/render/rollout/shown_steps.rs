@@ -1,6 +1,6 @@
 //! The steps of a run as its progress numbers them: without those that add no pod.
 
-use crate::core::model::steps::Share;
+use crate::core::model::recommendation::steps::Share;
 use crate::core::rollout::event::Event;
 
 #[derive(Clone, Debug, Default)]

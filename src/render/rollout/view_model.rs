@@ -11,7 +11,7 @@ use super::state_style::{DisplayPriority, StateCounts, StateStyle};
 use super::wording;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::base::level::Level;
-use crate::core::model::steps::Share;
+use crate::core::model::recommendation::steps::Share;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::{Event, PodEvent, ResumedStep, Started};

@@ -6,9 +6,9 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::change;
 use super::state_style::{self, StateStyle};
-use crate::core::model::resize_errors::shorten_capacity_error;
+use crate::core::model::pod::resize_errors::shorten_capacity_error;
+use crate::core::model::recommendation::steps::{Share, describe_uncovered};
 use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, ResourceKey, Resources, format_values};
-use crate::core::model::steps::{Share, describe_uncovered};
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::cause::Cause;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::workload::StatusView;
-use crate::core::model::resize_errors::shorten_capacity_error;
+use crate::core::model::pod::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::record::run::pod_state::PodState;
 use crate::core::status::{Drift, PodStatus, Status};

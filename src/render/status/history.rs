@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::withdrawn::{self, Liftable};
-use crate::core::model::revision::SHORT_LENGTH;
+use crate::core::model::recommendation::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Approval, Denial, Record, RunSummary, StepRecord};
 use crate::core::status::history::HistoryEntry;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::workload::{StatusView, is_paused_for_adoption, last_finished};
 use crate::core::model::pod::ContainerView;
-use crate::core::model::resize::applied_resources;
+use crate::core::model::pod::resize::applied_resources;
 use crate::core::preflight::argo::repair_command;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::{Run, Stage, outcome_name};

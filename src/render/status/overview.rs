@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::core::model::current_usage::display_used;
+use crate::core::model::pod::current_usage::display_used;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadKind;

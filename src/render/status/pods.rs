@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use crate::core::model::current_usage::display_used;
+use crate::core::model::pod::current_usage::display_used;
+use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView};
-use crate::core::model::resize::applied_resources;
 use crate::core::model::resources::ResourceKey;
 use crate::core::status::Status;
 use crate::render::term::page::Page;

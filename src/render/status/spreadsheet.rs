@@ -1,7 +1,7 @@
 //! The list of workloads as `-o csv`: a row for each container.
 
 use super::overview::{Overview, labels};
-use crate::core::model::sheet_columns::{NAME_COLUMNS, kind_cell};
+use crate::core::model::recommendation::sheet_columns::{NAME_COLUMNS, kind_cell};
 use crate::render::spreadsheet::{ContainerCells, amount_titles, table};
 
 impl Overview {

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::drift::{LOST_MARKER, drift_tables};
 use super::list::present_state;
 use super::{findings, pods};
-use crate::core::model::revision::SHORT_LENGTH;
+use crate::core::model::recommendation::revision::SHORT_LENGTH;
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::model::suggestion::{Suggestion, Verb, command, hint};
 use crate::core::preflight::argo::repair_command;

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::update::new_pods_of;
 use super::{Committed, Rendition, resource_changes};
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::manifest::path::Segment;

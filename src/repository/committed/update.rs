@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Content, Rendition, SourceQuery};
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::workload::{UpdateScope, WorkloadKind};
 use crate::repository::json::replicas;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::changes::Changes;
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::manifest::path::Segment;
 use crate::repository::committed::update::{is_hook, new_pods_of};
 use crate::repository::followers::{checksum, is_miscomputed};

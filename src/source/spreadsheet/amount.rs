@@ -1,8 +1,8 @@
 //! The amount in a cell, which a spreadsheet may have written for any language.
 
 use crate::core::base::quote::quote;
+use crate::core::model::recommendation::sheet_columns::{self, least_plain_amount};
 use crate::core::model::resources::ResourceKey;
-use crate::core::model::sheet_columns::{self, least_plain_amount};
 use crate::source::quantity;
 
 const SEPARATORS: [char; 2] = ['.', ','];

@@ -13,10 +13,10 @@ use super::sheet::{Row, Sheet};
 use super::{LoadedRecommendation, Origin};
 use crate::core::base::quote::quote;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::model::sheet_columns::{
+use crate::core::model::recommendation::sheet_columns::{
     NAME_COLUMNS, current_amount_title, new_amount_title, parse_kind, unit, used_amount_title, value_name,
 };
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::run::policy::PolicyPatch;
 

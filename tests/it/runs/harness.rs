@@ -9,7 +9,7 @@ use kapr::cluster::client::connection::Connection;
 use kapr::cluster::{KubeCluster, KubeLifecycle};
 use kapr::core::analysis::gate::ServerTiming;
 use kapr::core::model::recommendation::Recommendation;
-use kapr::core::model::revision::Revision;
+use kapr::core::model::recommendation::revision::Revision;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::consent::{ConsentDecision, SupersedeScope};
 use kapr::core::record::journal::{Record, RunStarted, RunTask, UnwellPods};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kapr::core::model::pod::PodUid;
-use kapr::core::model::stable_hash::stable_order;
+use kapr::core::model::recommendation::stable_hash::stable_order;
 use kapr::sandbox::{Matrix, Sandbox};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};

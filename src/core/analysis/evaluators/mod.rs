@@ -14,9 +14,9 @@ use crate::core::analysis::expected::ExpectedPod;
 use crate::core::analysis::metric_names::{CPU, MEMORY};
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::window::SeriesIndex;
-use crate::core::model::current_usage::CurrentUsage;
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::Amounts;
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 
 /// Up to this usage, a container is idle. Above it, CPU counters that do not advance are broken.
 const MAX_IDLE_MILLICORES: u64 = 5;

@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::risks::UsageShape;
-use crate::core::model::duration_text;
-use crate::core::model::percentiles::Percentiles;
+use crate::core::model::recommendation::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::team_settings::percentiles::Percentiles;
 
 /// Gaps up to this share of the period are normal for scraping.
 const GAP_TOLERANCE: f64 = 0.02;

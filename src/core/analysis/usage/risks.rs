@@ -14,9 +14,9 @@ use std::fmt;
 use super::history::{UsageHistory, UsageRisk, short_duration};
 use super::patterns::{Growth, Patterns};
 use super::summary::UsageSummary;
-use crate::core::model::current_usage::{is_near_limit, near_new_limit};
-use crate::core::model::percentiles::DEFAULT_PERCENTILE;
+use crate::core::model::pod::current_usage::{is_near_limit, near_new_limit};
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::percentiles::DEFAULT_PERCENTILE;
 
 const MIB: u64 = 1 << 20;
 

@@ -17,9 +17,9 @@ use serde::Serialize;
 
 use super::{HEAVY_THROTTLING, Timeline, WEEK, WHOLE};
 use crate::core::base::time::elapsed;
-use crate::core::model::duration_text;
-use crate::core::model::percentiles::{DEFAULT_PERCENTILE, Percentiles};
+use crate::core::model::recommendation::duration_text;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::percentiles::{DEFAULT_PERCENTILE, Percentiles};
 
 /// How the last week compares with the history before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

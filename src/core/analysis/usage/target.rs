@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use super::Signal;
 use crate::core::analysis::pod_names::PodNames;
 use crate::core::base::time::elapsed;
-use crate::core::model::percentiles::Percentiles;
 use crate::core::model::pod::{ContainerState, PodPhase, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::team_settings::percentiles::Percentiles;
 use crate::core::model::workload::WorkloadRef;
 
 const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::model::revision::Revision;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::record::journal::{Append, CompactedHistory, Entry, SCHEMA};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;

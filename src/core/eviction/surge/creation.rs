@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::base::time::{after, elapsed};
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::preflight::capacity::QuotaUsage;
 

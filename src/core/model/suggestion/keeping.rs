@@ -1,9 +1,9 @@
 //! The subcommands that keep or restore values, by what manages the workload.
 
 use super::{Suggestion, command, merge_branch};
-use crate::core::model::managed_by::{Deployer, ManagedBy};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 
 /// Keeps the values of a run that has taken them from a branch: git has them already, and the merge deploys them.
 pub(crate) const MERGE_BRANCH: &str = "adopt --from git";

@@ -12,7 +12,7 @@ use std::fmt::{self, Write as _};
 use serde::{Serialize, Serializer};
 
 pub use self::verb::Verb;
-use crate::core::model::managed_by::{Deployer, ManagedBy};
+use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, spans_namespaces};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

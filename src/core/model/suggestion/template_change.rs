@@ -4,9 +4,9 @@ use std::fmt;
 
 use super::Suggestion;
 use super::keeping::set_resources;
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -16,10 +16,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::record::journal::Record;
 use crate::core::record::standing::{Direction, Standing};
 

@@ -6,7 +6,7 @@ use super::checkout::Checkout;
 use super::comparison::Lowering;
 use super::objection::Objection;
 use super::resource_change::ResourceChange;
-use crate::core::model::new_pods::NewPods;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::ValueTimelines;

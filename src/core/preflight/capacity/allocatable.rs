@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::base::name_list::name_list;
-use crate::core::model::resize_errors::{ResizePatchResult, shorten_capacity_error};
+use crate::core::model::pod::resize_errors::{ResizePatchResult, shorten_capacity_error};
 use crate::core::preflight::plan::PodPlan;
 use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
 use crate::core::record::run::policy::OnInfeasible;

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use self::node_autoscaler::NodeAutoscaler;
 use self::preemption::may_preempt;
 use crate::core::model::pod::PodUid;
-use crate::core::model::resize_errors::format_shortfall;
+use crate::core::model::pod::resize_errors::format_shortfall;
 use crate::core::model::resources::{Amounts, BeforeAfter, ResourceKey, Resources};
 
 /// One pod's resource change.

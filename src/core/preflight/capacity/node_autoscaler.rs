@@ -54,7 +54,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::model::managed_by::ManagedBy;
+    use crate::core::model::workload::managed_by::ManagedBy;
     use crate::core::testing::{containers, workload};
 
     const PREFIX: &str = "Karpenter manages this cluster's nodes: a rescheduled pod gets app: requests.cpu \

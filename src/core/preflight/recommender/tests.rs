@@ -3,8 +3,8 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::model::hpa::UtilizationTarget;
 use crate::core::model::team_settings::Holder;
+use crate::core::model::workload::hpa::UtilizationTarget;
 use crate::core::testing::{annotations, containers, parse_resources, pod, workload};
 
 fn inputs(workload: &WorkloadView) -> FitInputs<'_> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::UnknownSource;
-use crate::core::model::quantity::Bytes;
+use crate::core::model::resources::quantity::Bytes;
 
 /// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
 pub(crate) type ConfigMaps = BTreeMap<String, Option<BTreeMap<String, String>>>;

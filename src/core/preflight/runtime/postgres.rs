@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::commands::Command;
 use super::settings::loose_words;
 use super::{Heap, MaxHeap, Runtime, UnknownSource};
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::operator_owner::OperatorOwner;
 
 const SETTING: &str = "shared_buffers";
 

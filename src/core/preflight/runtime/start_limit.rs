@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::environment::{items, text};
 use crate::core::model::pod::PodView;
-use crate::core::model::quantity::Bytes;
+use crate::core::model::resources::quantity::Bytes;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::RunSummary;

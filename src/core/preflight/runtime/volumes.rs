@@ -7,8 +7,8 @@ use serde_json::Value;
 use super::detection::PodGroup;
 use super::environment::{containers_of, items, text};
 use super::start_limit::limit_of;
-use crate::core::model::quantity::Bytes;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::quantity::Bytes;
 
 /// Volumes that together can hold more than a container's lowered memory limit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

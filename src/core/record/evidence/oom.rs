@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use crate::core::base::name_list::name_list;
+use crate::core::model::pod::resize::{applied_resources, raises_memory_limit};
 use crate::core::model::pod::{PodView, QosClass};
-use crate::core::model::resize::{applied_resources, raises_memory_limit};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{OomKill, RunSummary};

@@ -65,16 +65,16 @@ pub use task::RunTask;
 
 use self::snapshot::RunSnapshot;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::template_revision::{self, TemplateRevision};
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::template_revision::{self, TemplateRevision};
 use crate::core::record::standing::timeline::HoldCause;
 
 use super::run::cause::Cause;
 use super::run::outcome::RunOutcome;
 use super::run::policy::Policy;
 use super::startup::StartupCheck;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::revision::Revision;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Run;
-use crate::core::model::pod_health::Restarts;
+use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
 use crate::core::record::standing::timeline::ReplacedEdits;
 

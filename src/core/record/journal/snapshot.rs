@@ -14,7 +14,7 @@ use super::step::StepRecord;
 use super::takeover::Takeover;
 use crate::core::analysis::state::AnalysisState;
 use crate::core::model::pod::PodUid;
-use crate::core::model::pod_health::Restarts;
+use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
 use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::run::outcome::StopReason;

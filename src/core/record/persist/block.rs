@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A container's `resources`, including keys other than cpu and memory, in the server's canonical form.

@@ -65,7 +65,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::model::managed_by::ManagedBy;
+    use crate::core::model::workload::managed_by::ManagedBy;
     use crate::core::testing::{containers, run_started, workload};
 
     const ON_NEXT_CHANGE: Persist = Persist::AdmissionOnNextPodTemplateChange;

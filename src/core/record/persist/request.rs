@@ -6,8 +6,8 @@ use super::Persist;
 use super::manifest::{InstalledPolicy, PolicyManifest, PolicyType};
 use super::policy_blocks::PolicyBlocks;
 use super::template::TemplateResources;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::operator_owner::OperatorOwner;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::record::journal::RunStarted;
 

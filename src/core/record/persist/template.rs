@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::block::{ResourceBlock, ResourceBlocks};
 use super::{OPT_OUT, REVISION};
-use crate::core::model::managed_by::Deployer;
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::managed_by::Deployer;
+use crate::core::model::workload::operator_owner::OperatorOwner;
 
 /// The annotation in which `kubectl apply` stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";

@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::pod_state::PodState;
-use crate::core::model::duration_text;
-use crate::core::model::resize_errors::{explain_resize_error, lacks_statistics, shorten_capacity_error};
+use crate::core::model::pod::resize_errors::{explain_resize_error, lacks_statistics, shorten_capacity_error};
+use crate::core::model::recommendation::duration_text;
 use crate::core::record::startup::StartupFailure;
 
 /// Stands for an evaluator where pod status was inconclusive.

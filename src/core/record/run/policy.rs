@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::core::analysis::policy::{AnalysisPatch, AnalysisPolicy};
-use crate::core::model::duration_text::{self, parse_unbounded};
-use crate::core::model::steps::Steps;
+use crate::core::model::recommendation::duration_text::{self, parse_unbounded};
+use crate::core::model::recommendation::steps::Steps;
 use crate::core::record::persist::Persist;
 use crate::core::record::startup::StartupMode;
 

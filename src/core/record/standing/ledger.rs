@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::timeline::retained::{baselines, changes_no_pod, is_target_of};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
-use crate::core::model::template_revision::{TemplateRevision, is_released_after};
+use crate::core::model::workload::template_revision::{TemplateRevision, is_released_after};
 use crate::core::record::journal::RunSummary;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::retained::RetainedRuns;

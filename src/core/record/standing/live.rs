@@ -16,7 +16,7 @@ use super::timeline::ValueTimelines;
 use super::timeline::retained::RetainedRuns;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
-use crate::core::model::template_revision::{TemplateRevision, is_released_after};
+use crate::core::model::workload::template_revision::{TemplateRevision, is_released_after};
 use crate::core::record::journal::{CompactedHistory, RunSummary};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::retained::had_before;

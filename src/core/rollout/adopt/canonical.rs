@@ -7,7 +7,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::core::model::quantity::Millicores;
+use crate::core::model::resources::quantity::Millicores;
 
 /// Maps with user-defined keys, in which an empty value is significant.
 const USER_MAPS: [&str; 6] = ["labels", "annotations", "nodeSelector", "matchLabels", "volumeAttributes", "options"];

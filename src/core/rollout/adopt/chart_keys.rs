@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::core::model::managed_by::Deployer;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Slot};
 use crate::core::model::suggestion::{Suggestion, deploy_command};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::managed_by::Deployer;
 
 const VALUES: &str = ".Values.";
 

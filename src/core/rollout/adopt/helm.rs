@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::snapshot::{WorkloadSnapshot, has_field};
-use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{HoldMethod, WorkloadRef};
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 

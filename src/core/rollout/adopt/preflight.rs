@@ -6,9 +6,9 @@ use jiff::Timestamp;
 
 use super::snapshot::WorkloadSnapshot;
 use super::{AdoptionPlan, plan_adoption};
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::operator::owner_error;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::resize::reports_values;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resize::reports_values;
+use crate::core::model::recommendation::revision::Revision;
+use crate::core::model::recommendation::steps::Steps;
 use crate::core::model::resources::{ContainerResources, Setting, contains_values};
-use crate::core::model::revision::Revision;
-use crate::core::model::steps::Steps;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::plan::plan;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::FinalCheck;
 use crate::core::model::pod::PodView;
-use crate::core::model::revision::Revision;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::{Record, Run};

@@ -2,7 +2,7 @@
 
 use super::Live;
 use crate::core::model::pod::PodView;
-use crate::core::model::resize;
+use crate::core::model::pod::resize;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::problem::{NamedPod, Problem};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::FinalCheck;
-use crate::core::model::resize::POD_LIMIT_ADVICE;
+use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
 use crate::core::model::suggestion::Verb;
 use crate::core::model::suggestion::{Suggestion, command};

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use crate::core::model::pod::PodView;
-use crate::core::model::pod_health::restart_counts;
-use crate::core::model::resize;
+use crate::core::model::pod::pod_health::restart_counts;
+use crate::core::model::pod::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage, most_frequent};

@@ -2,9 +2,9 @@
 //! success must mean that every workload has the values, not only that no run was left to resume.
 
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::resize::reports_values;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resize::reports_values;
-use crate::core::model::revision::Revision;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::record::journal::{Record, Run, Stage};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Pause;

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::core::model::steps::{Share, Steps};
+use crate::core::model::recommendation::steps::{Share, Steps};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Waves {
@@ -23,7 +23,9 @@ impl FromStr for Waves {
         if items.iter().any(|item| item.parse::<Share>().is_err()) {
             return Ok(Self::Contexts(items.into_iter().map(str::to_owned).collect()));
         }
-        text.parse().map(Self::Shares).map_err(|error: crate::core::model::steps::ShareError| error.to_string())
+        text.parse()
+            .map(Self::Shares)
+            .map_err(|error: crate::core::model::recommendation::steps::ShareError| error.to_string())
     }
 }
 

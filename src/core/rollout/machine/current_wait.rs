@@ -10,7 +10,7 @@ use super::pods::patches::PatchBlockers;
 use super::pods::state::{PodGoal, PodProgress, SERVER_REQUEST_TIMEOUT};
 use super::reconciler::{ProcessState, Rollout};
 use crate::core::base::time::after;
-use crate::core::model::disruption_budget::DisruptionBudget;
+use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::record::journal::Stage;
 use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::run::pod_state::PodState;

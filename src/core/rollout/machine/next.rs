@@ -3,14 +3,14 @@
 use super::pods::selection;
 use super::reconciler::Rollout;
 use super::result::current_template;
-use crate::core::model::managed_by::ManagedBy;
-use crate::core::model::pod_health::was_last_oom_killed;
+use crate::core::model::pod::pod_health::was_last_oom_killed;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags, format_values};
 use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::template_change::TemplateChange;
 use crate::core::model::suggestion::{Suggestion, command, from_git, merge_branch};
 use crate::core::model::suggestion::{Verb, keeping};
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::record::evidence::oom::with_limit;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};

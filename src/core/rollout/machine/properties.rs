@@ -8,10 +8,10 @@ use proptest::prelude::*;
 
 use super::{Rollout, reconcile};
 use crate::core::base::time::{ConnectedInstant, after, elapsed};
+use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, Resources};
-use crate::core::model::revision::Revision;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::journal::{Append, CompactedHistory, Entry, Record, RunStarted, RunTask, SCHEMA, UnwellPods};
 use crate::core::record::run::cause::Cause;

@@ -14,7 +14,7 @@ use super::pods::state::{PodProgress, TrackedRunPod};
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::model::pod::PodUid;
-use crate::core::model::pod_health::cannot_start;
+use crate::core::model::pod::pod_health::cannot_start;
 use crate::core::record::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;

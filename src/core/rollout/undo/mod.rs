@@ -29,7 +29,7 @@ pub(crate) use self::start::{RollbackScope, SelectedRollback};
 pub(crate) use self::steps::{UndoStep, is_stuck};
 use super::final_check::rollback::{ChangedValues, has_value};
 use crate::core::model::pod::PodView;
-use crate::core::model::resize::reports_values;
+use crate::core::model::pod::resize::reports_values;
 use crate::core::model::resources::restrict_to_keys;
 use crate::core::model::resources::{ContainerResources, Setting, format_set_flags};
 use crate::core::model::suggestion::{Suggestion, command};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{Situation, rollout_of};
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::has_older_template;
 use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::suggestion::Suggestion;
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::{Author, Change};
 

@@ -1,7 +1,7 @@
 //! What `allow` accepts for a run or release whose lowered values stand.
 
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::revision::Revision;
 use crate::core::record::journal::Record;
 use crate::core::record::standing::timeline::{Author, Cut};
 

@@ -8,8 +8,8 @@ use super::symptoms::{Evidence, decimal};
 use super::windows::{Sample, Sides, recurring_level, worst};
 use super::{Finding, Symptom};
 use crate::core::analysis::usage::{Signal, Timeline, Timelines, WHOLE};
-use crate::core::model::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
 use crate::core::model::pod::ContainerRole;
+use crate::core::model::workload::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
 
 /// An hour's mean hides the peaks to which an HPA reacts, so a target explains the pods for this percentage of it.
 const PEAK_PERCENT: u64 = 125;

@@ -19,8 +19,8 @@ use super::{BASELINE, Finding, Symptom};
 use crate::core::analysis::usage::CPU_MARGIN;
 use crate::core::analysis::usage::{MIN_HISTORY, Signal, Timeline, WHOLE};
 use crate::core::base::time::elapsed;
-use crate::core::model::percentiles::DEFAULT_PERCENTILE;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::percentiles::DEFAULT_PERCENTILE;
 
 /// Usage is near a request from this percentage of it.
 const NEAR_REQUEST: u64 = 75;

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::Cut;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::usage::short_duration;
-use crate::core::model::duration_text;
+use crate::core::model::recommendation::duration_text;
 use crate::core::model::symptom::Symptom;
 use crate::core::record::standing::timeline::Author;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 
 /// The quantities of a `ResourceQuota`, by resource.
 #[derive(Default)]

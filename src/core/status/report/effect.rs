@@ -12,9 +12,9 @@ use std::cell::Cell;
 
 use super::pods::LiveWorkload;
 use crate::core::analysis::usage::WHOLE;
+use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerView, PodView};
-use crate::core::model::pod_level;
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::record::journal::{Run, RunSummary};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::run::TargetValue;
+use crate::core::model::pod::pod_health::{Restarts, restart_counts};
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::pod_health::{Restarts, restart_counts};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{PodDisposition, RecordedPod, Run};
 

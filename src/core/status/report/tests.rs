@@ -8,8 +8,8 @@ use rstest::rstest;
 use super::*;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::model::pod::{ContainerRole, PodPhase, PodUid, PodView};
-use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::record::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{RECENT, START, Subject, Trouble, TroubleCause, TroubleKind};
-use crate::core::model::progress::JobState;
+use crate::core::model::workload::progress::JobState;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
 
 /// The controller waits for at most six minutes.

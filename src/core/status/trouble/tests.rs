@@ -5,8 +5,8 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::model::pod::{ContainerState, ContainerTermination, PodPhase};
-use crate::core::model::progress::JobState;
 use crate::core::model::workload::WorkloadKind;
+use crate::core::model::workload::progress::JobState;
 use crate::core::status::reports::{Warning, Warnings};
 use crate::core::testing;
 

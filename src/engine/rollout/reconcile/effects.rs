@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost_to_unknown_holder};
 use crate::cluster::{ClusterError, ResizeResponse, WriteMode};
 use crate::core::base::level::Level;
-use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::record::journal::{Entry, Run};
 use crate::core::record::persist::PersistRequest;
 use crate::core::record::run::outcome::StopReason;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, WatchEvent};
-use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::record::lease::format_holder;
 use crate::core::record::run::outcome::StopReason;
 use crate::engine::journal::{AppendResult, Journal};

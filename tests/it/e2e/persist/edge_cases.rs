@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use kapr::core::model::quantity::Millicores;
+use kapr::core::model::recommendation::revision::Revision;
+use kapr::core::model::resources::quantity::Millicores;
 use kapr::core::model::resources::{Amounts, ContainerResources, Resources};
-use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::core::record::persist::{Persist, PersistDecision, PersistRequest, TemplateResources, decide};
 use rstest::rstest;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kapr::core::model::pod::PodUid;
-use kapr::core::model::stable_hash::stable_order;
+use kapr::core::model::recommendation::stable_hash::stable_order;
 use kapr::core::record::run::outcome::RunOutcome;
 use rstest::rstest;
 

@@ -303,7 +303,7 @@ fn third_pod(harness: &RunHarness) -> String {
     let workload_uid = view.get("deployments", "shop", "web").unwrap()["metadata"]["uid"].as_str().unwrap().to_owned();
     let pods = view.list("pods", "shop");
     let uids = pods.iter().map(|pod| PodUid::new(pod["metadata"]["uid"].as_str().unwrap())).collect::<Vec<_>>();
-    let third = kapr::core::model::stable_hash::stable_order(&workload_uid, &uids)[2].clone();
+    let third = kapr::core::model::recommendation::stable_hash::stable_order(&workload_uid, &uids)[2].clone();
     let pod = pods.iter().find(|pod| pod["metadata"]["uid"] == *third.0).unwrap();
     pod["metadata"]["name"].as_str().unwrap().to_owned()
 }

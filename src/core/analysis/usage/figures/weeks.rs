@@ -12,7 +12,7 @@ use crate::core::analysis::usage::query_kind::PodSeries;
 use crate::core::analysis::usage::reading::{ByPod, Reading};
 use crate::core::analysis::usage::track::{Track, quantile};
 use crate::core::analysis::usage::{LastWeek, MILLICORES_PER_CORE, MIN_HISTORY, Period, WEEK};
-use crate::core::model::percentiles::DEFAULT_PERCENTILE;
+use crate::core::model::team_settings::percentiles::DEFAULT_PERCENTILE;
 
 /// The step of some tracks in seconds, and the factor from their values to millicores, bytes or percent.
 #[derive(Clone, Copy)]

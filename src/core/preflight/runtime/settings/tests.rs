@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::super::commands::commands;
 use super::super::environment::{ConfigMaps, Environment, config_map_names};
 use super::*;
-use crate::core::model::quantity::Bytes;
+use crate::core::model::resources::quantity::Bytes;
 
 const GIB: u64 = 1 << 30;
 

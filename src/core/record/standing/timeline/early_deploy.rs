@@ -89,7 +89,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::model::template_revision::TemplateRevision;
+    use crate::core::model::workload::template_revision::TemplateRevision;
     use crate::core::testing::{containers, validated_run, workload};
 
     fn cpu(amount: &str) -> ContainerResources {

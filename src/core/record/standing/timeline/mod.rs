@@ -55,7 +55,7 @@ pub(crate) use self::value::ValueTimeline;
 use super::{Facts, lowered};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::symptom::Symptom;
-use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::record::journal::{Acceptance, CompactedHistory, RunSummary};
 
 /// The timelines of the containers that any run was for, and of the other values that a release has changed.

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::{Author, Cut, ValueTimeline, ValueTimelines};
 use crate::core::base::time::elapsed;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Slot};
-use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::workload::template_revision::TemplateRevision;
 
 /// An older cut by a release is not judged: nearly every workload has had one at some time.
 pub(crate) const MAX_AGE: Duration = Duration::from_hours(28 * 24);

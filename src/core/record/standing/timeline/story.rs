@@ -6,10 +6,10 @@ use jiff::Timestamp;
 
 use super::ValueTimelines;
 use crate::core::model::pod::PodView;
+use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
-use crate::core::model::revision::Revision;
-use crate::core::model::template_revision::TemplateRevision;
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::record::journal::{Append, Entry, GIT_ORIGIN, Record, RunStarted, RunSummary, SelectedPod};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;

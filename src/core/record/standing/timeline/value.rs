@@ -7,7 +7,7 @@ use super::changes::ReleasedValue;
 use super::holds::Hold;
 use super::period::{Ending, Origin, Period, PeriodRun, SetBy};
 use crate::core::model::resources::{ContainerResources, Resources, Setting, Slot};
-use crate::core::model::template_revision::TemplateRevision;
+use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::record::journal::RunSummary;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::Direction;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::rescue::has_outgrown;
 use crate::core::analysis::evaluators::restarts;
+use crate::core::model::pod::pod_health::unhealthy_containers;
 use crate::core::model::pod::{ContainerRole, ContainerState};
-use crate::core::model::pod_health::unhealthy_containers;
 use crate::core::record::journal::Run;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::standing::{lowered, raised};

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::core::model::pod::PodView;
-use crate::core::model::pod_health::{Unhealthy, was_last_oom_killed};
-use crate::core::model::resize;
+use crate::core::model::pod::pod_health::{Unhealthy, was_last_oom_killed};
+use crate::core::model::pod::resize;
 use crate::core::record::journal::{RecordedPod, Run};
 use crate::core::record::run::cause::{Cause, HEALTH_CHECK};
 

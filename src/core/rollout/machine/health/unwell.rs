@@ -11,7 +11,7 @@
 //! only.
 
 use crate::core::model::pod::PodView;
-use crate::core::model::pod_health::{Restarts, Unhealthy};
+use crate::core::model::pod::pod_health::{Restarts, Unhealthy};
 use crate::core::model::resources::contains_values;
 use crate::core::record::evidence::problem::NamedPod;
 use crate::core::record::journal::{RecordedPod, Run, UnwellPods};
@@ -35,7 +35,7 @@ pub(crate) fn is_as_before(recorded: &RecordedPod, unhealthy: &Unhealthy) -> boo
 
 /// `expected` has the restarts that `resizePolicy` explains.
 pub(crate) fn keeps_crashing(recorded: &RecordedPod, view: &PodView, expected: &Restarts) -> bool {
-    crate::core::model::pod_health::restart_counts(view).iter().any(|(name, count)| {
+    crate::core::model::pod::pod_health::restart_counts(view).iter().any(|(name, count)| {
         let explained: u32 = recorded.restarts.get(name).into_iter().chain(expected.get(name)).sum();
         count.saturating_sub(explained) >= RESTARTS_TO_GIVE_UP
     })

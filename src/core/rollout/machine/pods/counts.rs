@@ -6,8 +6,8 @@ use super::selection;
 use super::state::{PodGoal, PodProgress, TrackedRunPod};
 use crate::core::base::time::ConnectedInstant;
 use crate::core::model::pod::PodUid;
-use crate::core::model::resize::ResizeState;
-use crate::core::model::steps::Share;
+use crate::core::model::pod::resize::ResizeState;
+use crate::core::model::recommendation::steps::Share;
 use crate::core::record::journal::{PodDisposition, Run, Stage};
 use crate::core::record::run::pod_state::PodState;
 

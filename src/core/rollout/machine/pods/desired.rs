@@ -12,9 +12,9 @@
 //! restored after the last step. A rollback restores the values from before both runs.
 
 use super::state::PodGoal;
+use crate::core::model::pod::pod_health::Restarts;
+use crate::core::model::pod::resize;
 use crate::core::model::pod::{PodView, QosClass};
-use crate::core::model::pod_health::Restarts;
-use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::preflight::reversibility::can_lower_memory_limit;
 use crate::core::record::journal::{RecordedPod, Run};

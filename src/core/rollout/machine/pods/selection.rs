@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 
 use super::counts::PodCounts;
 use super::state::{PodProgress, SpecMatches, TrackedRunPod};
+use crate::core::model::pod::pod_health;
+use crate::core::model::pod::resize;
 use crate::core::model::pod::{ContainerView, PodUid, PodView, QosClass};
-use crate::core::model::pod_health;
-use crate::core::model::resize;
+use crate::core::model::recommendation::stable_hash::stable_order;
+use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::model::stable_hash::stable_order;
-use crate::core::model::steps::Share;
 use crate::core::record::journal::{Entry, PodDisposition, Run, SelectedPod};
 
 /// The pod slots of a step.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::core::base::backoff::Backoff;
 use crate::core::base::time::ConnectedInstant;
-use crate::core::model::resize::ResizeState;
-use crate::core::model::resize_errors::ResizePatchResult;
+use crate::core::model::pod::resize::ResizeState;
+use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::record::journal::{ExclusionReason, PodDisposition};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::pod_state::PodState;

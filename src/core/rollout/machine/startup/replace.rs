@@ -6,9 +6,9 @@
 //! `patch` on `statefulsets/status`.
 
 use super::{notice, values_mismatch};
+use crate::core::model::pod::resize;
 use crate::core::model::pod::{PodView, Target};
-use crate::core::model::resize;
-use crate::core::model::stable_hash::stable_order;
+use crate::core::model::recommendation::stable_hash::stable_order;
 use crate::core::record::journal::Entry;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;

@@ -6,10 +6,10 @@ mod transitions;
 use std::time::Duration;
 
 use crate::core::base::time::{ConnectedInstant, Deadlines};
-use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::pod::ineligible::IneligibleReason;
+use crate::core::model::pod::pod_health;
+use crate::core::model::pod::resize::{self, ResizeState};
 use crate::core::model::pod::{ContainerView, PodPhase, PodUid, PodView, has_older_template};
-use crate::core::model::pod_health;
-use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::preflight::eligibility;
 use crate::core::preflight::plan;

@@ -1,5 +1,11 @@
 //! A recommendation: the target resources for one workload's containers, validated on construction.
 
+pub mod duration_text;
+pub mod revision;
+pub(crate) mod sheet_columns;
+pub mod stable_hash;
+pub mod steps;
+
 use serde::{Deserialize, Serialize};
 
 use super::resources::{ContainerResources, ResourceKey, Resources};

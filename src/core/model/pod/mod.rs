@@ -1,12 +1,23 @@
 //! The core's model of a pod. `cluster/wire/convert.rs` resolves optional and version-specific fields.
 
+pub(crate) mod containers;
+pub mod current_usage;
+pub(crate) mod effective_resources;
+pub mod ineligible;
+pub(crate) mod mesh;
+pub(crate) mod pod_health;
+pub(crate) mod pod_level;
+pub(crate) mod qos;
+pub mod resize;
+pub mod resize_errors;
+
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::containers::Containers;
-use super::effective_resources::effective_resources;
+use self::containers::Containers;
+use self::effective_resources::effective_resources;
 use super::resources::{Amounts, ContainerResources, ResourceKey, Resources};
 
 /// The label by which a Deployment's ReplicaSet selects its pods.

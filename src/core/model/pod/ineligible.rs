@@ -4,10 +4,10 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::hpa::{Hpa, TargetShift, UnreachableTarget, UtilizationTarget};
 use crate::core::model::pod::QosClass;
-use crate::core::model::resize::POD_LIMIT_ADVICE;
+use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::hpa::{Hpa, TargetShift, UnreachableTarget, UtilizationTarget};
 
 /// Why a run may not resize a pod. This is a result, not an error.
 ///

@@ -3,7 +3,7 @@
 use std::ops::Index;
 use std::sync::Arc;
 
-use super::pod::ContainerView;
+use crate::core::model::pod::ContainerView;
 
 /// Regular, sidecar and init containers, sorted by name. One allocation per pod; the names are shared between pods.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,6 +1,6 @@
 //! The values of a resources block that several containers share.
 
-use super::resources::{ResourceKey, Resources};
+use crate::core::model::resources::{ResourceKey, Resources};
 
 /// The changes of a block that has `current`, so that no container gets less than it wants. One that wants no change of a
 /// key keeps its amount, and one without a limit stays without.

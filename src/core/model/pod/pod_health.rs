@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::pod::PodPhase;
+use crate::core::model::pod::PodPhase;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerTermination, ContainerView, PodView};
 
 /// An unhealthy container.

@@ -10,14 +10,17 @@
 //! kapr.dev/memory-percentile: "99"
 //! ```
 
+pub(super) mod ignored_key;
+pub mod percentiles;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::ignored_key::{IgnoredKey, KeyKind, Place};
-use super::percentiles::{Percentiles, parse_percentile};
-use super::quantity::{Bytes, Millicores};
+use self::ignored_key::{IgnoredKey, KeyKind, Place};
+use self::percentiles::{Percentiles, parse_percentile};
 use super::resources::{ContainerResources, ResourceKey, Resources, Setting};
 use crate::core::base::quote::{NO_BREAK_SPACES, quote};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
 
 const MIB: u64 = 1 << 20;
 

@@ -16,7 +16,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::recommendation::is_valid_name;
+use crate::core::model::recommendation::is_valid_name;
 
 /// The kinds that a recommendation can be for. A `CronJob` and a custom resource cannot be resized in place.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::resources::ResourceKey;
+use crate::core::model::resources::ResourceKey;
 
 pub(crate) const DEFAULT_PERCENTILE: u8 = 95;
 

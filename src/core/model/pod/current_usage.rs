@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::pod::PodView;
-use super::quantity::Bytes;
-use super::resources::{Amounts, ResourceKey, Setting, Slot};
 use crate::core::base::time::elapsed;
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::quantity::Bytes;
+use crate::core::model::resources::{Amounts, ResourceKey, Setting, Slot};
 
 /// An older sample says nothing about the present. Adapters for Prometheus average over up to five minutes.
 const MAX_AGE: Duration = Duration::from_mins(10);

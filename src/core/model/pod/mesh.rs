@@ -1,6 +1,6 @@
 //! The sidecars of service meshes, and the annotations of a pod template from which their injectors take the values.
 
-use super::resources::{ResourceKey, Resources};
+use crate::core::model::resources::{ResourceKey, Resources};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mesh {

@@ -13,7 +13,7 @@
 //! | | Kibana | `resources` if it is set, or else container `kibana` in `podTemplate` |
 //! | OpenKruise, not checked | `CloneSet`, StatefulSet, DaemonSet, `BroadcastJob` | the container in `template` |
 
-use super::workload::WorkloadRef;
+use crate::core::model::workload::WorkloadRef;
 
 /// A container of a workload that a custom resource configures.
 #[derive(Clone, Copy)]

@@ -1,6 +1,6 @@
 //! Readable forms of the kubelet's and the API server's resize errors.
 
-use super::resources::ResourceKey;
+use crate::core::model::resources::ResourceKey;
 use std::time::Duration;
 
 /// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.

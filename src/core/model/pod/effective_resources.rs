@@ -1,7 +1,7 @@
 //! A pod's effective requests and limits, as the scheduler and quotas compute them.
 
-use super::pod::ContainerRole;
-use super::resources::Resources;
+use crate::core::model::pod::ContainerRole;
+use crate::core::model::resources::Resources;
 
 /// For each key, the larger of two sums: the regular containers plus all sidecars, and the peak of one init container
 /// plus the sidecars that start before it. Init containers and sidecars must be in spec order.

@@ -1,7 +1,7 @@
 //! The columns of `-o csv`, which `-f` reads again.
 
-use super::resources::ResourceKey;
-use super::workload::WorkloadKind;
+use crate::core::model::resources::ResourceKey;
+use crate::core::model::workload::WorkloadKind;
 
 pub(crate) const MIB: u64 = 1 << 20;
 

@@ -4,9 +4,9 @@
 //! creation (observed on 1.37). A resize must update those values too, or no container could grow and a decrease would
 //! free no capacity.
 
-use super::pod::{ContainerView, PodView};
-use super::resources::{ResourceKey, Resources};
-use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::pod::ineligible::IneligibleReason;
+use crate::core::model::pod::{ContainerView, PodView};
+use crate::core::model::resources::{ResourceKey, Resources};
 
 /// The pod-level resources after the containers change to the values from `resources_of`. Only defaulted values change.
 /// `template` is the pod template's `spec.resources`.

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::workload::{RelatedWorkload, WorkloadView};
+use crate::core::model::workload::{RelatedWorkload, WorkloadView};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Progress {

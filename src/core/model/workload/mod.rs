@@ -1,20 +1,30 @@
 //! Workload references and views.
 
+pub mod add_on;
+pub mod disruption_budget;
+pub(crate) mod hpa;
+pub(crate) mod managed_by;
+pub(crate) mod operator_fields;
+pub(crate) mod operator_owner;
+pub mod progress;
+pub mod template_revision;
+pub(super) mod workload_kind;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::add_on::AddOn;
+use self::add_on::AddOn;
+use self::hpa::Hpa;
+use self::managed_by::{Deployer, ManagedBy};
+use self::operator_owner::OperatorOwner;
+use self::progress::Progress;
+use self::template_revision::TemplateRevision;
+pub(crate) use self::workload_kind::HoldMethod;
+pub use self::workload_kind::WorkloadKind;
 use super::pod::{CurrentTemplate, PodView};
-use super::progress::Progress;
 use super::resources::{ContainerResources, Resources};
-use super::template_revision::TemplateRevision;
-pub(crate) use super::workload_kind::HoldMethod;
-pub use super::workload_kind::WorkloadKind;
-use crate::core::model::hpa::Hpa;
-use crate::core::model::managed_by::{Deployer, ManagedBy};
-use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::team_settings::TeamAnnotations;
 
 /// A workload by kind, namespace and name. It has no UID, because a recommendation file has none.
@@ -102,7 +112,7 @@ impl WorkloadView {
 
     /// The custom resource that controls it, as `Kind name`.
     pub(crate) fn owner(&self) -> Option<String> {
-        super::operator_owner::controlling_operator(self).map(ToString::to_string)
+        crate::core::model::workload::operator_owner::controlling_operator(self).map(ToString::to_string)
     }
 
     /// Whether new pods get every target value.

@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 
-use super::pod::PodUid;
+use crate::core::model::pod::PodUid;
 
 /// A pod's sort key: SHA-256 over the workload's UID, a newline and the pod's UID.
 pub(crate) fn stable_hash_key(workload_uid: &str, uid: &PodUid) -> [u8; 32] {

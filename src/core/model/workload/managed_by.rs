@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::recommendation::is_valid_name;
 use crate::core::base::digest::MAX_NAME_LEN;
+use crate::core::model::recommendation::is_valid_name;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ManagedBy {

@@ -3,7 +3,7 @@
 //! This does not hold for a run's target, which leaves an omitted request as it is. So a target `has` a value, and a
 //! template `gives` it.
 
-use super::resources::{ContainerResources, ResourceKey, Resources, Setting, Slot};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, Slot};
 
 impl Resources {
     /// Whether this container of a template has all of the values, or implies them.

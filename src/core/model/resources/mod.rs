@@ -2,13 +2,18 @@
 //!
 //! An absent value is distinct from zero: no operation here adds or drops a key implicitly.
 
+pub(super) mod implied_requests;
+pub(crate) mod new_pods;
+pub mod quantity;
+pub(crate) mod shared_block;
+
 use std::collections::{BTreeMap, btree_map};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
 
-use super::quantity::{Bytes, Millicores};
+use self::quantity::{Bytes, Millicores};
 
 /// CPU and memory, each of which may be absent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::resources::{ContainerResources, Setting};
+use crate::core::model::resources::{ContainerResources, Setting};
 
 /// The most revisions that one run records.
 const MAX_RECORDED: usize = 12;

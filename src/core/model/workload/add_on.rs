@@ -8,7 +8,7 @@
 
 use serde_json::Value;
 
-use super::managed_by::ManagedBy;
+use crate::core::model::workload::managed_by::ManagedBy;
 
 /// How a workload is marked as an add-on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

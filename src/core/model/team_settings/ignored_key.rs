@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::team_settings::{Holder, SETTINGS};
 use crate::core::base::did_you_mean::nearest;
 use crate::core::base::quote::shorten;
+use crate::core::model::team_settings::{Holder, SETTINGS};
 
 const PREFIX: &str = "kapr.dev/";
 
@@ -29,13 +29,13 @@ const OWN_NAMES: [&str; 13] = [
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum KeyKind {
+pub(crate) enum KeyKind {
     Annotation,
     Label,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Place {
+pub(crate) enum Place {
     On(Holder),
     /// The metadata between a `CronJob`'s own and that of its pod template.
     JobTemplate,
@@ -43,7 +43,7 @@ pub(super) enum Place {
 
 /// Only the key is kept: the value of an unknown annotation may be a secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct IgnoredKey {
+pub(crate) struct IgnoredKey {
     key: String,
     kind: KeyKind,
     place: Place,
@@ -51,7 +51,7 @@ pub(super) struct IgnoredKey {
 
 impl IgnoredKey {
     /// `None` if the key has an effect there, or is not meant as a setting.
-    pub(super) fn of(key: &str, kind: KeyKind, place: Place) -> Option<Self> {
+    pub(crate) fn of(key: &str, kind: KeyKind, place: Place) -> Option<Self> {
         let name = key.strip_prefix(PREFIX)?;
         if OWN_NAMES.contains(&name) {
             return None;

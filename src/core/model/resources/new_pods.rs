@@ -4,9 +4,9 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::pod::PodView;
-use super::resources::{ContainerResources, ResourceKey, Setting, Slot};
-use super::workload::{UpdateScope, WorkloadKind, WorkloadView};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
+use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
 
 /// How pods get values that no resize applies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]

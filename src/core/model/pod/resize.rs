@@ -40,8 +40,8 @@
 
 use std::time::Duration;
 
-use super::pod::{ContainerRole, ContainerState, ContainerView, PodView, ResizeCondition};
-use super::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView, ResizeCondition};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 
 /// The progress of a pod's resize.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -267,8 +267,8 @@ mod tests {
     use super::*;
     use crate::core::model::pod::PodPhase;
     use crate::core::model::pod::ResizeCondition;
-    use crate::core::model::quantity::Millicores;
     use crate::core::model::resources::Amounts;
+    use crate::core::model::resources::quantity::Millicores;
     use crate::core::testing::{containers, parse_resources, pod};
 
     const TARGET: &[(&str, &str)] = &[("app", "requests.cpu=200m,limits.memory=1Gi")];

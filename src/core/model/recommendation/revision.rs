@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
-use super::recommendation::Recommendation;
-use super::workload::WorkloadRef;
 use crate::core::base::digest::hex_digest;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::workload::WorkloadRef;
 
 /// SHA-256 over the canonical text of a recommendation, as 64 hex digits.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -89,7 +89,7 @@ pub fn canonical(recommendation: &Recommendation) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::model::quantity::{Bytes, Millicores};
+    use crate::core::model::resources::quantity::{Bytes, Millicores};
     use crate::core::model::resources::{Amounts, ContainerResources, Resources};
     use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 

@@ -2,8 +2,8 @@
 //!
 //! Rules: `pkg/apis/core/v1/helper/qos` (`ComputePodQOS`) over all containers, init containers and sidecars included.
 
-use super::pod::QosClass;
-use super::resources::{ResourceKey, Resources};
+use crate::core::model::pod::QosClass;
+use crate::core::model::resources::{ResourceKey, Resources};
 
 /// The class of a pod with these containers, of all roles. A missing request defaults to the limit, and zero counts as
 /// unset.
